@@ -1,9 +1,10 @@
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use portolan_core::{
-    Diff, Identity, Name, Overlay, OverlayEntry, Resource, ResourceFailure, ResourceSet, Version,
+    Diff, Identity, Name, OverlayEntry, Resource, ResourceFailure, ResourceSet, Version,
 };
 
 use crate::holdings::Contents;
@@ -15,7 +16,8 @@ use crate::subscription::Subscription;
 /// meaningless for names without a subscription: a name that the client subscribes to gets a reply in any case.
 #[derive(Debug, Default)]
 pub(crate) struct Delivered {
-    overlay: Overlay<Exception>,
+    base: Option<ResourceSet>,
+    exceptions: BTreeMap<Name, Exception>,
     /// Whether an exception may have other identifiers than its name.
     has_identifiers: bool,
     /// Total length of the names and versions from `initial_resource_versions`.
@@ -38,11 +40,45 @@ enum Exception {
 impl Delivered {
     /// The resources of a client that reconnects with `initial_resource_versions`.
     pub(crate) fn claimed(versions: impl Iterator<Item = (Name, Version)>) -> Self {
-        let mut delivered = Self::default();
-        for (name, version) in versions {
-            delivered.except(name, Exception::Claimed(version));
+        let mut claimed_bytes = 0;
+        let claims = versions.map(|(name, version)| {
+            claimed_bytes += name.len() + version.as_str().len();
+            (name, Exception::Claimed(version))
+        });
+        Self {
+            exceptions: claims.collect(),
+            claimed_bytes,
+            ..Self::default()
         }
-        delivered
+    }
+
+    fn get(&self, name: &Name) -> OverlayEntry<'_, Exception> {
+        let based = || Some(OverlayEntry::Base(self.base()?.entry(name)?));
+        let exception = self.exceptions.get(name).map(OverlayEntry::Patched);
+        exception.or_else(based).unwrap_or(OverlayEntry::Unknown)
+    }
+
+    /// Compares a client without a base with its subscribed resources in `set`. Returns the sorted names that may differ,
+    /// with their claimed versions. One pass over both lists is far cheaper than a lookup for each name.
+    pub(crate) fn unlike<'a>(
+        &'a self,
+        set: &'a ResourceSet,
+        now: &'a Subscription,
+    ) -> Vec<(&'a Name, Option<&'a Version>)> {
+        let mut subscribed = now.resources(set).into_iter().peekable();
+        let mut unlike = Vec::new();
+        for (name, exception) in &self.exceptions {
+            while let Some(unclaimed) = subscribed.next_if(|r| r.name() < name) {
+                unlike.push((unclaimed.name(), None));
+            }
+            let claim = exception.claim();
+            let published = subscribed.next_if(|r| r.name() == name);
+            if published.is_none_or(|published| claim != Some(published.version())) {
+                unlike.push((name, claim));
+            }
+        }
+        unlike.extend(subscribed.map(|unclaimed| (unclaimed.name(), None)));
+        unlike
     }
 
     /// Total length of the claimed names and versions.
@@ -52,11 +88,8 @@ impl Delivered {
 
     /// The claimed versions that no response has replaced yet.
     pub(crate) fn claimed_versions(&self) -> impl Iterator<Item = (&Name, &Version)> {
-        let exceptions = self.overlay.patch().iter();
-        exceptions.filter_map(|(name, exception)| match exception {
-            Exception::Claimed(version) => Some((name, version)),
-            _ => None,
-        })
+        let exceptions = self.exceptions.iter();
+        exceptions.filter_map(|(name, exception)| Some((name, exception.claim()?)))
     }
 
     pub(crate) fn claims_anything(&self) -> bool {
@@ -65,41 +98,43 @@ impl Delivered {
 
     /// Whether the client claimed the name, and no response has mentioned it yet.
     pub(crate) fn claims(&self, name: &Name) -> bool {
-        let entry = self.overlay.get(name);
-        matches!(entry, OverlayEntry::Patched(Exception::Claimed(_)))
+        self.exceptions
+            .get(name)
+            .and_then(Exception::claim)
+            .is_some()
     }
 
     /// The client unsubscribed from a name that it claimed.
     pub(crate) fn forget_claim(&mut self, name: &Name) {
         if self.claims(name) {
-            self.overlay.unset(name);
+            self.exceptions.remove(name);
         }
     }
 
     /// Whether the client was sent nothing, not even an error.
     pub(crate) fn is_empty(&self) -> bool {
-        let base = self.overlay.base();
-        base.is_none_or(|base| base.entries_len() == 0) && self.overlay.patch().is_empty()
+        let base = self.base();
+        base.is_none_or(|base| base.entries_len() == 0) && self.exceptions.is_empty()
     }
 
     /// The set of which the client was sent everything that it subscribed to.
     pub(crate) fn base(&self) -> Option<&ResourceSet> {
-        self.overlay.base()
+        self.base.as_ref()
     }
 
     /// The names whose state differs from the base.
     pub(crate) fn exceptions(&self) -> impl Iterator<Item = &Name> {
-        self.overlay.patch().keys()
+        self.exceptions.keys()
     }
 
     /// Whether the client was sent exactly `set`.
     pub(crate) fn is_at(&self, set: &ResourceSet) -> bool {
-        self.overlay.patch().is_empty() && self.overlay.base().is_some_and(|b| b.id() == set.id())
+        self.exceptions.is_empty() && self.base().is_some_and(|b| b.id() == set.id())
     }
 
     /// The difference from the base to `set`, which all streams with that base share.
     pub(crate) fn diff_to(&self, set: &ResourceSet) -> Arc<Diff> {
-        match self.overlay.base() {
+        match self.base() {
             Some(base) => set.diff_from(base),
             None => set.diff_from(&ResourceSet::empty()),
         }
@@ -108,7 +143,7 @@ impl Delivered {
     /// The client was sent everything of `set` that it subscribes to, and deleted all else.
     pub(crate) fn replace(&mut self, set: &ResourceSet) {
         *self = Self {
-            overlay: Overlay::on(set.clone()),
+            base: Some(set.clone()),
             ..Self::default()
         };
     }
@@ -116,7 +151,7 @@ impl Delivered {
     /// The client was sent everything of `set` that it subscribes to. It keeps resources that are pending in `set`.
     pub(crate) fn update(&mut self, set: &ResourceSet) {
         let kept = set.pending().filter_map(|name| {
-            let exception = match self.overlay.get(name) {
+            let exception = match self.get(name) {
                 OverlayEntry::Patched(exception) => exception.clone(),
                 OverlayEntry::Base(resource) => Exception::sent(resource),
                 _ => return None,
@@ -137,9 +172,9 @@ impl Delivered {
 
     /// The client was sent the removal of a resource.
     pub(crate) fn remove(&mut self, name: &Name) {
-        self.overlay.unset(name);
-        if matches!(self.overlay.get(name), OverlayEntry::Base(_)) {
-            self.overlay.set(name.clone(), Exception::Nothing);
+        self.exceptions.remove(name);
+        if matches!(self.get(name), OverlayEntry::Base(_)) {
+            self.exceptions.insert(name.clone(), Exception::Nothing);
         }
     }
 
@@ -151,7 +186,7 @@ impl Delivered {
             Exception::SentWithIdentifiers(_) => self.has_identifiers = true,
             Exception::Sent(_) | Exception::NotFound(_) | Exception::Nothing => {}
         }
-        self.overlay.set(name, exception);
+        self.exceptions.insert(name, exception);
     }
 
     /// The client subscribed to `added`. It has their resources only if an earlier subscription covered these too.
@@ -170,7 +205,7 @@ impl Delivered {
 
     /// The added names whose resources were not subscribed before.
     fn new_by_name(&self, before: &EarlierSubscription<'_>) -> Vec<Name> {
-        let is_new = |name: &&Name| match self.overlay.get(name) {
+        let is_new = |name: &&Name| match self.get(name) {
             OverlayEntry::Base(resource) => !before.covers(resource),
             OverlayEntry::Patched(exception) => !before.covers_exception(name, exception),
             _ => false,
@@ -183,7 +218,7 @@ impl Delivered {
         let based = self
             .resolve(before.now, before.added.iter())
             .filter(|resource| !before.covers(resource));
-        let exceptions = self.overlay.patch().iter();
+        let exceptions = self.exceptions.iter();
         let exceptions = exceptions.filter(|(name, exception)| {
             let is_added = |name: &str| before.is_added(name);
             exception.matches(name, before.now, is_added)
@@ -199,7 +234,7 @@ impl Delivered {
         let is_kept = |name: &str| names.binary_search_by(|n| n.as_str().cmp(name)).is_ok();
         let based = self.resolve(now, names.iter().copied());
         let based = based.map(|resource| (resource.name().clone(), Exception::sent(resource)));
-        let exceptions = self.overlay.patch().iter();
+        let exceptions = self.exceptions.iter();
         let exceptions =
             exceptions.filter(|(name, exception)| exception.matches(name, now, is_kept));
         let exceptions = exceptions.map(|(name, exception)| (name.clone(), exception.clone()));
@@ -216,7 +251,7 @@ impl Delivered {
         now: &'a Subscription,
         names: impl Iterator<Item = &'a Name>,
     ) -> impl Iterator<Item = &'a Resource> {
-        let (base, exceptions) = (self.overlay.base(), self.overlay.patch());
+        let (base, exceptions) = (self.base(), &self.exceptions);
         let named = names.flat_map(move |name| {
             base.into_iter()
                 .flat_map(move |base| now.resolve(base, name))
@@ -226,7 +261,7 @@ impl Delivered {
 
     /// Whether a resource of the client may match the subscription by another identifier than its name.
     pub(crate) fn may_match_identifiers(&self, now: &Subscription) -> bool {
-        self.has_identifiers || now.matches_identifiers_of(self.overlay.base())
+        self.has_identifiers || now.matches_identifiers_of(self.base())
     }
 
     /// Whether the resource with this name may have other identifiers.
@@ -242,16 +277,16 @@ impl Delivered {
     pub(crate) fn contents(&self, now: &Subscription, sets: &[&ResourceSet]) -> Contents {
         let mut contents = Contents::new();
         let mut add = |resource: &Resource| {
-            if resource.is_resource() && !self.overlay.patch().contains_key(resource.name()) {
+            if resource.is_resource() && !self.exceptions.contains_key(resource.name()) {
                 contents.insert(resource.name().clone(), Some(resource.clone()));
             }
         };
-        match (self.overlay.base(), now.is_wildcard()) {
+        match (self.base(), now.is_wildcard()) {
             (Some(base), true) => base.iter().filter(|r| now.covers(r)).for_each(&mut add),
             (Some(_), false) => self.resolve(now, now.names().iter()).for_each(&mut add),
             (None, _) => {}
         }
-        for (name, exception) in self.overlay.patch() {
+        for (name, exception) in &self.exceptions {
             if self.holds_name(name, now) {
                 let mut versions = sets.iter().filter_map(|set| set.get(name));
                 let sent = versions.find(|resource| exception.is(resource));
@@ -263,7 +298,7 @@ impl Delivered {
 
     /// The version that the client was sent, if no single name was sent since.
     pub(crate) fn newest_version(&self, name: &Name) -> Option<&Version> {
-        match self.overlay.get(name) {
+        match self.get(name) {
             OverlayEntry::Base(base) => Some(base.version()),
             _ => None,
         }
@@ -271,7 +306,7 @@ impl Delivered {
 
     /// Whether the client has this version of the resource.
     pub(crate) fn holds(&self, resource: &Resource, subscription: &Subscription) -> bool {
-        match self.overlay.get(resource.name()) {
+        match self.get(resource.name()) {
             OverlayEntry::Patched(exception) => exception.is(resource),
             OverlayEntry::Base(base) => base.same_content(resource) && subscription.covers(base),
             _ => false,
@@ -281,7 +316,7 @@ impl Delivered {
     /// Whether the client is subscribed to the name and has any version of its resource, or an error other than that it does
     /// not exist.
     pub(crate) fn holds_name(&self, name: &Name, subscription: &Subscription) -> bool {
-        match self.overlay.get(name) {
+        match self.get(name) {
             OverlayEntry::Patched(Exception::Nothing | Exception::NotFound(_)) => false,
             OverlayEntry::Patched(exception) => {
                 let is_named = |name: &str| subscription.names().contains(name);
@@ -332,6 +367,13 @@ impl Exception {
         match others.is_empty() {
             true => Self::Sent(identity),
             false => Self::SentWithIdentifiers(Box::new((identity, others))),
+        }
+    }
+
+    fn claim(&self) -> Option<&Version> {
+        match self {
+            Self::Claimed(version) => Some(version),
+            _ => None,
         }
     }
 

@@ -1,4 +1,3 @@
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -99,19 +98,15 @@ impl TypeState {
         versions: Vec<(Bytes, Bytes)>,
         unacked: Option<&UnackedResources>,
     ) -> Result<Vec<(Name, Version)>, ProtocolError> {
-        let text = |bytes: &Bytes| {
-            let text = text(bytes, "initial_resource_versions").map(String::from);
-            text.map_err(|invalid| self.invalid_name(invalid))
+        let text = |bytes| {
+            text(bytes, "initial_resource_versions").map_err(|invalid| self.invalid_name(invalid))
         };
         let mut claims = Vec::with_capacity(versions.len());
         for (name, version) in &versions {
-            let name = Name::from(text(name)?);
-            let mut version = text(version)?;
-            if unacked.is_some_and(|unacked| !unacked.trusts_resource(&name, &version)) {
-                // That the client has some version is true in any case. No resource has the empty one.
-                version.clear();
-            }
-            claims.push((name, Version::from(version)));
+            let (name, version) = (Name::from(text(name)?), text(version)?);
+            // That the client has some version is true in any case. No resource has the empty one.
+            let is_trusted = unacked.is_none_or(|unacked| unacked.trusts_resource(&name, version));
+            claims.push((name, Version::from(if is_trusted { version } else { "" })));
         }
         Ok(claims)
     }

@@ -32,6 +32,9 @@ impl Changes {
         if delivered.is_at(set) {
             return own.finish();
         }
+        if delivered.claims_anything() && delivered.base().is_none() {
+            return own.by_claims();
+        }
         // A glob matches many names. They are compared one by one only if there is no difference between sets to start from.
         let by_name = !subscription.is_wildcard()
             && (!subscription.has_globs() || delivered.base().is_none());
@@ -130,6 +133,19 @@ impl<'a> OwnChanges<'a> {
             upserts: Vec::new(),
             removals: Vec::new(),
         }
+    }
+
+    /// Compares the versions of a client that just reconnected.
+    fn by_claims(mut self) -> Changes {
+        let (delivered, subscription) = (&self.state.delivered, &self.state.subscription);
+        for (name, claim) in delivered.unlike(self.set, subscription) {
+            // This spares a search among the claims for each name that a client invented.
+            match claim.is_some() && subscription.is_wildcard() && self.set.held(name).is_none() {
+                true => self.removals.push(name.clone()),
+                false => self.compare(name),
+            }
+        }
+        self.finish()
     }
 
     /// Compares the subscribed names.

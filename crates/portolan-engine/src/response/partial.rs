@@ -237,7 +237,9 @@ impl<'a> Draft<'a> {
             .filter_map(|resource| set.entry(resource.name()))
             .for_each(|resource| self.add(resource));
         if reports_removals(self.state) {
-            changes.removals().iter().for_each(|name| self.remove(name));
+            let removals = changes.removals().iter();
+            let removals = removals.filter(|name| !self.missing.contains(*name));
+            self.removed.append(&mut removals.cloned().collect());
         }
     }
 
@@ -264,7 +266,8 @@ impl<'a> Draft<'a> {
     fn finish(self, reason: Reason, fresh: Selection) -> Payload {
         let mut names: Vec<_> = self.upserts.keys().map(|n| (*n).clone()).collect();
         names.extend(self.removed.iter().cloned());
-        names.sort_unstable();
+        // The stable sort merges the two sorted runs.
+        names.sort();
         let resources = Selection::of(self.upserts.into_values().cloned());
         Payload {
             missing: self.missing.into_iter().collect(),

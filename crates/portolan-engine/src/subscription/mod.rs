@@ -5,6 +5,8 @@ mod name_set;
 mod spellings;
 mod update;
 
+use alloc::vec::Vec;
+
 use portolan_core::{Name, Resource, ResourceSet, Selection};
 
 use self::fingerprint::Fingerprint;
@@ -150,16 +152,26 @@ impl Subscription {
             && (self.has_globs() || sets.into_iter().any(ResourceSet::has_aliases))
     }
 
-    /// The subscribed resources of a set.
+    /// The subscribed resources of a set, sorted by name.
+    pub(crate) fn resources<'a>(&'a self, set: &'a ResourceSet) -> Vec<&'a Resource> {
+        if self.is_wildcard() {
+            return set.entries().filter(|r| self.covers(r)).collect();
+        }
+        let names = self.names.iter();
+        let mut resources: Vec<_> = names.flat_map(|name| self.resolve(set, name)).collect();
+        if self.matches_identifiers_of([set]) {
+            resources.sort_unstable_by_key(|resource| resource.name());
+            resources.dedup_by_key(|resource| resource.name());
+        }
+        resources
+    }
+
+    /// The subscribed resources of a set, with a shared encoding if possible.
     pub(crate) fn select(&self, set: &ResourceSet) -> Selection {
         if self.is_pure_wildcard() || self.covers_all(set) {
             return Selection::wildcard(set);
         }
-        if self.is_wildcard() {
-            return Selection::of(set.entries().filter(|r| self.covers(r)).cloned());
-        }
-        let names = self.names.iter();
-        Selection::of(names.filter_map(|name| set.entry(name)).cloned())
+        Selection::of(self.resources(set).into_iter().cloned())
     }
 
     /// Whether the client is subscribed to everything in a set, and nothing of it is on demand. May be false nevertheless.

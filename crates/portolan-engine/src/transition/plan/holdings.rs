@@ -10,6 +10,20 @@ use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit};
 use crate::client::TypeState;
 use crate::response::version;
 
+/// By how many names a client may exceed the largest known set. Each unknown name costs a hash and several lookups in
+/// each turn of a transition, and a client can invent them.
+const MAX_SURPLUS: usize = 4096;
+
+/// Whether the client lists so many names that its resources count as unknown.
+pub(super) fn is_implausible(state: &TypeState, to: &ResourceSet, history: &[ResourceSet]) -> bool {
+    let largest = history
+        .iter()
+        .map(ResourceSet::len)
+        .fold(to.len(), usize::max);
+    let listed = state.delivered.claimed_versions().count();
+    listed.max(state.subscription.len()) > largest + MAX_SURPLUS
+}
+
 /// The information from which the client's resources of one type are reconstructed.
 pub(super) struct Holdings<'a> {
     pub(super) state: &'a TypeState,
@@ -31,7 +45,13 @@ impl Holdings<'_> {
         let mut edit = to.edit();
         // Resources of an unordered type have no references, so only their removal matters.
         let only_gone = state.resource_type.unordered();
-        for (name, version) in state.delivered.claimed_versions() {
+        for (name, version) in state.delivered.unlike(to, &state.subscription) {
+            let Some(version) = version else {
+                if !only_gone {
+                    edit.remove(name.clone());
+                }
+                continue;
+            };
             let held = |set: &ResourceSet| {
                 let held = set.get(name);
                 held.filter(|held| held.version() == version).cloned()
@@ -47,8 +67,7 @@ impl Holdings<'_> {
             }
         }
         if !only_gone {
-            let covered = covered(state, to);
-            for name in covered.into_iter().chain(self.new) {
+            for name in self.new {
                 if !state.delivered.claims(name) {
                     edit.remove(name.clone());
                 }
@@ -155,16 +174,4 @@ fn put_pending(state: &TypeState, name: &Name, edit: &mut ResourceSetEdit) {
     if let Ok(pending) = Resource::pending(state.url().clone(), name.clone()) {
         edit.upsert(pending);
     }
-}
-
-/// The names of all resources in `set` that the client is subscribed to.
-fn covered<'a>(state: &'a TypeState, set: &'a ResourceSet) -> Vec<&'a Name> {
-    let subscription = &state.subscription;
-    if subscription.is_wildcard() {
-        let all = set.iter().filter(|resource| subscription.covers(resource));
-        return all.map(Resource::name).collect();
-    }
-    let names = subscription.names().iter();
-    let named = names.flat_map(|name| subscription.resolve(set, name));
-    named.map(Resource::name).collect()
 }

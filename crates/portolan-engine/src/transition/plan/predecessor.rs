@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use portolan_core::{Name, Resource, ResourceSet, ResourceType, Snapshot, TypeUrl, View};
 
-use super::holdings::{Holdings, unspoken};
+use super::holdings::{Holdings, is_implausible, unspoken};
 use super::{Step, gate_type, is_gate, is_parent, leads};
 use crate::client::{Client, TypeState};
 use crate::transition::{Brought, RoutesFirst};
@@ -64,7 +64,9 @@ impl Step<'_> {
         let state = url.and_then(|url| client.state(url));
         let endpoints = state.and_then(|state| Some((state, self.target.set(state.url())?)));
         let is_told = client.stream.variant == Variant::Delta;
-        if let Some((state, to)) = endpoints.filter(|_| is_told) {
+        if let Some((state, to)) =
+            endpoints.filter(|(state, to)| is_told && !is_implausible(state, to, &[]))
+        {
             self.show(state.url().clone(), unspoken(state, to));
         }
     }
@@ -188,6 +190,9 @@ fn holdings(
         false => Vec::new(),
     };
     let history = view.history(state.url());
+    if is_implausible(state, to, &history) {
+        return None;
+    }
     let holdings = Holdings {
         state,
         to,
