@@ -6,6 +6,7 @@ use portolan_core::View;
 
 use crate::client::{Client, ReplyReason, TypeState};
 use crate::response::Turns;
+use crate::transition::Planner;
 use crate::{
     ClientFeatures, Event, Holdings, ProtocolError, Request, Response, Scope, SessionConfig,
     UnackedResources, Variant,
@@ -57,6 +58,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Session {
     client: Client,
+    planner: Planner,
     turns: Turns,
     failed: Option<ProtocolError>,
 }
@@ -66,6 +68,7 @@ impl Session {
     #[must_use]
     pub fn new(variant: Variant, scope: Scope, config: Arc<SessionConfig>) -> Self {
         Self {
+            planner: Planner::new(&config, &scope),
             client: Client::new(variant, scope, config),
             turns: Turns::default(),
             failed: None,
@@ -88,7 +91,7 @@ impl Session {
     /// that were not sent again.
     #[must_use]
     pub fn unacked(&self) -> Vec<UnackedResources> {
-        self.client.unacked()
+        self.client.unacked(self.planner.permitted())
     }
 
     /// Handles a request.
@@ -100,12 +103,14 @@ impl Session {
             return Err(error.clone());
         }
         self.client.needs_turn = true;
-        let result = self.client.handle(request);
-        if let Err(error) = &result {
+        let new_type = self.client.handle(request).inspect_err(|error| {
             self.failed = Some(error.clone());
             self.turns.abort();
+        })?;
+        if let Some((at, claim)) = new_type {
+            self.planner.add_type(&self.client.types[at], claim);
         }
-        result
+        Ok(())
     }
 
     /// Handles a wake-up of the view, which may have a new publication.
@@ -117,7 +122,7 @@ impl Session {
     pub fn handle_timeout(&mut self, now: Duration) {
         let client = &mut self.client;
         let wait = client.stream.config.unread_after();
-        client.needs_turn |= client.transition.ring(now);
+        client.needs_turn |= self.planner.expire(now);
         for state in &mut client.types {
             client.needs_turn |= state.ttls.expire(now);
             client.needs_turn |= state.nacked.suspects.expire(now);
@@ -170,7 +175,9 @@ impl Session {
     pub fn poll_response(&mut self, now: Duration, view: &dyn View) -> Option<Response> {
         match self.failed {
             Some(_) => None,
-            None => self.turns.next(&mut self.client, now, view),
+            None => self
+                .turns
+                .next(&mut self.client, &mut self.planner, now, view),
         }
     }
 
@@ -187,7 +194,7 @@ impl Session {
                 state.nacked.retry.deadline(),
             ]
         });
-        let deadlines = deadlines.chain([client.transition.deadline()]);
+        let deadlines = deadlines.chain([self.planner.deadline()]);
         deadlines.flatten().min()
     }
 

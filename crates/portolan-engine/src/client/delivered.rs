@@ -86,10 +86,10 @@ impl Delivered {
         self.claimed_bytes
     }
 
-    /// The claimed versions that no response has replaced yet.
-    pub(crate) fn claimed_versions(&self) -> impl Iterator<Item = (&Name, &Version)> {
+    /// The claimed names that no response has mentioned yet.
+    pub(crate) fn claimed_names(&self) -> impl Iterator<Item = &Name> {
         let exceptions = self.exceptions.iter();
-        exceptions.filter_map(|(name, exception)| Some((name, exception.claim()?)))
+        exceptions.filter_map(|(name, exception)| exception.claim().and(Some(name)))
     }
 
     pub(crate) fn claims_anything(&self) -> bool {

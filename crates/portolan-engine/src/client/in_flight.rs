@@ -110,10 +110,9 @@ impl InFlight {
         Some(&newest.id.version)
     }
 
-    /// Whether a response up to this one has neither an ACK nor a NACK.
-    pub(crate) fn awaits_through(&self, nonce: Nonce) -> bool {
-        let mut sent = self.responses.iter().take_while(|r| r.id.nonce <= nonce);
-        sent.any(SentResponse::needs_ack)
+    /// The oldest response with neither an ACK nor a NACK.
+    pub(crate) fn oldest_awaited(&self) -> Option<Nonce> {
+        Some(self.responses.iter().find(|r| r.needs_ack())?.id.nonce)
     }
 
     /// Whether the newest response with the name has neither an ACK nor a NACK. With `through`, later responses do not count.
@@ -298,9 +297,9 @@ mod tests {
         assert!(awaits("a", None));
         assert!(!awaits("a", Some(Nonce::new(0))));
         assert!(!awaits("b", None));
-        assert!(in_flight.awaits_through(Nonce::new(3)));
+        assert_eq!(in_flight.oldest_awaited(), Some(Nonce::new(1)));
         in_flight.ack(Nonce::new(1));
-        assert!(!in_flight.awaits_through(Nonce::new(3)));
+        assert_eq!(in_flight.oldest_awaited(), None);
         assert!(!in_flight.awaits_name(&Name::from("a"), None));
     }
 

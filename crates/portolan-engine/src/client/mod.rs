@@ -33,7 +33,6 @@ pub(crate) use self::substitutes::NackCause;
 pub(crate) use self::ttl::Ttl;
 pub(crate) use self::type_state::TypeState;
 use crate::response::{Encoding, SourceResends};
-use crate::transition::Plan;
 use crate::{ClientFeatures, Event, ProtocolError, Scope, SessionConfig, Variant};
 
 /// The client of one stream.
@@ -47,7 +46,6 @@ pub(crate) struct Client {
     pub(crate) source_resends: SourceResends,
     /// Resources that the client did not ACK on its previous stream, until they are sent again.
     pub(crate) unacked: Vec<UnackedResources>,
-    pub(crate) transition: Plan,
     pub(crate) events: VecDeque<Event>,
     /// Whether a response may be due that the current turn does not send.
     pub(crate) needs_turn: bool,
@@ -76,14 +74,13 @@ impl Client {
             early_replies: EarlyReplies::default(),
             source_resends: SourceResends::default(),
             unacked: Vec::new(),
-            transition: Plan::default(),
             events: VecDeque::new(),
             needs_turn: false,
         }
     }
 
     /// The resources that the client has not ACKed, including those of its previous stream: at most one entry per type.
-    pub(crate) fn unacked(&self) -> Vec<UnackedResources> {
+    pub(crate) fn unacked(&self, permitted: Option<&Snapshot>) -> Vec<UnackedResources> {
         let mut all: Vec<_> = self.types.iter().filter_map(UnackedResources::of).collect();
         for previous in &self.unacked {
             let mut current = all.iter_mut();
@@ -96,7 +93,7 @@ impl Client {
         let is_cluster = |url: &TypeUrl| types.get(url).resent_child().is_some();
         if let Some(clusters) = all.iter_mut().find(|of| is_cluster(of.type_url())) {
             let routes = self.stream.config.type_with(Draining::KeepsSubscription);
-            let permitted = self.transition.shown.as_ref().zip(routes);
+            let permitted = permitted.zip(routes);
             let set = permitted.and_then(|(permitted, routes)| permitted.set(routes));
             if let Some(set) = set {
                 clusters.routes = Some(set.version().clone());
@@ -132,9 +129,7 @@ impl Client {
             let max = limits.types();
             return Err(ProtocolError::TooManyTypes { max });
         }
-        let held = self.transition.unasked.remove(resource_type.url());
-        let mut state = TypeState::new(resource_type, self.stream.variant, limits.unacked());
-        state.transition.held = held.unwrap_or_default();
+        let state = TypeState::new(resource_type, self.stream.variant, limits.unacked());
         // A state is large, and most streams have few types: spare capacity would be most of a stream's memory.
         self.types.reserve_exact(1);
         self.types.insert(at, state);
@@ -147,12 +142,8 @@ impl Client {
         snapshot: &'a Snapshot,
     ) -> impl Iterator<Item = &'a Resource> {
         self.types.iter().flat_map(|state| {
-            let names = state.subscription.names().iter();
-            let set = snapshot.set(state.url());
-            names.flat_map(move |name| {
-                let resolve = |set| state.subscription.resolve(set, name);
-                set.into_iter().flat_map(resolve)
-            })
+            let set = snapshot.set(state.url()).into_iter();
+            set.flat_map(|set| state.subscription.named(set))
         })
     }
 }

@@ -17,6 +17,9 @@ pub(crate) struct NackedResources {
     /// For types whose SotW responses hold every subscribed resource.
     pub(crate) substitutes: Substitutes,
     pub(crate) retry: NackRetry,
+    /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this
+    /// includes late NACKs and removed resources.
+    pub(crate) unreplaced: NackedBatches,
 }
 
 impl NackedResources {
@@ -26,6 +29,7 @@ impl NackedResources {
             suspects: Suspects::default(),
             substitutes: Substitutes::default(),
             retry: NackRetry::default(),
+            unreplaced: NackedBatches::new(max_batches),
         }
     }
 

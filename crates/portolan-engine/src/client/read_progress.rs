@@ -23,11 +23,6 @@ impl ReadProgress {
     /// Numbers a new response.
     pub(crate) fn next_nonce(&mut self) -> Nonce {
         self.sent += 1;
-        self.newest()
-    }
-
-    /// The newest response of the stream.
-    pub(crate) fn newest(&self) -> Nonce {
         Nonce::new(self.sent)
     }
 

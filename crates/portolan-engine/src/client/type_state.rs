@@ -2,10 +2,12 @@ use alloc::vec::Vec;
 
 use portolan_core::{Name, OnInvalid, ResourceSet, ResourceType, SotwMode, TypeUrl};
 
-use super::{Delivered, InFlight, NackedResources, PendingReplies, ReplyReason, ttl::Ttls};
-use crate::Variant;
+use super::{
+    Delivered, InFlight, NackedBatches, NackedResources, PendingReplies, ReplyReason, ttl::Ttls,
+};
 use crate::subscription::Subscription;
-use crate::transition::TypePlan;
+use crate::transition::{ClientState, Status};
+use crate::{Nonce, Variant};
 
 /// The state of one type on a stream. Types do not share any state (C-045).
 #[derive(Debug)]
@@ -17,7 +19,6 @@ pub(crate) struct TypeState {
     pub(crate) in_flight: InFlight,
     pub(crate) nacked: NackedResources,
     pub(crate) ttls: Ttls,
-    pub(crate) transition: TypePlan,
 }
 
 impl TypeState {
@@ -30,7 +31,6 @@ impl TypeState {
             in_flight: InFlight::new(max_unacked),
             nacked: NackedResources::new(max_unacked),
             ttls: Ttls::default(),
-            transition: TypePlan::new(max_unacked),
         }
     }
 
@@ -114,5 +114,45 @@ impl TypeState {
         self.is_full_state()
             && self.replies.resumes()
             && set.pending().any(|name| names.contains(name))
+    }
+}
+
+impl ClientState for TypeState {
+    fn resource_type(&self) -> &ResourceType {
+        &self.resource_type
+    }
+
+    fn subscription(&self) -> &Subscription {
+        &self.subscription
+    }
+
+    fn delivered(&self) -> &Delivered {
+        &self.delivered
+    }
+
+    fn status(&self, name: &Name, through: Option<Nonce>) -> Status {
+        if self.nacked.contains(name) {
+            Status::Nacked
+        } else if !self.delivered.holds_name(name, &self.subscription)
+            || self.replies.names().contains_key(name)
+        {
+            Status::Unsent
+        } else if self.in_flight.awaits_name(name, through) {
+            Status::InFlight
+        } else {
+            Status::Acked
+        }
+    }
+
+    fn newest_response(&self) -> Option<Nonce> {
+        self.in_flight.newest()
+    }
+
+    fn oldest_in_flight(&self) -> Option<Nonce> {
+        self.in_flight.oldest_awaited()
+    }
+
+    fn unreplaced(&self) -> &NackedBatches {
+        &self.nacked.unreplaced
     }
 }

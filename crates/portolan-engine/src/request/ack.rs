@@ -95,7 +95,7 @@ impl TypeState {
         }
         if is_safe && !(is_full_state && is_overtaken) {
             let all = response.names.len();
-            self.transition.pin(&response.names, all, &self.in_flight);
+            self.note_unreplaced(&response.names, all);
         }
         // The NACK of a response changes nothing if a newer one was sent since (C-111). If that holds everything, its answer
         // decides.
@@ -121,13 +121,24 @@ impl TypeState {
             self.ttls.require_bodies();
         }
         if is_safe {
-            self.transition.pin(&nacked.names, all, &self.in_flight);
+            self.note_unreplaced(&nacked.names, all);
         }
         match self.isolates_nacked() {
             true => self.nacked.suspects.nacked(&nacked.names, all),
             false => self.nacked.batches.add(nacked.names),
         }
         Some(nacked.id)
+    }
+
+    /// Notes the resources of a NACKed response that had `all` names. If another response in flight has a resource too, the
+    /// answer to that response decides about the resource.
+    fn note_unreplaced(&mut self, names: &ResponseNames, all: usize) {
+        let is_in_flight = |name: &_| self.in_flight.awaited().any(|other| other.contains(name));
+        let names = names.clone().filtered(|name| !is_in_flight(name));
+        match names.len() < all {
+            true => self.nacked.unreplaced.add_rest(names),
+            false => self.nacked.unreplaced.add(names),
+        }
     }
 
     /// Searches for the invalid resource of a SotW response.

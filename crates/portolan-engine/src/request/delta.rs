@@ -3,14 +3,18 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use portolan_core::{Name, ResourceType, Version};
 
+use super::NewType;
 use crate::client::{
     Client, Delivered, EarlyNames, InitialReply, ReplyReason, TypeState, UnackedResources,
 };
 use crate::subscription::{SubscriptionUpdate, text};
-use crate::transition::{Brought, plan};
+use crate::transition::Claim;
 use crate::{DeltaRequest, ProtocolError};
 
-pub(super) fn handle(client: &mut Client, request: DeltaRequest) -> Result<(), ProtocolError> {
+pub(super) fn handle(
+    client: &mut Client,
+    request: DeltaRequest,
+) -> Result<Option<NewType>, ProtocolError> {
     let (at, is_first) = client.requested_type(&request.type_url)?;
     if !is_first {
         client.answered(at, &request.nonce, request.error);
@@ -37,16 +41,17 @@ pub(super) fn handle(client: &mut Client, request: DeltaRequest) -> Result<(), P
         let unacked = client.unacked_of(at).cloned();
         let state = &mut client.types[at];
         state.start_delta(versions, early, unacked.as_ref())?;
-        let brought = match state.delivered.claims_anything() {
-            true => Brought::Versions,
-            false => Brought::Nothing,
-        };
-        plan::arrive(client, at, brought);
     } else {
         state.reply_to_delta(&change);
     }
     client.subscribed_to(at, change);
-    client.check_pending_replies(at)
+    client.check_pending_replies(at)?;
+    Ok(
+        is_first.then(|| match client.types[at].delivered.claims_anything() {
+            true => (at, Claim::Versions),
+            false => (at, Claim::Nothing),
+        }),
+    )
 }
 
 impl Client {

@@ -14,17 +14,21 @@ use self::escape::escape;
 pub(crate) use self::limits::Load;
 use crate::client::{Client, TypeState};
 use crate::subscription::{InvalidName, SubscriptionUpdate};
+use crate::transition::Claim;
 use crate::{Event, ProtocolError, Request, Scope, Variant};
 
 /// Longest part of a foreign type URL that an error repeats.
 const MAX_ECHO: usize = 256;
+
+/// The place of a type after its first request, and the resources that the client has of it.
+type NewType = (usize, Claim);
 
 impl Client {
     /// Reads a request.
     ///
     /// # Errors
     /// The client broke the protocol, so that its stream must end.
-    pub(crate) fn handle(&mut self, request: Request) -> Result<(), ProtocolError> {
+    pub(crate) fn handle(&mut self, request: Request) -> Result<Option<NewType>, ProtocolError> {
         match (self.stream.variant, request) {
             (Variant::Sotw, Request::Sotw(request)) => sotw::handle(self, request),
             (Variant::Delta, Request::Delta(request)) => delta::handle(self, request),

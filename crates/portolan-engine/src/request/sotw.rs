@@ -1,14 +1,18 @@
 use alloc::string::String;
 
+use super::NewType;
 use crate::client::{Client, InitialReply, ReplyReason, TypeState, UnackedResources};
 use crate::subscription::SubscriptionUpdate;
-use crate::transition::{Brought, plan};
+use crate::transition::Claim;
 use crate::{ProtocolError, SotwRequest};
 
 /// Longest version that is compared with published ones.
 const MAX_VERSION: usize = 256;
 
-pub(super) fn handle(client: &mut Client, request: SotwRequest) -> Result<(), ProtocolError> {
+pub(super) fn handle(
+    client: &mut Client,
+    request: SotwRequest,
+) -> Result<Option<NewType>, ProtocolError> {
     let (at, is_first) = client.requested_type(&request.type_url)?;
     // A nonce of another stream is meaningless (C-091). An empty nonce after a response means that the client starts over
     // (C-115); before any response, the client only changes its subscription.
@@ -39,19 +43,16 @@ pub(super) fn handle(client: &mut Client, request: SotwRequest) -> Result<(), Pr
         state.update_delivered(&change, had_wildcard);
         state.reply_to_new_names(&change);
     }
-    if is_first {
-        plan::arrive(client, at, version);
-    }
     client.subscribed_to(at, change);
-    Ok(())
+    Ok(is_first.then_some((at, version)))
 }
 
 /// The version that a client brings from an earlier stream. A longer one is none of ours, and is not kept.
-fn resumed_version(version: String) -> Brought {
+fn resumed_version(version: String) -> Claim {
     match version.len() {
-        0 => Brought::Nothing,
-        1..=MAX_VERSION => Brought::Version(version),
-        _ => Brought::Version(String::new()),
+        0 => Claim::Nothing,
+        1..=MAX_VERSION => Claim::Version(version),
+        _ => Claim::Version(String::new()),
     }
 }
 
@@ -65,11 +66,11 @@ impl Client {
 
 impl TypeState {
     /// Replies to a client that starts over.
-    fn start_sotw(&mut self, version: &Brought, can_resume: bool) {
+    fn start_sotw(&mut self, version: &Claim, can_resume: bool) {
         let had_resources = !core::mem::take(&mut self.delivered).is_empty();
-        let resumes = *version != Brought::Nothing || had_resources || self.replies.resumes();
+        let resumes = *version != Claim::Nothing || had_resources || self.replies.resumes();
         let reply = match version {
-            Brought::Version(version) if can_resume && self.subscription.is_pure_wildcard() => {
+            Claim::Version(version) if can_resume && self.subscription.is_pure_wildcard() => {
                 InitialReply::ResumeVersion(version.clone())
             }
             _ => InitialReply::Full { resumes },
@@ -97,8 +98,8 @@ mod tests {
 
     #[test]
     fn the_text_of_a_long_version_is_not_kept() {
-        assert_eq!(resumed_version(String::new()), Brought::Nothing);
-        let version = |len| Brought::Version("x".repeat(len));
+        assert_eq!(resumed_version(String::new()), Claim::Nothing);
+        let version = |len| Claim::Version("x".repeat(len));
         assert_eq!(
             resumed_version("x".repeat(MAX_VERSION)),
             version(MAX_VERSION)

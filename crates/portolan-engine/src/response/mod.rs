@@ -25,6 +25,7 @@ pub(crate) use self::resend_for_config_source::SourceResends;
 pub(crate) use self::turn::Turns;
 use crate::client::{ResponseNames, TypeState};
 use crate::message::Heartbeat;
+use crate::transition::Planner;
 use crate::{Reason, SessionConfig, Variant};
 
 /// The content of a response, which gets its version and nonce when it is sent.
@@ -67,6 +68,7 @@ impl Payload {
 struct Context<'a> {
     config: &'a SessionConfig,
     snapshot: &'a Snapshot,
+    planner: &'a Planner,
     /// Whether changes wait. Only pending replies are sent.
     is_paced: bool,
     /// Names that are reported as removed if a wildcard covers nothing, because the client waits for a non-empty response.

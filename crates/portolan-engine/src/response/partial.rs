@@ -205,7 +205,7 @@ impl<'a> Draft<'a> {
         // SotW cannot report it (C-275).
         if !reports_removals(self.state)
             || self.set.is_pending(name)
-            || self.state.transition.withholds(name)
+            || self.context.planner.delays(self.state.url(), name)
         {
             return;
         }

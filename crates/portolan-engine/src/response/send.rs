@@ -6,7 +6,7 @@ use portolan_core::{Reference, Selection};
 
 use super::turn::Turn;
 use super::{Encoding, Payload, version};
-use crate::client::{Client, ResponseId, SentResponse, TypeState};
+use crate::client::{Client, ResponseId, ResponseNames, SentResponse, TypeState};
 use crate::{Event, Nonce, Reason, Response, Variant};
 
 /// The longest head of a response besides its type URL: version, nonce, and their keys.
@@ -147,8 +147,13 @@ impl TypeState {
     /// Notes the names that a NACK would concern. Returns the oldest response if there are too many.
     fn note_names(&mut self, payload: &mut Payload, id: ResponseId) -> Option<ResponseId> {
         self.nacked.batches.sent_again(&payload.names);
-        let is_wildcard = self.subscription.is_wildcard();
-        self.transition.note_sent(payload, is_wildcard);
+        let unreplaced = &mut self.nacked.unreplaced;
+        if self.subscription.is_wildcard() {
+            unreplaced.sent_again(&payload.names);
+        } else if !unreplaced.is_empty() {
+            // A client that is subscribed by name continues to use a resource after its removal.
+            unreplaced.sent_again(&ResponseNames::Selected(payload.resources.clone()));
+        }
         let is_heartbeat =
             payload.reason == Reason::Refresh && (self.is_whole() || payload.resources.is_empty());
         let response = match is_heartbeat {

@@ -11,7 +11,7 @@ use portolan_core::{
 
 use super::{Context, Outcome, Payload, compose, version};
 use crate::client::{Client, InitialReply, ReplyReason, TypeState};
-use crate::transition::plan;
+use crate::transition::{History, Planner};
 use crate::{Event, Response, Scope};
 
 /// The turns of a stream: each sends one publication.
@@ -59,6 +59,7 @@ impl Turns {
     pub(crate) fn next(
         &mut self,
         client: &mut Client,
+        planner: &mut Planner,
         now: Duration,
         view: &dyn View,
     ) -> Option<Response> {
@@ -66,14 +67,14 @@ impl Turns {
             let mut turn = match self.current.take() {
                 Some(turn) => turn,
                 None if !core::mem::take(&mut client.needs_turn) => return None,
-                None => Turn::start(client, now, view)?,
+                None => Turn::start(client, planner, now, view)?,
             };
-            if let Some(response) = turn.next(client, now, view) {
+            if let Some(response) = turn.next(client, planner, now, view) {
                 self.current = Some(turn);
                 return Some(response);
             }
-            turn.end(client, now);
-            self.report_settled(client, &turn);
+            turn.end(client, planner, now);
+            self.report_settled(client, planner, &turn);
         }
     }
 
@@ -83,9 +84,9 @@ impl Turns {
     }
 
     /// Reports that the client has answered everything of a publication.
-    fn report_settled(&mut self, client: &mut Client, turn: &Turn) {
+    fn report_settled(&mut self, client: &mut Client, planner: &Planner, turn: &Turn) {
         let has_suspects = client.types.iter().any(TypeState::has_suspects_to_send);
-        let is_complete = turn.is_complete && !has_suspects && !plan::is_pending(client);
+        let is_complete = turn.is_complete && !has_suspects && !planner.is_delaying();
         let is_settled = client.types.iter().all(|s| s.in_flight.is_settled());
         if !is_complete || !is_settled || client.types.is_empty() {
             return;
@@ -105,10 +106,15 @@ impl Turns {
 }
 
 impl Turn {
-    fn start(client: &mut Client, now: Duration, view: &dyn View) -> Option<Self> {
+    fn start(
+        client: &mut Client,
+        planner: &mut Planner,
+        now: Duration,
+        view: &dyn View,
+    ) -> Option<Self> {
         let publication = view.load()?;
         Some(Self {
-            snapshot: plan::permit(client, publication.snapshot(), view, now),
+            snapshot: permit(client, planner, publication.snapshot(), view, now),
             publication,
             last: None,
             paced: PacedChanges::default(),
@@ -132,16 +138,21 @@ impl Turn {
         !state.resource_type.unordered() && first.is_some_and(|first| first < state.place())
     }
 
-    fn next(&mut self, client: &mut Client, now: Duration, view: &dyn View) -> Option<Response> {
+    fn next(
+        &mut self,
+        client: &mut Client,
+        planner: &mut Planner,
+        now: Duration,
+        view: &dyn View,
+    ) -> Option<Response> {
         if let Some(response) = self.send_rest(client, now) {
             return Some(response);
         }
-        if client.transition.arrived {
-            // The client requested a type since the turn started, and may have resources that must not be removed yet.
-            self.snapshot = plan::permit(client, self.publication.snapshot(), view, now);
+        if planner.has_new_type() {
+            self.snapshot = permit(client, planner, self.publication.snapshot(), view, now);
         }
         while let Some(at) = self.advance(client) {
-            if let Some(response) = self.send_type(client, at, now) {
+            if let Some(response) = self.send_type(client, planner, at, now) {
                 return Some(response);
             }
         }
@@ -149,8 +160,8 @@ impl Turn {
         response.or_else(|| self.send_refresh(client, now))
     }
 
-    fn end(&self, client: &mut Client, now: Duration) {
-        plan::end_turn(client, &self.snapshot, !self.paced.any, now);
+    fn end(&self, client: &mut Client, planner: &mut Planner, now: Duration) {
+        client.needs_turn |= planner.end_turn(&client.types, &self.snapshot, self.paced.any, now);
         let mut types = client.types.iter();
         let has_sources = types.any(|state| state.resource_type.per_source());
         client.source_resends.last_turn = has_sources.then(|| self.snapshot.clone());
@@ -174,9 +185,14 @@ impl Turn {
     }
 
     /// Sends the replies and changes of a type.
-    fn send_type(&mut self, client: &mut Client, at: usize, now: Duration) -> Option<Response> {
-        if plan::awaits_clusters(client, at) || plan::awaits_routes(client, at, &self.snapshot, now)
-        {
+    fn send_type(
+        &mut self,
+        client: &mut Client,
+        planner: &mut Planner,
+        at: usize,
+        now: Duration,
+    ) -> Option<Response> {
+        if planner.delays_type(&client.types, at, &self.snapshot, now) {
             self.is_complete = false;
             return None;
         }
@@ -207,7 +223,7 @@ impl Turn {
             // The TTL of a resumed resource must be sent in any case.
             state.trust_resumed_version(&set);
         }
-        let outcome = self.compose(client, at, &set, was_waiting);
+        let outcome = self.compose(client, planner, at, &set, was_waiting);
 
         let (payload, is_complete) = (outcome.payload, outcome.is_complete);
         if resumes && is_complete && payload.is_none() {
@@ -217,12 +233,14 @@ impl Turn {
                 version: version::of(state, &self.snapshot),
             });
         }
-        if let Some(payload) = &payload {
-            plan::tell_assigned(client, at, payload, &self.snapshot);
-        }
-        let resends = payload
-            .as_ref()
-            .map(|sent| client.new_source_resends(at, sent));
+        let resends = payload.as_ref().map(|sent| {
+            if let Some(event) =
+                planner.emptied_clusters(&client.types, at, &sent.fresh, &self.snapshot)
+            {
+                client.events.push_back(event);
+            }
+            client.new_source_resends(at, sent)
+        });
         let state = &mut client.types[at];
         state.note_delivered(&set, payload.as_ref(), is_complete, encoding.timed, now);
         let payload = state.without_suspects(payload?, &set)?;
@@ -235,6 +253,7 @@ impl Turn {
     fn compose(
         &mut self,
         client: &mut Client,
+        planner: &Planner,
         at: usize,
         set: &ResourceSet,
         was_waiting: bool,
@@ -249,6 +268,7 @@ impl Turn {
         let context = Context {
             config,
             snapshot: &self.snapshot,
+            planner,
             is_paced: is_unread || waits_for_type,
             placeholders: self.placeholders(client, at, set),
         };
@@ -341,6 +361,27 @@ impl Turn {
             }
         }
     }
+}
+
+/// Plans the transition to `target`, and returns its permitted part.
+fn permit(
+    client: &mut Client,
+    planner: &mut Planner,
+    target: &Snapshot,
+    view: &dyn View,
+    now: Duration,
+) -> Snapshot {
+    let unacked = &client.unacked;
+    let Some(plan) = planner.plan(&client.types, target, History { view, unacked }, now) else {
+        return target.clone();
+    };
+    client.events.extend(plan.events);
+    for (url, name) in plan.resends {
+        if let Some(at) = client.position(&url) {
+            client.types[at].replies.add(name, ReplyReason::Resend);
+        }
+    }
+    plan.permitted
 }
 
 impl PacedChanges {

@@ -152,13 +152,17 @@ impl Subscription {
             && (self.has_globs() || sets.into_iter().any(ResourceSet::has_aliases))
     }
 
+    /// The resources of a set that match the subscribed names. A resource can occur twice.
+    pub(crate) fn named<'a>(&'a self, set: &'a ResourceSet) -> impl Iterator<Item = &'a Resource> {
+        self.names.iter().flat_map(|name| self.resolve(set, name))
+    }
+
     /// The subscribed resources of a set, sorted by name.
     pub(crate) fn resources<'a>(&'a self, set: &'a ResourceSet) -> Vec<&'a Resource> {
         if self.is_wildcard() {
             return set.entries().filter(|r| self.covers(r)).collect();
         }
-        let names = self.names.iter();
-        let mut resources: Vec<_> = names.flat_map(|name| self.resolve(set, name)).collect();
+        let mut resources: Vec<_> = self.named(set).collect();
         if self.matches_identifiers_of([set]) {
             resources.sort_unstable_by_key(|resource| resource.name());
             resources.dedup_by_key(|resource| resource.name());

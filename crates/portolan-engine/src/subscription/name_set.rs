@@ -109,6 +109,19 @@ impl NameSet {
         (added, removed)
     }
 
+    /// The names without any entry in `set`. Costs O(exceptions and changes since the base).
+    pub(crate) fn missing_in(&self, set: &ResourceSet) -> Vec<Name> {
+        let patch = self.overlay.patch();
+        let diff = set.diff_from(self.overlay.base().unwrap_or(set));
+        let removed = diff.removals().iter().filter(|n| !patch.contains_key(*n));
+        let is_missing = |name: &&Name| set.held(name).is_none() && self.contains(name);
+        removed
+            .chain(patch.keys())
+            .filter(is_missing)
+            .cloned()
+            .collect()
+    }
+
     /// Whether the names are exactly those of `set`.
     pub(crate) fn is_all_of(&self, set: &ResourceSet) -> bool {
         self.overlay.patch().is_empty() && self.overlay.base().is_some_and(|b| b.id() == set.id())

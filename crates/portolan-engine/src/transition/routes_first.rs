@@ -2,10 +2,17 @@
 
 use core::time::Duration;
 
+use portolan_core::{Draining, Reference, Strength};
+
+use super::ClientState;
+use super::context::Context;
+use super::resume::RESUME_TIME;
+use crate::Variant;
+
 /// Whether the first response with clusters waits until the client has ACKed its routes. The client deletes a subscribed
 /// cluster that is missing in this response, although its previous routes may still refer to the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum RoutesFirst {
+pub(super) enum RoutesFirst {
     #[default]
     No,
     /// The client reconnected, and has clusters from an earlier stream.
@@ -15,13 +22,13 @@ pub(crate) enum RoutesFirst {
         /// When the client had ACKed all routes that it requested so far.
         acked: Option<Duration>,
         /// When to review the response again.
-        alarm: Option<Duration>,
+        deadline: Option<Duration>,
     },
 }
 
 /// The client's progress with its listeners and routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+enum Progress {
     /// Some are not sent or not ACKed yet.
     InFlight,
     /// The client has not requested all resources that they refer to. It may do so soon, or never.
@@ -31,15 +38,21 @@ pub(crate) enum Progress {
 }
 
 impl RoutesFirst {
-    /// Decides whether a response that would delete a cluster waits. It waits for `most` at most, and for `arrival` at most
-    /// after the client ACKed all its routes.
-    pub(crate) fn review(
-        &mut self,
-        progress: Progress,
-        now: Duration,
-        arrival: Duration,
-        most: Duration,
-    ) -> bool {
+    /// Decides whether the response with clusters waits.
+    pub(super) fn delays(&mut self, cx: &Context<'_>, clusters: &dyn ClientState) -> bool {
+        if !deletes_any(cx, clusters) {
+            *self = Self::No;
+        }
+        self.review(progress(cx), cx.now, cx.times.max_update_delay())
+    }
+
+    /// Whether the client has answered the listeners and routes for which the response waits.
+    pub(super) fn is_outdated(&self, cx: &Context<'_>) -> bool {
+        self.awaits_acks() && progress(cx) != Progress::InFlight
+    }
+
+    /// The response waits for `most` at most, and for [`RESUME_TIME`] at most after the client ACKed all its routes.
+    fn review(&mut self, progress: Progress, now: Duration, most: Duration) -> bool {
         let (since, acked) = match *self {
             Self::No => return false,
             Self::Reconnected => (now, None),
@@ -49,7 +62,7 @@ impl RoutesFirst {
         let end = since.saturating_add(most);
         let until = match acked {
             _ if progress == Progress::Complete => now,
-            Some(acked) => acked.saturating_add(arrival).min(end),
+            Some(acked) => acked.saturating_add(RESUME_TIME).min(end),
             None => end,
         };
         let waits = now < until;
@@ -57,7 +70,7 @@ impl RoutesFirst {
             true => Self::Waits {
                 since,
                 acked,
-                alarm: Some(until),
+                deadline: Some(until),
             },
             false => Self::No,
         };
@@ -65,23 +78,61 @@ impl RoutesFirst {
     }
 
     /// Whether a response waits, and the client had not ACKed its routes at the last review.
-    pub(crate) fn awaits_acks(&self) -> bool {
+    pub(super) fn awaits_acks(&self) -> bool {
         matches!(self, Self::Waits { acked: None, .. })
     }
 
     /// Whether it is time to review the response again. Returns `true` once.
-    pub(crate) fn ring(&mut self, now: Duration) -> bool {
+    pub(super) fn expire(&mut self, now: Duration) -> bool {
         match self {
-            Self::Waits { alarm, .. } => alarm.take_if(|at| *at <= now).is_some(),
+            Self::Waits { deadline, .. } => deadline.take_if(|at| *at <= now).is_some(),
             _ => false,
         }
     }
 
-    pub(crate) fn deadline(&self) -> Option<Duration> {
+    pub(super) fn deadline(&self) -> Option<Duration> {
         match self {
-            Self::Waits { alarm, .. } => *alarm,
+            Self::Waits { deadline, .. } => *deadline,
             _ => None,
         }
+    }
+}
+
+/// Whether the client is subscribed by name to a cluster that was removed. In delta, this only applies to clusters that the
+/// client listed in its first request, because it has no others.
+fn deletes_any(cx: &Context<'_>, clusters: &dyn ClientState) -> bool {
+    let subscription = clusters.subscription();
+    cx.target.set(clusters.url()).is_some_and(|set| {
+        subscription.names().missing_in(set).iter().any(|name| {
+            subscription.resolve(set, name).next().is_none()
+                && (subscription.variant() == Variant::Sotw || clusters.delivered().claims(name))
+        })
+    })
+}
+
+fn progress(cx: &Context<'_>) -> Progress {
+    let types = cx
+        .referrers()
+        .filter_map(|client| Some((client, cx.target.set(client.url())?)));
+    if !types.clone().all(|(client, set)| client.has_answered(set)) {
+        return Progress::InFlight;
+    }
+    let routes = cx.config.type_with(Draining::KeepsSubscription);
+    let is_unrequested = |reference: &Reference| {
+        let (url, name) = (reference.target(), reference.name());
+        reference.strength() == Strength::Hard
+            && (url == cx.cluster_type.url() || Some(url) == routes)
+            && !cx
+                .requested(url)
+                .is_some_and(|of| of.subscription().covers_name(name))
+    };
+    let referrers = types.flat_map(|(client, set)| client.subscription().named(set));
+    // If none of them exists, the client has yet to request its listener.
+    let lacks =
+        referrers.map(|referrer| cx.facts(referrer).references().iter().any(is_unrequested));
+    match lacks.max() {
+        Some(false) => Progress::Complete,
+        Some(true) | None => Progress::Acked,
     }
 }
 
@@ -96,14 +147,13 @@ mod tests {
     fn waits(looks: &[(u64, Progress)]) -> Vec<bool> {
         let secs = Duration::from_secs;
         let mut first = RoutesFirst::Reconnected;
-        let look = |(now, progress): &(u64, Progress)| {
-            first.review(*progress, secs(*now), secs(1), secs(20))
-        };
+        let look =
+            |(now, progress): &(u64, Progress)| first.review(*progress, secs(*now), secs(20));
         looks.iter().map(look).collect()
     }
 
     #[test]
-    fn clusters_wait_until_all_that_routes_refer_to_was_requested() {
+    fn clusters_wait_until_the_client_requested_the_clusters_of_its_routes() {
         let looks = [(0, InFlight), (5, InFlight), (6, Complete), (6, InFlight)];
         assert_eq!(waits(&looks), [true, true, false, false]);
     }

@@ -1,7 +1,5 @@
 use core::time::Duration;
 
-use super::Patience;
-
 /// How long a resource is delayed for a possible NACK of its cluster, if the client can use the cluster immediately.
 const NACK: Duration = Duration::from_millis(500);
 
@@ -141,19 +139,30 @@ impl SafeTimes {
     }
 
     /// The time limit of a delay.
-    pub(crate) fn patience(&self, patience: Patience) -> Duration {
-        match patience {
-            Patience::Nack => self.max_update_delay.min(NACK),
-            Patience::Short => self.max_update_delay.min(SHORT),
-            Patience::Full => self.max_update_delay,
+    pub(super) fn limit(&self, limit: Limit) -> Duration {
+        match limit {
+            Limit::Nack => self.max_update_delay.min(NACK),
+            Limit::Short => self.max_update_delay.min(SHORT),
+            Limit::Full => self.max_update_delay,
         }
     }
 
     /// How long the removal of a route configuration is delayed after the last listener that refers to it was replaced. The
     /// client keeps the old listener until the new one has its own route configuration, which the server delays for at most
     /// the maximum update delay.
-    pub(crate) fn linger(&self) -> Duration {
+    pub(super) fn route_drain_time(&self) -> Duration {
         let replaced = self.max_update_delay.saturating_add(self.drain_time);
         replaced.saturating_add(self.grace_period)
     }
+}
+
+/// The kind of time limit of a delayed update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Limit {
+    /// The cluster is active as soon as the client receives it. The delay leaves time for a NACK.
+    Nack,
+    /// The cluster is not active, and an earlier delay already reached its limit.
+    Short,
+    /// The cluster is not active.
+    Full,
 }

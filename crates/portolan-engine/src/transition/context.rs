@@ -1,0 +1,88 @@
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use portolan_core::{Facts, Resource, ResourceType, Snapshot, TypeUrl};
+
+use super::{ClientState, SafeTimes};
+use crate::{Nonce, SessionConfig};
+
+/// The inputs of one decision of the planner.
+pub(super) struct Context<'a> {
+    pub(super) config: &'a SessionConfig,
+    pub(super) times: &'a SafeTimes,
+    pub(super) now: Duration,
+    pub(super) target: &'a Snapshot,
+    pub(super) cluster_type: &'a ResourceType,
+    pub(super) endpoint_type: &'a TypeUrl,
+    /// The requested types, in rank order.
+    pub(super) types: Vec<&'a dyn ClientState>,
+}
+
+impl<'a> Context<'a> {
+    /// Returns `None` without safe transitions, or without a cluster type.
+    pub(super) fn new(
+        config: &'a SessionConfig,
+        client: &'a [impl ClientState],
+        target: &'a Snapshot,
+        now: Duration,
+    ) -> Option<Self> {
+        let requested = client.iter().map(ClientState::resource_type);
+        let mut types = requested.chain(config.types().iter());
+        let cluster_type = types.find(|of| is_cluster(of))?;
+        Some(Self {
+            config,
+            times: config.transitions().safe()?,
+            now,
+            target,
+            cluster_type,
+            endpoint_type: cluster_type.resent_child()?,
+            types: client.iter().map(|state| state as _).collect(),
+        })
+    }
+
+    pub(super) fn requested(&self, url: &TypeUrl) -> Option<&'a dyn ClientState> {
+        self.types.iter().copied().find(|state| state.url() == url)
+    }
+
+    pub(super) fn clusters(&self) -> Option<&'a dyn ClientState> {
+        self.requested(self.cluster_type.url())
+    }
+
+    pub(super) fn endpoints(&self) -> Option<&'a dyn ClientState> {
+        self.requested(self.endpoint_type)
+    }
+
+    /// The requested types that may refer to clusters.
+    pub(super) fn referrers(&self) -> impl Iterator<Item = &'a dyn ClientState> + Clone {
+        let types = self.types.iter().copied();
+        types.filter(|state| self.is_referrer(state.resource_type()))
+    }
+
+    pub(super) fn is_referrer(&self, resource_type: &ResourceType) -> bool {
+        may_refer(resource_type, self.cluster_type)
+    }
+
+    /// The newest response of the stream.
+    pub(super) fn newest_response(&self) -> Nonce {
+        let newest = self.types.iter().filter_map(|of| of.newest_response());
+        newest.max().unwrap_or(Nonce::new(0))
+    }
+
+    pub(super) fn facts<'r>(&self, resource: &'r Resource) -> &'r Facts {
+        resource.facts(self.config.references())
+    }
+
+    /// Whether `time` has passed since `start`.
+    pub(super) fn has_passed(&self, start: Duration, time: Duration) -> bool {
+        start.saturating_add(time) <= self.now
+    }
+}
+
+pub(super) fn is_cluster(resource_type: &ResourceType) -> bool {
+    resource_type.resent_child().is_some()
+}
+
+/// Whether resources of a type may refer to clusters.
+pub(super) fn may_refer(of: &ResourceType, clusters: &ResourceType) -> bool {
+    of.rank() > clusters.rank() && !of.unordered() && !is_cluster(of)
+}

@@ -1,0 +1,56 @@
+use alloc::vec::Vec;
+
+use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
+
+use crate::{Event, RemovalDelay, RemovalDelayEnd};
+
+/// The type and name of a resource.
+pub(super) type Key = (TypeUrl, Name);
+
+/// The planner's decision for one turn.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    /// The publication without delayed updates and removals. The server uses it for replies as well as for changes.
+    pub(crate) permitted: Snapshot,
+    pub(crate) events: Vec<Event>,
+    /// Unchanged resources that the client must answer again before a removal can follow.
+    pub(crate) resends: Vec<Key>,
+}
+
+impl Plan {
+    /// A plan that delays nothing.
+    pub(super) fn new(target: &Snapshot) -> Self {
+        Self {
+            permitted: target.clone(),
+            events: Vec::new(),
+            resends: Vec::new(),
+        }
+    }
+
+    /// Permits `set` instead of the published set of a type.
+    pub(super) fn permit(&mut self, url: &TypeUrl, set: ResourceSet) {
+        if self.permitted.set(url).map(ResourceSet::id) != Some(set.id()) {
+            self.permitted = self.permitted.with_sets([(url.clone(), set)]);
+        }
+    }
+
+    pub(super) fn removal_delayed(&mut self, url: &TypeUrl, names: Vec<Name>, why: RemovalDelay) {
+        if !names.is_empty() {
+            self.events.push(Event::RemovalDelayed {
+                type_url: url.clone(),
+                names,
+                reason: why,
+            });
+        }
+    }
+
+    pub(super) fn removal_ended(&mut self, url: &TypeUrl, names: Vec<Name>, why: RemovalDelayEnd) {
+        if !names.is_empty() {
+            self.events.push(Event::RemovalDelayEnded {
+                type_url: url.clone(),
+                names,
+                reason: why,
+            });
+        }
+    }
+}

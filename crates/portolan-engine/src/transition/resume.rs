@@ -1,0 +1,177 @@
+//! Follows a reconnecting client while it requests its types. Its transition starts from the resources that it has.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use portolan_core::{Name, Resource, ResourceSet, TypeUrl, View};
+
+use super::ClientState;
+use super::context::{Context, is_cluster};
+use super::resumed_resources;
+use crate::UnackedResources;
+
+/// The time that a reconnecting client has to request all its types. The server removes none of its clusters earlier.
+pub(super) const RESUME_TIME: Duration = Duration::from_secs(1);
+
+/// The client's resources from an earlier stream, according to its first request for a type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Claim {
+    Nothing,
+    /// Delta: `initial_resource_versions`, which are stored with the delivered resources.
+    Versions,
+    /// SotW: `version_info`, the version of the last set that the client ACKed.
+    Version(String),
+    /// The server cannot determine the resources.
+    Unknown,
+}
+
+/// The server's knowledge of the time before the stream.
+#[derive(Clone, Copy)]
+pub(crate) struct History<'a> {
+    /// Provides the earlier sets of each type.
+    pub(crate) view: &'a dyn View,
+    /// The end of the client's previous stream.
+    pub(crate) unacked: &'a [UnackedResources],
+}
+
+/// The progress of a reconnect.
+#[derive(Debug, Default)]
+pub(super) struct Resume {
+    /// They are final when the client has requested clusters, and are then removed.
+    claims: Vec<(TypeUrl, Claim)>,
+    /// Whether a claim was added since the last plan.
+    has_new_claim: bool,
+    /// Whether the client has known clusters from an earlier stream. Other types only matter then.
+    has_clusters: bool,
+    /// Until this time, the client may have resources of types that it has not requested yet.
+    until: Option<Duration>,
+    /// The clusters from the earlier stream, until the same time.
+    clusters: Option<ResourceSet>,
+}
+
+impl Resume {
+    pub(super) fn add(&mut self, url: &TypeUrl, claim: Claim) {
+        self.claims.reserve_exact(1);
+        self.claims.push((url.clone(), claim));
+        self.has_new_claim = true;
+    }
+
+    pub(super) fn has_new_claim(&self) -> bool {
+        self.has_new_claim
+    }
+
+    /// Whether the client may have resources of types that it has not requested yet.
+    pub(super) fn is_running(&self, now: Duration) -> bool {
+        self.until.is_some_and(|until| now < until)
+    }
+
+    pub(super) fn knows_clusters(&self) -> bool {
+        self.clusters.is_some()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.until
+    }
+
+    pub(super) fn expire(&mut self, now: Duration) {
+        if !self.is_running(now) {
+            (self.until, self.clusters) = (None, None);
+        }
+    }
+
+    fn claim(&self, client: &dyn ClientState) -> Option<&Claim> {
+        let mut claims = self.claims.iter();
+        claims.find_map(|(url, claim)| (url == client.url()).then_some(claim))
+    }
+
+    /// Whether the client's resources of this type are unknown, and the client has not requested clusters yet.
+    pub(super) fn is_unknown(&self, client: &dyn ClientState) -> bool {
+        self.claim(client) == Some(&Claim::Unknown) && client.delivered().base().is_none()
+    }
+
+    /// Whether the client has resources from an earlier stream, but has not requested clusters yet.
+    pub(super) fn has_claims(&self) -> bool {
+        self.claims.iter().any(|(_, of)| *of != Claim::Nothing)
+    }
+
+    /// Whether the client will request clusters that it has from an earlier stream. Envoy requests endpoints and listeners
+    /// first while one of its clusters is warming.
+    pub(super) fn expects_clusters(&self, cx: &Context<'_>) -> bool {
+        let listeners = cx.referrers().filter(|client| client.is_wildcard());
+        let mut first = listeners.chain(cx.endpoints());
+        first.any(|client| self.claim(client).is_some_and(|of| *of != Claim::Nothing))
+    }
+
+    /// Returns the client's resources of the types that were not sent on this stream yet, or `None` where they are unknown.
+    pub(super) fn read_claims<'a>(
+        &mut self,
+        cx: &Context<'a>,
+        history: History<'_>,
+    ) -> Vec<(&'a dyn ClientState, Option<ResourceSet>)> {
+        self.has_new_claim = false;
+        let (is_final, expects_clusters) = (cx.clusters().is_some(), self.expects_clusters(cx));
+        let mut read = Vec::new();
+        for &client in cx.types.iter().filter(|of| of.delivered().base().is_none()) {
+            let Some(at) = self.claims.iter().position(|(url, _)| url == client.url()) else {
+                continue;
+            };
+            let (claim, of) = (&self.claims[at].1, client.resource_type());
+            let matters = match is_final {
+                true if is_cluster(of) => *claim != Claim::Nothing && client.is_wildcard(),
+                true => self.has_clusters,
+                false => expects_clusters && cx.is_referrer(of),
+            };
+            if !matters {
+                continue;
+            }
+            let new = || self.with_new_clusters(cx, client.url());
+            let set = resumed_resources::reconstruct(cx, client, claim, history, new);
+            match &set {
+                None if is_cluster(of) => continue,
+                None => self.claims[at].1 = Claim::Unknown,
+                Some(_) if is_cluster(of) => {
+                    (self.has_clusters, self.clusters) = (true, set.clone())
+                }
+                Some(_) => {}
+            }
+            if is_final && (is_cluster(of) || cx.is_referrer(of)) {
+                self.until = Some(cx.now.saturating_add(RESUME_TIME));
+            }
+            read.push((client, set));
+        }
+        if is_final {
+            self.claims = Vec::new();
+        }
+        read
+    }
+
+    /// The resources of a type that refer to clusters which the client did not have when it reconnected, or whose endpoints
+    /// are missing. Unless the client has these resources, they are new to it, regardless of when it subscribes to them.
+    ///
+    /// Costs O(clusters) before the client requests clusters.
+    pub(super) fn with_new_clusters(&self, cx: &Context<'_>, url: &TypeUrl) -> Vec<Name> {
+        let cluster_url = cx.cluster_type.url();
+        let referrers = |of: &TypeUrl, target: &TypeUrl, name: &Name| -> Vec<Name> {
+            let all = cx.target.referrers(cx.config.references(), target, name);
+            let of_type = all.filter(|referrer| referrer.type_url() == of);
+            of_type.map(|referrer| referrer.name().clone()).collect()
+        };
+        let had = match cx.clusters() {
+            Some(_) => self.clusters.clone(),
+            None => Some(ResourceSet::empty()),
+        };
+        let mut clusters = Vec::new();
+        if let Some((had, to)) = had.zip(cx.target.set(cluster_url)) {
+            let diff = to.diff_from(&had);
+            clusters.extend(diff.upserts().iter().map(Resource::name).cloned());
+        }
+        if let Some((client, to)) = cx.endpoints().zip(cx.target.set(cx.endpoint_type)) {
+            for name in client.subscription().names().missing_in(to) {
+                clusters.extend(referrers(cluster_url, cx.endpoint_type, &name));
+            }
+        }
+        let of_cluster = |name| referrers(url, cluster_url, name);
+        clusters.iter().flat_map(of_cluster).collect()
+    }
+}

@@ -1,0 +1,156 @@
+//! Reconstructs the resources of a reconnecting client as a set, for comparison with the published one.
+//!
+//! A resource is pending in this set if the server does not know the client's version of it. The client keeps the resource
+//! until the server replaces or removes it, and its references are unknown.
+
+use alloc::vec::Vec;
+
+use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit};
+
+use super::context::Context;
+use super::{Claim, ClientState, History};
+use crate::response::version;
+
+/// By how many names a client may exceed the largest known set. Each unknown name costs a hash, and several lookups in each
+/// turn of a transition, and a client can invent names.
+pub(super) const MAX_SURPLUS: usize = 4096;
+
+/// The client's resources of a type, or `None` if they are unknown.
+///
+/// `new` returns the resources that are new to the client unless it has them already, even if it has not subscribed to them
+/// yet. Other resources to which it may subscribe later do not affect the transition.
+pub(super) fn reconstruct(
+    cx: &Context<'_>,
+    client: &dyn ClientState,
+    claim: &Claim,
+    history: History<'_>,
+    new: impl FnOnce() -> Vec<Name>,
+) -> Option<ResourceSet> {
+    let to = cx.target.set(client.url())?;
+    let earlier = history.view.history(client.url());
+    let known = || [to].into_iter().chain(&earlier);
+    if is_implausible(client, known().map(ResourceSet::len).max()?) {
+        return None;
+    }
+    let of_version = |text: &str| known().find_map(|set| set.of_version(version::of_set(text)));
+    let mut had = Reconstruction::new(client, to);
+    let by_name = cx.is_referrer(client.resource_type()) && !client.is_wildcard();
+    if by_name {
+        let routes = history.unacked.iter().find_map(|of| of.routes.as_ref());
+        had.permitted = routes.and_then(|version| of_version(version.as_str()));
+        for name in new().iter().filter(|name| !client.delivered().claims(name)) {
+            had.edit.remove(name);
+        }
+    }
+    match (claim, by_name) {
+        (Claim::Nothing | Claim::Versions, _) => had.add_claimed(&earlier),
+        (Claim::Version(text), true) => had.add_subscribed(&of_version(text).unwrap_or_default()),
+        (Claim::Unknown, true) => had.add_subscribed(&ResourceSet::empty()),
+        (Claim::Version(text), false) => return of_version(text),
+        (Claim::Unknown, false) => return None,
+    }
+    // Streams that start from the same publication share the differences and intermediate sets.
+    let had = had.edit.finish();
+    let same = known().find(|set| set.same_content(&had));
+    Some(same.cloned().unwrap_or(had))
+}
+
+/// The published set, with missing resources as pending if the client has them or is subscribed to them. The server does not
+/// report pending resources as removed.
+pub(super) fn without_removals(client: &dyn ClientState, to: &ResourceSet) -> ResourceSet {
+    let mut had = Reconstruction::new(client, to);
+    if !is_implausible(client, to.len()) {
+        let claimed = client.delivered().claimed_names();
+        let claimed = claimed.filter(|name| to.held(name).is_none());
+        for name in claimed.chain(&client.subscription().names().missing_in(to)) {
+            had.add(name, None);
+        }
+    }
+    had.edit.finish()
+}
+
+/// Whether the client lists so many more names than a set has that its resources count as unknown.
+fn is_implausible(client: &dyn ClientState, known: usize) -> bool {
+    let claimed = client.delivered().claimed_names().count();
+    claimed.max(client.subscription().len()) > known + MAX_SURPLUS
+}
+
+/// Edits the published set into the client's.
+struct Reconstruction<'a> {
+    client: &'a dyn ClientState,
+    to: &'a ResourceSet,
+    edit: ResourceSetEdit,
+    /// The set that the server permitted at the end of the previous stream, if it is known.
+    permitted: Option<ResourceSet>,
+}
+
+impl<'a> Reconstruction<'a> {
+    fn new(client: &'a dyn ClientState, to: &'a ResourceSet) -> Self {
+        Self {
+            client,
+            to,
+            edit: to.edit(),
+            permitted: None,
+        }
+    }
+
+    /// Follows the names and versions in the client's first request.
+    fn add_claimed(&mut self, earlier: &[ResourceSet]) {
+        let (delivered, subscription) = (self.client.delivered(), self.client.subscription());
+        // Resources of an unordered type have no references, so only their removal matters.
+        let has_references = !self.client.resource_type().unordered();
+        for (name, version) in delivered.unlike(self.to, subscription) {
+            if !has_references && self.to.entry(name).is_some() {
+                continue;
+            }
+            let Some(version) = version else {
+                self.edit.remove(name);
+                continue;
+            };
+            let sets = [self.to].into_iter().chain(earlier);
+            let mut known = sets.filter_map(|set| set.get(name));
+            self.add(name, known.find(|known| known.version() == version));
+        }
+        if has_references {
+            // A client lists neither removed resources nor the valid ones of a response that it NACKed, but may have them.
+            let names = subscription.names().iter();
+            for name in names.filter(|name| !delivered.claims(name)) {
+                self.add_unknown(name, None);
+            }
+        }
+    }
+
+    /// Follows the subscribed names of a client that last ACKed the set `acked`. Only resources that have not changed since
+    /// are known, for two reasons:
+    ///
+    /// - The client may have a resource that is missing in `acked`: for most types, a response does not delete the
+    ///   resources that it leaves out.
+    /// - The client may have unsubscribed from a resource in `acked` and subscribed to it again. The server must not send
+    ///   the old version in this case.
+    fn add_subscribed(&mut self, acked: &ResourceSet) {
+        for name in self.client.subscription().names().iter() {
+            let version = acked.held(name).map(Resource::version);
+            match self.to.held(name).filter(|r| Some(r.version()) == version) {
+                Some(unchanged) => self.add(name, Some(unchanged)),
+                None => self.add_unknown(name, acked.get(name)),
+            }
+        }
+    }
+
+    /// Adds a subscribed resource of which the client may have any version, or none. `acked` is the version that it ACKed. If
+    /// the client may lack the resource, the server sends the version that it permitted before, and delays only newer ones.
+    fn add_unknown(&mut self, name: &Name, acked: Option<&Resource>) {
+        let permitted = self.permitted.as_ref().and_then(|set| set.get(name));
+        // A newer version may refer to a cluster that the client has not received.
+        let permitted = permitted.filter(|r| acked.is_none_or(|acked| acked.same_content(r)));
+        self.add(name, permitted.cloned().as_ref());
+    }
+
+    /// Adds a resource, or else a pending entry unless the name is invalid.
+    fn add(&mut self, name: &Name, known: Option<&Resource>) {
+        let pending = || Resource::pending(self.client.url(), name).ok();
+        if let Some(entry) = known.cloned().or_else(pending) {
+            self.edit.upsert(entry);
+        }
+    }
+}

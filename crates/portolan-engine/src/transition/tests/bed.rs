@@ -1,0 +1,286 @@
+//! A planner with a client that the test controls.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan_core::{
+    Facts, Name, Publication, ReadyWhen, Reference, References, Resource, ResourceSet,
+    ResourceType, ResourceTypes, Snapshot, TypeUrl, View,
+};
+
+use crate::client::{Delivered, NackedBatches, ResponseNames};
+use crate::subscription::Subscription;
+use crate::transition::{Claim, ClientState, History, Planner, Status};
+use crate::{Event, Nonce, Scope, SessionConfig, Variant};
+
+/// Resources are words such as `r1>c1`: a name, and the names that it refers to. The first letter of a name is its type.
+#[derive(Debug)]
+struct Words;
+
+fn type_of(name: &str) -> TypeUrl {
+    match &name[..1] {
+        "c" => CLUSTER,
+        "e" => ENDPOINT,
+        "l" => LISTENER,
+        _ => ROUTE,
+    }
+}
+
+impl References for Words {
+    fn facts(&self, _: &TypeUrl, body: &Bytes) -> Facts {
+        let names = core::str::from_utf8(body).unwrap().split('>').skip(1);
+        let all: Vec<_> = names
+            .map(|to| Reference::new(type_of(to), to, ""))
+            .collect();
+        match all.is_empty() {
+            true => Facts::new(all, ReadyWhen::Sent),
+            false => Facts::new(all, ReadyWhen::ChildAcked),
+        }
+    }
+}
+
+fn snapshot(words: &str) -> Snapshot {
+    let mut builder = Snapshot::builder();
+    for word in words.split_whitespace() {
+        let name = word.split('>').next().unwrap();
+        builder
+            .insert(Resource::builder(type_of(name), name, word.to_string()))
+            .unwrap();
+    }
+    builder.build()
+}
+
+/// The earlier publications.
+#[derive(Debug)]
+struct Earlier(Vec<Snapshot>);
+
+impl View for Earlier {
+    fn load(&self) -> Option<Publication> {
+        None
+    }
+
+    fn history(&self, url: &TypeUrl) -> Vec<ResourceSet> {
+        self.0
+            .iter()
+            .filter_map(|of| of.set(url))
+            .cloned()
+            .collect()
+    }
+}
+
+struct Requested {
+    resource_type: ResourceType,
+    subscription: Subscription,
+    delivered: Delivered,
+    in_flight: BTreeMap<Nonce, BTreeSet<Name>>,
+    newest: Option<Nonce>,
+    nacked: NackedBatches,
+}
+
+impl ClientState for Requested {
+    fn resource_type(&self) -> &ResourceType {
+        &self.resource_type
+    }
+
+    fn subscription(&self) -> &Subscription {
+        &self.subscription
+    }
+
+    fn delivered(&self) -> &Delivered {
+        &self.delivered
+    }
+
+    fn status(&self, name: &Name, through: Option<Nonce>) -> Status {
+        let mut in_flight = self
+            .in_flight
+            .range(..=through.unwrap_or(Nonce::new(u64::MAX)));
+        match self.delivered.holds_name(name, &self.subscription) {
+            _ if self.nacked.contains(name) => Status::Nacked,
+            false => Status::Unsent,
+            true if in_flight.any(|(_, names)| names.contains(name)) => Status::InFlight,
+            true => Status::Acked,
+        }
+    }
+
+    fn newest_response(&self) -> Option<Nonce> {
+        self.newest
+    }
+
+    fn oldest_in_flight(&self) -> Option<Nonce> {
+        self.in_flight.keys().next().copied()
+    }
+
+    fn unreplaced(&self) -> &NackedBatches {
+        &self.nacked
+    }
+}
+
+pub(super) struct Bed {
+    pub(super) planner: Planner,
+    pub(super) events: Vec<Event>,
+    client: Vec<Requested>,
+    target: Snapshot,
+    earlier: Earlier,
+    now: Duration,
+    sent: u64,
+}
+
+impl Bed {
+    /// A stream without requests.
+    pub(super) fn new(words: &str) -> Self {
+        let config = SessionConfig::default().with_references(Arc::new(Words));
+        Self {
+            planner: Planner::new(&Arc::new(config), &Scope::Aggregated),
+            events: Vec::new(),
+            client: Vec::new(),
+            target: snapshot(words),
+            earlier: Earlier(Vec::new()),
+            now: Duration::ZERO,
+            sent: 0,
+        }
+    }
+
+    /// A client that has ACKed these resources, with the subscriptions of an Envoy.
+    pub(super) fn serving(words: &str) -> Self {
+        let mut bed = Self::new(words);
+        for names in ["c*", "e1 e2 e3", "l*", "r1 r2"] {
+            bed.request(names, "");
+        }
+        bed.turn();
+        bed.ack("c e l r");
+        bed
+    }
+
+    /// The first request for a type, by a delta client that has the resources `claimed`.
+    pub(super) fn request(&mut self, names: &str, claimed: &str) {
+        let (url, claimed) = (type_of(names), snapshot(claimed));
+        let claimed = claimed.set(&url).unwrap();
+        let name = |name: &str| {
+            if name.ends_with('*') {
+                "*".into()
+            } else {
+                name.to_string().into()
+            }
+        };
+        let names: Vec<Bytes> = names.split(' ').map(name).collect();
+        let mut subscription = Subscription::new(Variant::Delta);
+        subscription.apply_delta(&names, &[], false).unwrap();
+        let requested = Requested {
+            resource_type: ResourceTypes::well_known().get(url),
+            subscription,
+            delivered: Delivered::claimed(
+                claimed
+                    .iter()
+                    .map(|r| (r.name().clone(), r.version().clone())),
+            ),
+            in_flight: BTreeMap::new(),
+            newest: None,
+            nacked: NackedBatches::new(8),
+        };
+        let claim = if claimed.is_empty() {
+            Claim::Nothing
+        } else {
+            Claim::Versions
+        };
+        self.planner.add_type(&requested, claim);
+        self.client.push(requested);
+        self.client.sort_by_key(|of| of.resource_type.rank());
+    }
+
+    pub(super) fn publish(&mut self, words: &str) -> String {
+        self.earlier
+            .0
+            .push(core::mem::replace(&mut self.target, snapshot(words)));
+        self.turn()
+    }
+
+    /// ACKs all responses of the types with these letters.
+    pub(super) fn ack(&mut self, types: &str) -> String {
+        for letter in types.split(' ') {
+            self.requested(letter).in_flight.clear();
+        }
+        self.turn()
+    }
+
+    /// NACKs the oldest response of a type.
+    pub(super) fn nack(&mut self, letter: &str) -> String {
+        let requested = self.requested(letter);
+        let (_, names) = requested.in_flight.pop_first().unwrap();
+        requested
+            .nacked
+            .add(ResponseNames::Names(names.into_iter().collect()));
+        self.turn()
+    }
+
+    /// Waits for the next deadline, which must be in so many seconds.
+    #[track_caller]
+    pub(super) fn wait(&mut self, seconds: f64) -> String {
+        assert!(!self.planner.expire(self.now));
+        self.now += Duration::from_secs_f64(seconds);
+        assert_eq!(self.planner.deadline(), Some(self.now));
+        assert!(self.planner.expire(self.now));
+        self.turn()
+    }
+
+    /// Lets time pass without a deadline.
+    pub(super) fn pass(&mut self, seconds: u64) {
+        self.now += Duration::from_secs(seconds);
+    }
+
+    /// Sends the permitted resources, and returns them. `?` marks those that the client keeps in an unknown version.
+    pub(super) fn turn(&mut self) -> String {
+        let history = History {
+            view: &self.earlier,
+            unacked: &[],
+        };
+        let mut permitted = self.target.clone();
+        if let Some(plan) = self
+            .planner
+            .plan(&self.client, &self.target, history, self.now)
+        {
+            self.events.extend(plan.events);
+            permitted = plan.permitted;
+        }
+        for of in &mut self.client {
+            let set = permitted.set(of.resource_type.url()).unwrap();
+            let names: BTreeSet<_> = of.delivered.diff_to(set).names().cloned().collect();
+            of.delivered.update(set);
+            if !names.is_empty() {
+                self.sent += 1;
+                of.newest = Some(Nonce::new(self.sent));
+                of.nacked
+                    .sent_again(&ResponseNames::Names(names.iter().cloned().collect()));
+                of.in_flight.insert(Nonce::new(self.sent), names);
+            }
+        }
+        if self
+            .planner
+            .end_turn(&self.client, &permitted, false, self.now)
+        {
+            return self.turn();
+        }
+        let mut words = Vec::new();
+        for (_, set) in permitted.sets() {
+            words.extend(
+                set.iter()
+                    .map(|r| String::from_utf8(r.body().into()).unwrap()),
+            );
+            words.extend(set.pending().map(|name| format!("{name}?")));
+        }
+        words.sort_unstable();
+        words.join(" ")
+    }
+
+    fn requested(&mut self, letter: &str) -> &mut Requested {
+        let mut types = self.client.iter_mut();
+        types
+            .find(|of| *of.resource_type.url() == type_of(letter))
+            .unwrap()
+    }
+}

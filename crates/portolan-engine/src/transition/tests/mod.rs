@@ -1,0 +1,97 @@
+//! The planner without a session. Each step returns the permitted resources.
+
+mod bed;
+
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+
+use portolan_core::well_known::ROUTE;
+
+use self::bed::Bed;
+use super::resumed_resources::MAX_SURPLUS;
+use crate::Event;
+
+#[test]
+fn a_route_follows_its_new_cluster_and_precedes_the_removal_of_the_old_one() {
+    let mut bed = Bed::serving("c1>e1 e1 r1>c1");
+    assert_eq!(bed.publish("c2>e2 e2 r1>c2"), "c1>e1 c2>e2 e1 e2 r1>c1");
+    assert_eq!(bed.ack("e"), "c1>e1 c2>e2 e1 e2 r1>c2");
+    assert_eq!(bed.ack("r"), "c1>e1 c2>e2 e1 e2 r1>c2");
+    assert_eq!(bed.wait(5.0), "c2>e2 e2 r1>c2");
+    assert!(!bed.planner.is_delaying());
+}
+
+#[test]
+fn a_static_cluster_delays_its_route_only_for_a_possible_nack() {
+    let mut bed = Bed::serving("c1 r1>c1");
+    assert_eq!(bed.publish("c2 r1>c2"), "c1 c2 r1>c1");
+    assert_eq!(bed.wait(0.5), "c1 c2 r1>c2");
+    assert_eq!(bed.wait(60.0), "c2 r1>c2");
+}
+
+#[test]
+fn a_cluster_that_never_warms_delays_by_the_full_time_once() {
+    let mut bed = Bed::serving("r1");
+    assert_eq!(bed.publish("c1>e1 r1>c1"), "c1>e1 r1");
+    assert_eq!(bed.wait(20.0), "c1>e1 r1>c1");
+    let ended = Event::UpdateDelayEnded {
+        type_url: ROUTE,
+        name: "r1".into(),
+        waited: Duration::from_secs(20),
+        ready: false,
+    };
+    assert_eq!(bed.events.last(), Some(&ended));
+    bed.publish("c1>e1 r1>c1 r2>c1");
+    assert_eq!(bed.wait(5.0), "c1>e1 r1>c1 r2>c1");
+}
+
+#[test]
+fn a_listener_shares_the_time_limit_of_its_delayed_routes() {
+    let mut bed = Bed::serving("l1");
+    bed.publish("c1>e1 l1 r3>c1");
+    bed.pass(15);
+    assert_eq!(bed.publish("c1>e1 l1>r3 r3>c1"), "c1>e1 l1");
+    assert_eq!(bed.wait(5.0), "c1>e1 l1>r3 r3>c1");
+}
+
+#[test]
+fn a_nack_delays_without_a_time_limit() {
+    let mut bed = Bed::serving("c1 r1>c1");
+    bed.publish("c2 r1>c2");
+    assert_eq!(bed.nack("c"), "c1 c2 r1>c1");
+    assert_eq!(bed.planner.deadline(), None);
+    bed.publish("c3 r1>c3");
+    bed.ack("c");
+    bed.nack("r");
+    assert_eq!(bed.wait(5.0), "c1 c3 r1>c3", "no route referred to c2");
+    assert_eq!(bed.planner.deadline(), None);
+}
+
+#[test]
+fn a_replaced_listener_keeps_its_clusters_and_routes_while_it_drains() {
+    let mut bed = Bed::serving("c1 c2 l1>c1>r1 r1>c2");
+    bed.publish("l1");
+    assert_eq!(bed.ack("l"), "c1 c2 l1 r1>c2");
+    assert_eq!(bed.wait(605.0), "c2 l1 r1>c2");
+    assert_eq!(bed.wait(20.0), "c2 l1");
+}
+
+#[test]
+fn a_reconnecting_client_continues_from_its_versions() {
+    let mut bed = Bed::new("c1 r1>c1");
+    bed.publish("c2>e2 r1>c2");
+    bed.request("c*", "c1 c9");
+    bed.request("r1", "r1>c1");
+    assert_eq!(bed.turn(), "c1 c2>e2 c9? r1>c1");
+}
+
+#[test]
+fn a_client_that_claims_far_more_names_than_exist_counts_as_unknown() {
+    for (claims, is_kept) in [(MAX_SURPLUS + 2, true), (MAX_SURPLUS + 3, false)] {
+        let mut bed = Bed::new("c0 c1");
+        let claimed: String = (0..claims).map(|i| format!("c{i} ")).collect();
+        bed.request("c*", &claimed);
+        assert_eq!(bed.turn() != "c0 c1", is_kept);
+    }
+}

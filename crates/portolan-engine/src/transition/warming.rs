@@ -1,0 +1,88 @@
+//! Determines from the client's ACKs whether a cluster is warming or active.
+
+use alloc::collections::BTreeMap;
+
+use portolan_core::{Name, ReadyWhen, Resource};
+
+use super::context::Context;
+use super::times::Limit;
+use super::{ClientState, Status};
+use crate::Nonce;
+
+/// The clusters that delayed resources wait for.
+#[derive(Debug, Default)]
+pub(super) struct Warming {
+    /// The response by which each cluster and its endpoints had been sent. ACKs up to this response are sufficient, so that
+    /// frequent changes of endpoints do not extend the delay.
+    sent_by: BTreeMap<Name, Nonce>,
+    /// The newest response with clusters at the last plan.
+    planned: Option<Nonce>,
+    /// The newest response with clusters when a delay reached its limit. Until the client answers this response, other
+    /// delays are short.
+    timed_out: Option<Nonce>,
+}
+
+impl Warming {
+    /// Starts a plan.
+    pub(super) fn begin(&mut self, cx: &Context<'_>) {
+        let clusters = cx.clusters();
+        self.planned = clusters.and_then(ClientState::newest_response);
+        let is_in_flight = |sent: &Nonce| clusters.is_some_and(|of| of.is_in_flight(*sent));
+        self.timed_out = self.timed_out.filter(is_in_flight);
+    }
+
+    /// Ends a plan in which resources waited for these clusters.
+    pub(super) fn end(&mut self, cx: &Context<'_>, mut awaited: BTreeMap<Name, Status>) {
+        awaited.retain(|_, status| *status == Status::InFlight);
+        self.sent_by.retain(|name, _| awaited.contains_key(name));
+        let newest = cx.newest_response();
+        for name in awaited.into_keys() {
+            self.sent_by.entry(name).or_insert(newest);
+        }
+    }
+
+    /// Notes that a delay reached its limit.
+    pub(super) fn time_out(&mut self) {
+        self.timed_out = self.planned;
+    }
+
+    /// Whether clusters were sent after the last plan. Some clusters are active as soon as they are sent.
+    pub(super) fn is_outdated(&self, cx: &Context<'_>) -> bool {
+        cx.clusters().and_then(ClientState::newest_response) > self.planned
+    }
+
+    /// The status of a cluster together with its endpoints. The cluster is active if it is [`Status::Acked`].
+    ///
+    /// The server re-sends endpoints after their cluster changed, so their ACK proves that the client has the cluster.
+    pub(super) fn status(&self, cx: &Context<'_>, cluster: &Resource, resumes: bool) -> Status {
+        let (facts, through) = (cx.facts(cluster), self.sent_by.get(cluster.name()).copied());
+        let own = cx.clusters().map(|of| of.status(cluster.name(), through));
+        let client = cx.endpoints();
+        let of_endpoints = |name| match client {
+            // Only the NACK of the cluster itself removes the time limit.
+            Some(client) => client.status(name, through).max(Status::Unsent),
+            // The endpoints of a reconnecting client are unknown until it requests them.
+            None if resumes => Status::Unsent,
+            None => Status::Acked,
+        };
+        let names = facts.references_to(cx.endpoint_type);
+        let endpoints = names.map(of_endpoints).min().unwrap_or(Status::Acked);
+        let endpoints_suffice = client.is_some() && facts.ready_when() == ReadyWhen::ChildAcked;
+        match own {
+            // While other clusters are warming, the client does not ACK this one, but it can NACK it. A client that
+            // reconnects in the meantime requests the endpoints of its clusters, but no clusters.
+            None | Some(Status::InFlight) if endpoints_suffice => endpoints,
+            None => Status::Unsent,
+            Some(own) => own.min(endpoints),
+        }
+    }
+
+    /// The time limit of a delay because of a cluster with this status.
+    pub(super) fn limit(&self, cx: &Context<'_>, cluster: &Resource, status: Status) -> Limit {
+        match (status, cx.facts(cluster).ready_when(), self.timed_out) {
+            (Status::InFlight, ReadyWhen::Sent, _) => Limit::Nack,
+            (.., Some(_)) => Limit::Short,
+            (.., None) => Limit::Full,
+        }
+    }
+}
