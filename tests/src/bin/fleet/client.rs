@@ -1,5 +1,6 @@
 use std::net::SocketAddr;
 
+use portolan::core::TypeUrl;
 use portolan::core::well_known::{CLUSTER, LISTENER};
 use portolan::types::envoy::service::discovery::v3::{
     DeltaDiscoveryRequest, DeltaDiscoveryResponse,
@@ -7,7 +8,7 @@ use portolan::types::envoy::service::discovery::v3::{
 use portolan::types::google::rpc;
 use portolan_tests::{Delta, TestError};
 use tonic::Code;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 /// The start of the names of clusters that clients NACK.
 pub(crate) const INVALID: &str = "invalid";
@@ -15,33 +16,36 @@ pub(crate) const INVALID: &str = "invalid";
 const SLOW: &str = "slow";
 /// The number of nodes that share a connection.
 const PER_CONNECTION: usize = 50;
+const TYPES: [TypeUrl; 2] = [CLUSTER, LISTENER];
 
-/// Connects these nodes. Their streams remain open until the program ends.
+/// Connects these nodes, and waits until each has received a response. Their groups are then published, so that a later
+/// change is a publication of its own. The streams remain open until the program ends.
 pub(crate) async fn connect(server: SocketAddr, nodes: &[String]) -> Result<(), TestError> {
     for nodes in nodes.chunks(PER_CONNECTION) {
-        let channel = Endpoint::from_shared(format!("http://{server}"))?
-            .connect()
-            .await?;
+        let endpoint = Endpoint::from_shared(format!("http://{server}"))?;
+        let channel = endpoint.connect().await?;
         for node in nodes {
-            let stream = open(channel.clone(), node).await?;
+            let mut stream = Delta::open(channel.clone(), node, &TYPES).await?;
+            let first = stream.next().await?;
+            answer(&stream, &first);
             tokio::spawn(follow(stream));
         }
     }
     Ok(())
 }
 
-async fn open(channel: Channel, node: &str) -> Result<Delta, tonic::Status> {
-    Delta::open(channel, node, &[CLUSTER, LISTENER]).await
-}
-
 async fn follow(mut stream: Delta) {
     while let Ok(Some(response)) = stream.responses.message().await {
-        let mut names = response.resources.iter().map(|resource| &resource.name);
-        if let Some(name) = names.clone().find(|name| name.starts_with(INVALID)) {
-            nack(&stream, &response, name);
-        } else if !names.any(|name| name.starts_with(SLOW)) {
-            stream.ack(&response);
-        }
+        answer(&stream, &response);
+    }
+}
+
+fn answer(stream: &Delta, response: &DeltaDiscoveryResponse) {
+    let mut names = response.resources.iter().map(|resource| &resource.name);
+    if let Some(name) = names.clone().find(|name| name.starts_with(INVALID)) {
+        nack(stream, response, name);
+    } else if !names.any(|name| name.starts_with(SLOW)) {
+        stream.ack(response);
     }
 }
 
