@@ -38,13 +38,12 @@ impl<K: GroupKey> Default for ChangeTimes<K> {
 }
 
 impl<K: GroupKey> ChangeTimes<K> {
-    fn record(&self, changed: Instant, rejecting: bool) {
-        let histograms = self.histograms.get_or_init(|| {
+    fn histograms(&self) -> &[Histogram; 2] {
+        self.histograms.get_or_init(|| {
             let about = "from a change of the model until the last ACK or NACK on a stream";
             describe_histogram!(NAME, Unit::Seconds, about);
             ["accepted", "rejecting"].map(|outcome| histogram!(NAME, "outcome" => outcome))
-        });
-        histograms[usize::from(rejecting)].record(changed.elapsed());
+        })
     }
 }
 
@@ -66,6 +65,8 @@ impl<K: GroupKey> PublishObserver<K> for ChangeTimes<K> {
 
 impl<K: GroupKey> DeliverySink<K> for ChangeTimes<K> {
     fn opened(&self, group: &K, view: ViewId, _: &Node) {
+        // A rate in Prometheus only includes the first change if the series exist before it.
+        self.histograms();
         let mut group = self.groups.entry(group.clone()).or_default();
         group.settled.insert(view, None);
     }
@@ -83,7 +84,7 @@ impl<K: GroupKey> DeliverySink<K> for ChangeTimes<K> {
         let changed = first.map(|(_, changed)| *changed);
         drop(group);
         if let Some(changed) = changed {
-            self.record(changed, settlement.is_rejecting());
+            self.histograms()[usize::from(settlement.is_rejecting())].record(changed.elapsed());
         }
     }
 

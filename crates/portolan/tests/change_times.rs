@@ -58,6 +58,10 @@ async fn a_change_is_measured_until_its_ack_and_a_reconnect_is_not() {
             timeout(Duration::from_secs(1), responses.message())
         );
 
+        let exists = metrics
+            .render()
+            .contains("portolan_change_to_settled_seconds_count");
+        assert!(exists, "a rate needs a sample from before the first change");
         plane.publish(change).await.unwrap();
         let second = responses.message().await.unwrap().unwrap();
         advance(Duration::from_secs(7)).await;
