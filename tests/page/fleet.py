@@ -13,7 +13,7 @@ class Fleet:
         self.process = subprocess.Popen(
             program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
-        self.address = self.process.stdout.readline().strip()
+        self.address, self.xds, self.metrics = self.process.stdout.readline().split()
 
     @property
     def port(self) -> int:
@@ -26,6 +26,10 @@ class Fleet:
     def connect(self, *nodes: str) -> None:
         """Connects nodes. The group of a node is its id up to the last `-`."""
         self._send("connect", *nodes)
+
+    def add_replica(self, name: str, other: "Fleet") -> None:
+        """Adds the nodes of another control plane to the page."""
+        self._send("replica", name, other.address)
 
     def _send(self, *command: str) -> None:
         print(json.dumps(command), file=self.process.stdin, flush=True)

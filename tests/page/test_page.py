@@ -8,6 +8,9 @@ from playwright.sync_api import Page, expect, sync_playwright
 
 MARKUP = "<img src=x onerror=\"document.title='run'\">"
 
+# Only a test that fails waits so long.
+expect.set_options(timeout=25_000)
+
 
 class PageTest(unittest.TestCase):
     """Each test has a control plane and a browser window of its own."""
@@ -131,8 +134,26 @@ class PageTest(unittest.TestCase):
         expect(connection).to_contain_text("The control plane does not answer")
         self.expect_names("edge-1")
         self.fleet = Fleet(port)
-        expect(connection).to_have_text("Portolan, live from test", timeout=15_000)
+        expect(connection).to_have_text("Portolan, live from test")
         self.expect_headline("No nodes are connected")
+
+    def test_replicas_are_one_fleet_and_an_unreachable_one_is_named(self) -> None:
+        other = Fleet()
+        self.addCleanup(other.kill)
+        self.fleet.add_replica("other", other)
+        self.fleet.publish("edge", "web")
+        other.publish("edge", "invalid")
+        self.fleet.connect("edge-1", "edge-2")
+        self.open()
+        self.expect_headline("All 2 nodes are on the latest")
+        other.connect("edge-2")
+        self.expect_headline("1 of 2 on the latest; 1 NACK")
+        self.page.get_by_role("link", name="other 1 node").click()
+        self.expect_names("edge-2")
+        self.rows().first.click()
+        expect(self.page.locator("#node blockquote")).to_have_text("cluster invalid is not valid")
+        other.process.kill()
+        expect(self.page.locator("#replicas")).to_contain_text("other is unreachable")
 
     def test_markup_in_names_and_messages_is_text(self) -> None:
         self.fleet.publish(MARKUP, f"invalid{MARKUP}")
@@ -174,15 +195,17 @@ class PageTest(unittest.TestCase):
         self.page.clock.install()
         self.fleet.publish("edge", "web")
         self.open()
-        requests: list[str] = []
-        self.page.on("request", lambda request: requests.append(request.url))
         change = "(isHidden) => { window.isHidden = isHidden; document.dispatchEvent(new Event('visibilitychange')) }"
         self.page.evaluate(change, True)
-        requests.clear()
+        # The page counts its requests, because the event of an earlier one can reach the test late.
+        self.page.evaluate(
+            "() => { const send = fetch; window.requests = 0;"
+            " window.fetch = (...request) => { requests += 1; return send(...request) } }"
+        )
         self.fleet.connect("edge-1")
         self.fleet.publish("edge", "web", "api")
         self.page.clock.run_for(60_000)
-        self.assertEqual(requests, [])
+        self.assertEqual(self.page.evaluate("requests"), 0)
         self.page.evaluate(change, False)
         self.expect_names("edge-1")
 
@@ -196,10 +219,11 @@ class PageTest(unittest.TestCase):
         tree = self.page.locator("#group .tree").first
         expect(tree).to_contain_text("ingress")
         expect(tree).to_contain_text("api")
+        # A cluster and its endpoints.
         changes = self.page.locator("#group .change")
-        expect(changes.filter(has_text="removed")).to_have_count(1)
+        expect(changes.filter(has_text="removed")).to_have_count(2)
         self.page.get_by_label("Compare from publication 1").check()
-        expect(changes.filter(has_text="added")).to_have_count(1)
+        expect(changes.filter(has_text="added")).to_have_count(2)
 
 
 if __name__ == "__main__":

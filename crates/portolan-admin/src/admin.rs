@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::header;
@@ -16,6 +16,7 @@ use tonic::service::Routes;
 
 use crate::fleet::{self, Fleet};
 use crate::groups::{self, GroupStore, Groups};
+use crate::replica::{Replica, Replicas};
 use crate::reply::Problem;
 use crate::{client_status, compare, config_dump, node, page};
 
@@ -39,6 +40,7 @@ use crate::{client_status, compare, config_dump, node, page};
 pub struct Admin {
     xds: XdsServer,
     replica: Option<Arc<str>>,
+    replicas: Replicas,
     groups: Option<Arc<dyn GroupStore>>,
 }
 
@@ -48,6 +50,7 @@ impl Admin {
         Self {
             xds: xds.clone(),
             replica: None,
+            replicas: Replicas(Arc::new(Vec::new)),
             groups: None,
         }
     }
@@ -67,6 +70,31 @@ impl Admin {
         self
     }
 
+    /// Adds the nodes of other replicas to the page, the JSON and CSDS. Default: only the nodes of this server.
+    ///
+    /// Requests call `replicas`, so the list can change. The function must not block. The replica with the
+    /// [name of this one](Self::with_replica) is skipped, so all replicas can use the same list. A node that moved counts
+    /// once, and responses name unreachable replicas. Groups and their publications are always those of this replica.
+    ///
+    /// ```
+    /// use portolan_admin::{Admin, Replica};
+    ///
+    /// fn with_all_nodes(admin: Admin) -> Result<Admin, tonic::transport::Error> {
+    ///     let replicas = vec![
+    ///         Replica::new("xds-0", "http://xds-0.xds:18001")?,
+    ///         Replica::new("xds-1", "http://xds-1.xds:18001")?,
+    ///     ];
+    ///     Ok(admin.with_replica("xds-0").with_replicas(move || replicas.clone()))
+    /// }
+    /// ```
+    pub fn with_replicas(
+        mut self,
+        replicas: impl Fn() -> Vec<Replica> + Send + Sync + 'static,
+    ) -> Self {
+        self.replicas = Replicas(Arc::new(replicas));
+        self
+    }
+
     /// The routes, for an axum or tonic server of your own. Their paths are `/`, and those below `/page` and
     /// `/api/v1`. To serve them below another path, use [`Router::nest`].
     ///
@@ -80,19 +108,21 @@ impl Admin {
     /// }
     /// ```
     pub fn routes(&self) -> Router {
-        let fleet = Arc::new(Fleet::new(self.xds.clone(), self.replica.clone()));
-        let fleet = Router::new()
+        let (name, replicas) = (self.replica.clone(), self.replicas.clone());
+        let fleet = Arc::new(Fleet::new(self.xds.clone(), name, replicas));
+        let list = Router::new()
             .route("/api/v1/fleet", get(fleet::get))
-            .with_state(fleet);
+            .with_state(Arc::clone(&fleet));
         let nodes = Router::new()
             .route("/api/v1/nodes/{id}", get(node::get))
             .route("/api/v1/nodes/{id}/compare", post(compare::post))
             .route("/config_dump", get(config_dump::get))
+            .route_layer(from_fn_with_state(Arc::clone(&fleet), fleet::forward))
             .with_state(self.xds.clone());
-        let client_status = Routes::new(client_status::service(&self.xds));
+        let client_status = Routes::new(client_status::service(fleet));
         // Without tonic's fallback, your own server answers unknown paths.
         let client_status = client_status.into_axum_router().reset_fallback();
-        let routes = page::routes().merge(fleet).merge(nodes);
+        let routes = page::routes().merge(list).merge(nodes);
         let routes = routes.merge(client_status);
         match &self.groups {
             Some(store) => routes.merge(self.group_routes(store)),
@@ -119,13 +149,14 @@ impl Admin {
         self.serve(listener).await
     }
 
-    /// Serves on a listener, until the future is dropped. On a loopback address, it denies requests like
+    /// Serves the routes and gRPC reflection on a listener, until the future is dropped. On a loopback address, it denies requests like
     /// [`serve_locally`](Self::serve_locally).
     ///
     /// # Errors
     /// Returns the error of the operating system if the listener has no address.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
-        let mut routes = self.routes();
+        // A server of the user can have its own reflection service, so `routes` has none.
+        let mut routes = self.routes().merge(client_status::reflection());
         if listener.local_addr()?.ip().is_loopback() {
             routes = routes.layer(from_fn(only_local));
         }

@@ -1,8 +1,12 @@
 //! The client status discovery service (CSDS): the resources of all nodes, for tools that speak gRPC.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use axum::Router;
+use futures_util::future::{join, join_all};
 use futures_util::{Stream, stream};
 use portolan_core::{Node, TypeUrl};
 use portolan_files::Printer;
@@ -14,14 +18,18 @@ use portolan_types::envoy::config::core::v3 as core;
 use portolan_types::envoy::config::core::v3::node::UserAgentVersionType;
 use portolan_types::envoy::service::status::v3::client_config::GenericXdsConfig;
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_server::{
-    ClientStatusDiscoveryService, ClientStatusDiscoveryServiceServer,
+    ClientStatusDiscoveryService, ClientStatusDiscoveryServiceServer, SERVICE_NAME,
 };
 use portolan_types::envoy::service::status::v3::{
     ClientConfig, ClientStatusRequest, ClientStatusResponse, ConfigStatus,
 };
 use portolan_types::envoy::r#type::matcher::v3::{NodeMatcher, string_matcher::MatchPattern};
 use tokio::time::{Instant, timeout_at};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::service::Routes;
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use crate::fleet::Fleet;
+use crate::replica::{Replica, Scope};
 
 /// How long a request can take.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -30,11 +38,21 @@ const MAX_BYTES: usize = 64 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct ClientStatus {
-    xds: XdsServer,
+    fleet: Arc<Fleet>,
 }
 
-pub(crate) fn service(xds: &XdsServer) -> ClientStatusDiscoveryServiceServer<ClientStatus> {
-    ClientStatusDiscoveryServiceServer::new(ClientStatus { xds: xds.clone() })
+pub(crate) fn service(fleet: Arc<Fleet>) -> ClientStatusDiscoveryServiceServer<ClientStatus> {
+    ClientStatusDiscoveryServiceServer::new(ClientStatus { fleet })
+}
+
+/// The gRPC reflection service for CSDS. Tools such as grpcurl need its schema to print resources.
+pub(crate) fn reflection() -> Router {
+    let reflection = tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(portolan_types::FILE_DESCRIPTOR_SET)
+        .with_service_name(SERVICE_NAME)
+        .build_v1();
+    let reflection = reflection.expect("the schema of the generated messages is valid");
+    Routes::new(reflection).into_axum_router().reset_fallback()
 }
 
 type Responses = dyn Stream<Item = Result<ClientStatusResponse, Status>> + Send;
@@ -47,13 +65,14 @@ impl ClientStatusDiscoveryService for ClientStatus {
         &self,
         request: Request<Streaming<ClientStatusRequest>>,
     ) -> Result<Response<Self::StreamClientStatusStream>, Status> {
-        let start = (request.into_inner(), self.xds.clone());
-        let responses = stream::try_unfold(start, |(mut requests, xds)| async {
+        let scope = Scope::of(request.metadata().as_ref());
+        let start = (request.into_inner(), Arc::clone(&self.fleet));
+        let responses = stream::try_unfold(start, move |(mut requests, fleet)| async move {
             let Some(request) = requests.message().await? else {
                 return Ok(None);
             };
-            let response = answer(&xds, request).await?;
-            Ok(Some((response, (requests, xds))))
+            let response = answer(&fleet, scope, request).await?;
+            Ok(Some((response, (requests, fleet))))
         });
         Ok(Response::new(Box::pin(responses)))
     }
@@ -62,17 +81,57 @@ impl ClientStatusDiscoveryService for ClientStatus {
         &self,
         request: Request<ClientStatusRequest>,
     ) -> Result<Response<ClientStatusResponse>, Status> {
-        let response = answer(&self.xds, request.into_inner()).await;
+        let scope = Scope::of(request.metadata().as_ref());
+        let response = answer(&self.fleet, scope, request.into_inner()).await;
         response.map(Response::new)
     }
 }
 
 async fn answer(
-    xds: &XdsServer,
+    fleet: &Fleet,
+    scope: Scope,
     request: ClientStatusRequest,
 ) -> Result<ClientStatusResponse, Status> {
-    let matchers = request.node_matchers;
-    matchers.iter().try_for_each(check)?;
+    request.node_matchers.iter().try_for_each(check)?;
+    let own = own_nodes(&fleet.xds, &request).await?;
+    let others = fleet.others(scope);
+    if others.is_empty() {
+        return Ok(ClientStatusResponse { config: own });
+    }
+    let answers = others
+        .iter()
+        .map(|replica| replica.client_status(request.clone()));
+    let (answers, reading) = join(join_all(answers), fleet.reading(scope)).await;
+    let by_id = |config: ClientConfig| (config.client_scope.clone(), config);
+    let mut nodes: BTreeMap<_, _> = own.into_iter().map(by_id).collect();
+    let mut unreachable = Vec::new();
+    for (replica, answer) in others.iter().zip(answers) {
+        match answer {
+            Ok(configs) => {
+                for (id, config) in configs.into_iter().map(by_id) {
+                    let current = reading.replica_of(&id).map(Replica::name);
+                    if current == Some(replica.name()) || !nodes.contains_key(&id) {
+                        nodes.insert(id, config);
+                    }
+                }
+            }
+            Err(status) if status.code() == Code::ResourceExhausted => return Err(status),
+            // The response has no field for errors, and metadata cannot accompany each response of a stream.
+            Err(status) => unreachable.push(ClientConfig {
+                client_scope: replica.unreachable(status.message()),
+                ..ClientConfig::default()
+            }),
+        }
+    }
+    let config = nodes.into_values().chain(unreachable).collect();
+    Ok(ClientStatusResponse { config })
+}
+
+async fn own_nodes(
+    xds: &XdsServer,
+    request: &ClientStatusRequest,
+) -> Result<Vec<ClientConfig>, Status> {
+    let matchers = &request.node_matchers;
     let with_contents = !request.exclude_resource_contents;
     let is_meant = |node: &NodeStatus| {
         matchers.is_empty() || matchers.iter().any(|matcher| matches(matcher, node.id()))
@@ -98,7 +157,7 @@ async fn answer(
             ..ClientConfig::default()
         });
     }
-    Ok(ClientStatusResponse { config })
+    Ok(config)
 }
 
 /// Whether the server can evaluate the matcher. A matcher that it ignored would return other nodes than requested.

@@ -18,6 +18,21 @@
 //! Names are in snake case, and times in UTC as in RFC 3339. An error has a status of 400 or above and the body
 //! `{"error": "…"}`.
 //!
+//! # Nodes
+//!
+//! `/api/v1/fleet` has a `summary` with the number of nodes in each state. It lists the 10,000 most urgent `nodes`, and counts
+//! the others as `omitted`.
+//!
+//! | field of a node | meaning |
+//! |---|---|
+//! | `id`, `cluster`, `client` | the id, cluster and user agent that the node sent |
+//! | `group` | its node group |
+//! | `state`, `since`, `reason` | its [state](#states), the start of this state, and the reason unless it is `latest` |
+//! | `types`, `late` | the number of subscribed types, and the types that are not on the latest version, if any |
+//! | `publication` | the newest publication of this replica that the node ACKed, or `null` |
+//! | `connected_at` | the start of its oldest stream |
+//! | `replica` | the [replica](#replicas) of the node, unless it is this one |
+//!
 //! # States
 //!
 //! | state | meaning |
@@ -32,7 +47,15 @@
 //! To wait for a change, send the `ETag` of `/api/v1/fleet` as `If-None-Match` with the parameter `wait`, in seconds. The
 //! server answers as soon as the fleet differs, at the latest after 25 seconds, and with status 304 if it does not. It
 //! reads the status at most once per second, regardless of the number of requests.
-
+//!
+//! # Replicas
+//!
+//! With [`Admin::with_replicas`], each replica shows the whole fleet, and forwards requests about a node to the replica of
+//! this node. The header `portolan-scope: replica` limits a request to the replica that receives it.
+//!
+//! In `/api/v1/fleet`, `other_replicas` has the `name` and the number of `nodes` of each other replica, and an `error` if it
+//! is unreachable. A CSDS response ends with an entry for each unreachable replica. This entry has no `node`, and its
+//! `client_scope` is `replica NAME is unreachable: REASON`.
 //!
 //! # Comparison
 //!
@@ -56,9 +79,11 @@ mod names;
 mod node;
 mod page;
 mod query;
+mod replica;
 mod reply;
 mod secret;
 mod time;
 mod verdict;
 
 pub use crate::admin::Admin;
+pub use crate::replica::Replica;

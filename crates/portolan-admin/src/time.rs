@@ -1,27 +1,30 @@
-use std::time::SystemTime;
+use std::fmt::Display;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use portolan_types::prost_types::Timestamp;
-use serde::Serializer;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serializer};
 
 /// Writes a time in UTC with milliseconds, as in RFC 3339.
 pub(crate) fn serialize<S: Serializer>(time: &SystemTime, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(&text(*time))
+    to.collect_str(&display(*time))
+}
+
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<SystemTime, D::Error> {
+    humantime::parse_rfc3339(&String::deserialize(from)?).map_err(D::Error::custom)
 }
 
 pub(crate) fn text(time: SystemTime) -> String {
-    let mut time = Timestamp::from(time);
-    time.nanos -= time.nanos % 1_000_000;
-    let text = time.to_string();
-    match text.strip_suffix('Z') {
-        Some(whole) if time.nanos == 0 => format!("{whole}.000Z"),
-        _ => text,
-    }
+    display(time).to_string()
+}
+
+fn display(time: SystemTime) -> impl Display {
+    // The format ends with the year 9999, but a certificate can contain any time.
+    let last = UNIX_EPOCH + Duration::from_secs(253_402_300_799);
+    humantime::format_rfc3339_millis(time.clamp(UNIX_EPOCH, last))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, UNIX_EPOCH};
-
     use super::*;
 
     #[test]

@@ -4,10 +4,10 @@ use std::time::SystemTime;
 
 use portolan_core::ResourceTypes;
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// Ordered by urgency.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum State {
     /// The client ACKed everything.
@@ -21,7 +21,7 @@ pub(crate) enum State {
 }
 
 /// A state with its beginning and its reason.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Verdict {
     pub(crate) state: State,
     #[serde(with = "crate::time")]
@@ -93,21 +93,26 @@ impl Verdict {
     }
 
     pub(crate) fn of_type(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Self {
-        let resource_type = types.get(ty.type_url().as_str());
-        let name = resource_type.short_name();
+        let resource_type = || types.get(ty.type_url().as_str());
         if let Some(rejection) = ty.rejection() {
             return Self {
                 state: State::Nacking,
                 since: rejection.since(),
-                reason: Some(format!("{name} NACK: {}", rejection.message())),
+                reason: Some(format!(
+                    "{} NACK: {}",
+                    resource_type().short_name(),
+                    rejection.message()
+                )),
             };
         }
         if let Some(sent) = ty.sent().filter(|_| ty.is_pending()) {
             // Without the version, nodes that wait for the same update have the same reason.
-            return Self::behind(sent.at(), format!("waits for the ACK of {name}"));
+            let reason = ["waits for the ACK of ", resource_type().short_name()].concat();
+            return Self::behind(sent.at(), reason);
         }
         if let Some(delayed) = ty.transition().delayed_updates().first() {
             let (resource, awaits) = (delayed.name(), delayed.awaits());
+            let name = resource_type().short_name().to_owned();
             let reason = format!("{name} {resource} waits for the cluster {awaits}");
             return Self::behind(delayed.since(), reason);
         }

@@ -7,6 +7,7 @@ const PARAMETERS = [
   "to",
   "node",
   "state",
+  "replica",
   "group",
   "type",
   "publication",

@@ -19,10 +19,11 @@ export function stateAt(state, since, now) {
   return state === "behind" && now - Date.parse(since) < PATIENCE ? "updating" : state;
 }
 
-/** Prepares the nodes of an answer for `sort`. */
-export function prepare(nodes) {
+/** Prepares the nodes of an answer for `sort`. Nodes without a replica belong to `replica`. */
+export function prepare(nodes, replica) {
   for (const node of nodes) {
     node.reported = node.state;
+    node.replica ??= replica;
     node.group ??= "";
     node.reason ??= "";
     node.start = Date.parse(node.since);
@@ -57,20 +58,24 @@ export function sort(nodes, now) {
   );
 }
 
-/** How many nodes are in each state. `omitted` nodes are on the latest version. */
-export function summarize(nodes, omitted) {
-  const summary = Object.fromEntries([...STATES.keys()].map((state) => [state, 0]));
-  for (const node of nodes) summary[node.state] += 1;
-  summary.latest += omitted;
-  return summary;
+/**
+ * How many nodes are in each state. The `summary` of the service also counts omitted nodes, but listed ones can have
+ * become `behind` since.
+ */
+export function summarize(nodes, summary) {
+  const { latest, nacking, disconnected } = summary;
+  const listed = nodes.filter((node) => node.state === "behind").length;
+  const behind = Math.max(listed, summary.behind_over_30s);
+  return { nacking, behind, disconnected, updating: summary.behind - behind, latest };
 }
 
 /** The nodes that match all filters of the address. */
-export function select(nodes, { state, group, type, publication, text }) {
+export function select(nodes, { state, replica, group, type, publication, text }) {
   const words = (text ?? "").toLowerCase().split(/\s+/).filter(Boolean);
   return nodes.filter(
     (node) =>
       (!state || node.state === state) &&
+      (!replica || node.replica === replica) &&
       (!group || node.group === group) &&
       (!type || node.late?.includes(type)) &&
       (!publication || String(node.publication) === publication) &&

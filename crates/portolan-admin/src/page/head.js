@@ -43,6 +43,23 @@ function allOnLatest(nodes) {
   return `All ${count(nodes, "node")} are on the latest`;
 }
 
+/** Shows the replicas, if there are several. Each reachable one is a filter that a second click removes. */
+export function showReplicas(replicas, current) {
+  const list = document.getElementById("replicas");
+  list.hidden = replicas.length < 2;
+  const entry = ({ name, nodes, error }) => {
+    if (error) {
+      const text = " is unreachable, so its nodes are missing: ";
+      return h("li.nacking", h("b", name), text, error);
+    }
+    const isChosen = current.replica === name;
+    const href = address.link({ replica: isChosen ? "" : name });
+    const attributes = { href, "aria-current": isChosen && "true" };
+    return h("li", h("a", attributes, h("b", name), ` ${count(nodes, "node")}`));
+  };
+  render(list, replicas.map(entry));
+}
+
 /** Shows that the data is live, or how old it is. */
 export function showConnection({ nodes, replica, confirmedAt, error }) {
   document.body.classList.toggle("is-away", error !== null);

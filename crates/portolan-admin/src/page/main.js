@@ -4,7 +4,7 @@ import * as address from "./address.js";
 import { prepare, sort, summarize } from "./fleet.js";
 import { showGroup } from "./group_view.js";
 import { showGroups } from "./groups_view.js";
-import { showConnection, showHeadline } from "./head.js";
+import { showConnection, showHeadline, showReplicas } from "./head.js";
 import { listenToKeys } from "./keys.js";
 import { showNode } from "./node_view.js";
 import { showNodes } from "./nodes_view.js";
@@ -12,18 +12,21 @@ import { follow } from "./service.js";
 import { clock, updateTimes } from "./text.js";
 
 /**
- * The last answer of the service. `nodes` is `null` before the first one. Of a very large fleet, nodes on the latest
- * version are omitted.
+ * The last answer of the service. `nodes` is `null` before the first one. Of a very large fleet, the least urgent
+ * nodes are omitted.
  */
-const fleet = { nodes: null, omitted: 0, replica: "", confirmedAt: Date.now(), error: null };
+const fleet = { nodes: null, summary: null, replica: "", confirmedAt: Date.now(), error: null };
 
 follow({
-  changed({ generated_at, replica, nodes, omitted }) {
+  changed({ generated_at, replica, other_replicas, summary, nodes }) {
     clock.set(generated_at);
+    const elsewhere = other_replicas.reduce((sum, other) => sum + other.nodes, 0);
+    const own = { name: replica ?? "this replica", nodes: summary.nodes - elsewhere };
     Object.assign(fleet, {
-      nodes: prepare(nodes),
-      omitted,
+      nodes: prepare(nodes, other_replicas.length > 0 ? own.name : ""),
+      summary,
       replica,
+      replicas: [own, ...other_replicas],
       confirmedAt: Date.now(),
       error: null,
     });
@@ -61,7 +64,8 @@ function show({ isNew }) {
   showConnection(fleet);
   if (!fleet.nodes) return;
   sort(fleet.nodes, clock.now());
-  showHeadline(summarize(fleet.nodes, fleet.omitted));
+  showHeadline(summarize(fleet.nodes, fleet.summary));
+  showReplicas(fleet.replicas, current);
   for (const link of document.querySelectorAll("nav a")) {
     link.setAttribute(
       "aria-current",
@@ -72,7 +76,7 @@ function show({ isNew }) {
     view.hidden = view.id !== (current.view || "nodes");
   }
   if (!current.view) showNodes(fleet.nodes, current);
-  showNode(current.view ? "" : current.node, isNew);
+  showNode(fleet.nodes, current.view ? "" : current.node, isNew);
   showGroups(fleet.nodes, current, isNew);
   showGroup(fleet.nodes, current, isNew);
 }

@@ -9,9 +9,11 @@ import { clock, count, duration, since, version } from "./text.js";
 
 const panel = document.getElementById("node");
 const node = new Document(draw);
+let replica = "";
 
 /** Shows the node with this id, or closes the panel if it is empty. `isNew` fetches the node again. */
-export function showNode(id, isNew) {
+export function showNode(fleet, id, isNew) {
+  replica = id && fleet.find((listed) => listed.id === id)?.replica;
   const path = id ? `api/v1/nodes/${encodeURIComponent(id)}` : null;
   panel.hidden = !id;
   if (path !== node.path) panel.scrollTop = 0;
@@ -58,6 +60,7 @@ function describe(node) {
       ["Cluster", node.cluster],
       ["Client", node.client],
       ["Locality", node.locality],
+      ["Replica", replica],
     ]),
     node.streams.map(stream),
     ended,

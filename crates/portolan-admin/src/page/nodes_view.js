@@ -6,6 +6,7 @@ import { STATES, select, sharedReasons } from "./fleet.js";
 import { List } from "./list.js";
 import { count, number, shorten, since } from "./text.js";
 
+const FILTERS = ["text", "state", "replica", "group", "type", "publication"];
 const MAX_REASONS = 3;
 /** More options than this are of no use in a menu. The filter by text also finds groups. */
 const MAX_GROUPS = 300;
@@ -131,8 +132,7 @@ function showFilters(nodes, selected, current) {
     current,
   );
 
-  const isFiltered =
-    current.text || current.state || current.group || current.type || current.publication;
+  const isFiltered = FILTERS.some((name) => current[name]);
   render(
     form.querySelector("output"),
     isFiltered && [

@@ -8,4 +8,5 @@ mod compare;
 mod fleet;
 mod groups;
 mod page;
+mod replicas;
 mod secrets;

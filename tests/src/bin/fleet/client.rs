@@ -1,7 +1,7 @@
 use std::net::SocketAddr;
 
 use portolan::core::TypeUrl;
-use portolan::core::well_known::{CLUSTER, LISTENER};
+use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan::types::envoy::service::discovery::v3::{
     DeltaDiscoveryRequest, DeltaDiscoveryResponse,
 };
@@ -16,7 +16,7 @@ pub(crate) const INVALID: &str = "invalid";
 const SLOW: &str = "slow";
 /// The number of nodes that share a connection.
 const PER_CONNECTION: usize = 50;
-const TYPES: [TypeUrl; 2] = [CLUSTER, LISTENER];
+const TYPES: [TypeUrl; 4] = [CLUSTER, ENDPOINT, LISTENER, ROUTE];
 
 /// Connects these nodes, and waits until each has received a response. Their groups are then published, so that a later
 /// change is a publication of its own. The streams remain open until the program ends.
@@ -41,6 +41,9 @@ async fn follow(mut stream: Delta) {
 }
 
 fn answer(stream: &Delta, response: &DeltaDiscoveryResponse) {
+    if response.type_url != CLUSTER.as_str() {
+        return stream.ack(response);
+    }
     let mut names = response.resources.iter().map(|resource| &resource.name);
     if let Some(name) = names.clone().find(|name| name.starts_with(INVALID)) {
         nack(stream, response, name);

@@ -1,0 +1,142 @@
+//! `GET /api/v1/fleet`: all nodes with their states.
+
+mod listed_node;
+mod reading;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Path, Request, State as Shared};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use futures_util::future::join_all;
+use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use portolan_server::XdsServer;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, sleep_until};
+
+pub(crate) use self::listed_node::Description;
+use self::reading::Reading;
+use crate::query::Query;
+use crate::replica::{Replica, Replicas, Scope};
+use crate::reply::{Problem, json};
+
+/// Time between two reads of the status. All clients share a read.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The longest time that a request can wait for a change.
+const MAX_WAIT: Duration = Duration::from_secs(25);
+/// The number of requests that can wait at the same time.
+const MAX_WAITING: usize = 64;
+
+/// Reads the status for all requests.
+#[derive(Debug)]
+pub(crate) struct Fleet {
+    pub(crate) xds: XdsServer,
+    replica: Option<Arc<str>>,
+    replicas: Replicas,
+    of_fleet: Mutex<Option<Arc<Reading>>>,
+    /// Has its own lock, because two replicas can read each other at the same time.
+    of_replica: Mutex<Option<Arc<Reading>>>,
+    waiting: Semaphore,
+}
+
+impl Fleet {
+    pub(crate) fn new(xds: XdsServer, replica: Option<Arc<str>>, replicas: Replicas) -> Self {
+        Self {
+            xds,
+            replica,
+            replicas,
+            of_fleet: Mutex::default(),
+            of_replica: Mutex::default(),
+            waiting: Semaphore::new(MAX_WAITING),
+        }
+    }
+
+    /// The other replicas that a request with this scope covers.
+    pub(crate) fn others(&self, scope: Scope) -> Vec<Replica> {
+        match scope {
+            Scope::Fleet => self.replicas.except(self.replica.as_deref()),
+            Scope::Replica => Vec::new(),
+        }
+    }
+
+    pub(crate) async fn reading(&self, scope: Scope) -> Arc<Reading> {
+        let mut newest = match scope {
+            Scope::Fleet => self.of_fleet.lock().await,
+            Scope::Replica => self.of_replica.lock().await,
+        };
+        if let Some(reading) = newest.as_ref().filter(|read| read.at.elapsed() < PAUSE) {
+            return Arc::clone(reading);
+        }
+        let answers = self.others(scope).into_iter().map(|replica| async {
+            let nodes = replica.nodes().await;
+            (replica, nodes)
+        });
+        let answers = join_all(answers).await;
+        let (xds, name) = (self.xds.clone(), self.replica.clone());
+        let read = move || Reading::new(&xds, name.as_deref(), scope, &answers);
+        let reading = tokio::task::spawn_blocking(read).await;
+        let reading = reading.expect("reading the status does not panic");
+        Arc::clone(newest.insert(Arc::new(reading)))
+    }
+
+    /// Waits until the fleet differs from the one with this tag, or for the given time.
+    async fn differing_from(
+        &self,
+        scope: Scope,
+        tag: &HeaderValue,
+        wait: Duration,
+    ) -> Arc<Reading> {
+        let deadline = Instant::now() + wait;
+        loop {
+            let reading = self.reading(scope).await;
+            let next = reading.at + PAUSE;
+            if reading.tag != tag || next > deadline {
+                return reading;
+            }
+            sleep_until(next).await;
+        }
+    }
+}
+
+/// Answers `GET /api/v1/fleet`. With `wait`, the request waits until the fleet differs from the one in `If-None-Match`.
+pub(crate) async fn get(
+    Shared(fleet): Shared<Arc<Fleet>>,
+    headers: HeaderMap,
+    uri: Uri,
+) -> Result<Response, Problem> {
+    let scope = Scope::of(&headers);
+    let known = headers.get(header::IF_NONE_MATCH);
+    let wait = Query::of(&uri).seconds("wait")?.min(MAX_WAIT);
+    let reading = match known {
+        Some(known) if !wait.is_zero() => {
+            let place = fleet.waiting.try_acquire();
+            let _place = place.map_err(|_| Problem::busy("too many requests wait for a change"))?;
+            fleet.differing_from(scope, known, wait).await
+        }
+        _ => fleet.reading(scope).await,
+    };
+    let tag = [(header::ETAG, reading.tag.clone())];
+    if known == Some(&reading.tag) {
+        return Ok((StatusCode::NOT_MODIFIED, tag).into_response());
+    }
+    Ok((tag, json(reading.body.clone())).into_response())
+}
+
+/// Forwards a request about a node to the replica of this node.
+pub(crate) async fn forward(
+    Shared(fleet): Shared<Arc<Fleet>>,
+    id: Option<Path<String>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let in_query = || Query::of(request.uri()).get("node_id").map(String::from);
+    let id = id.map(|Path(id)| id).or_else(in_query);
+    let has_others = !fleet.others(Scope::of(request.headers())).is_empty();
+    if let Some(id) = id.filter(|_| has_others)
+        && let Some(replica) = fleet.reading(Scope::Fleet).await.replica_of(&id)
+    {
+        return replica.forward(request).await.into_response();
+    }
+    next.run(request).await
+}

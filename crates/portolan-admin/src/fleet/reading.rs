@@ -1,0 +1,167 @@
+//! Combines the nodes of all replicas into one encoded list.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::{Duration, SystemTime};
+
+use axum::body::Bytes;
+use http::HeaderValue;
+use portolan_server::XdsServer;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::listed_node::ListedNode;
+use crate::replica::{Replica, Scope};
+use crate::verdict::State;
+
+/// The number of listed nodes of the fleet. The most urgent states come first.
+const MAX_NODES: usize = 10_000;
+/// The age from which a node that is behind needs attention. Clusters can take some seconds to warm.
+const LONG: Duration = Duration::from_secs(30);
+
+/// The list of another replica, or the reason why it is unreachable.
+pub(super) type Answer = (Replica, Result<Bytes, String>);
+
+/// The fleet at some time, encoded.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    pub(super) at: Instant,
+    pub(super) tag: HeaderValue,
+    pub(super) body: Bytes,
+    /// The nodes of other replicas, by id.
+    elsewhere: HashMap<String, Replica>,
+}
+
+impl Reading {
+    pub(super) fn new(
+        xds: &XdsServer,
+        replica: Option<&str>,
+        scope: Scope,
+        answers: &[Answer],
+    ) -> Self {
+        let (at, now) = (Instant::now(), SystemTime::now());
+        let mut nodes = ListedNode::all(xds, now);
+        let mut other_replicas: Vec<_> = answers
+            .iter()
+            .map(|answer| add(&mut nodes, answer))
+            .collect();
+        if !answers.is_empty() {
+            nodes.sort_by(|a, b| (&a.id, b.recency()).cmp(&(&b.id, a.recency())));
+            nodes.dedup_by(|a, b| a.id == b.id);
+        }
+        let mut elsewhere = HashMap::new();
+        for ((replica, _), other) in answers.iter().zip(&mut other_replicas) {
+            let is_there = |node: &&ListedNode| node.replica.as_deref() == Some(replica.name());
+            for node in nodes.iter().filter(is_there) {
+                other.nodes += 1;
+                elsewhere.insert(node.id.clone(), replica.clone());
+            }
+        }
+        let summary = Summary::of(&nodes, now);
+        // Another replica needs all ids to count each node once.
+        if scope == Scope::Fleet && nodes.len() > MAX_NODES {
+            nodes.sort_by_key(|node| Reverse(node.verdict.state));
+            nodes.truncate(MAX_NODES);
+        }
+        let listed = Listed {
+            generated_at: now,
+            replica,
+            other_replicas,
+            omitted: summary.nodes - nodes.len(),
+            summary,
+            nodes,
+        };
+        let body = serde_json::to_vec(&listed).expect("maps have keys of text");
+        Self {
+            at,
+            tag: tag(&body),
+            body: body.into(),
+            elsewhere,
+        }
+    }
+
+    /// The replica of a node, unless it is this one.
+    pub(crate) fn replica_of(&self, node: &str) -> Option<&Replica> {
+        self.elsewhere.get(node)
+    }
+}
+
+/// Adds the nodes of another replica.
+fn add<'a>(nodes: &mut Vec<ListedNode>, (replica, body): &'a Answer) -> OtherReplica<'a> {
+    #[derive(Deserialize)]
+    struct List {
+        nodes: Vec<ListedNode>,
+    }
+    let name = replica.name();
+    let added = body.clone().and_then(|body| {
+        let list = serde_json::from_slice::<List>(&body);
+        let list = list.map_err(|error| format!("invalid list of nodes: {error}"))?;
+        nodes.extend(list.nodes.into_iter().map(|node| node.at_replica(name)));
+        Ok(())
+    });
+    OtherReplica {
+        name,
+        nodes: 0,
+        error: added.err(),
+    }
+}
+
+/// The `ETag` of an encoded [`Listed`]. It covers all fields after the time.
+fn tag(body: &[u8]) -> HeaderValue {
+    let mut hasher = DefaultHasher::new();
+    body.splitn(2, |byte| *byte == b',')
+        .nth(1)
+        .hash(&mut hasher);
+    let tag = format!("W/\"{:016x}\"", hasher.finish());
+    HeaderValue::try_from(tag).expect("a tag has only hexadecimal digits")
+}
+
+#[derive(Serialize)]
+struct Listed<'a> {
+    #[serde(with = "crate::time")]
+    generated_at: SystemTime,
+    replica: Option<&'a str>,
+    other_replicas: Vec<OtherReplica<'a>>,
+    summary: Summary,
+    omitted: usize,
+    nodes: Vec<ListedNode>,
+}
+
+#[derive(Serialize)]
+struct OtherReplica<'a> {
+    name: &'a str,
+    nodes: usize,
+    /// The reason why the replica is unreachable.
+    error: Option<String>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+struct Summary {
+    nodes: usize,
+    latest: usize,
+    nacking: usize,
+    behind: usize,
+    behind_over_30s: usize,
+    disconnected: usize,
+}
+
+impl Summary {
+    fn of(nodes: &[ListedNode], now: SystemTime) -> Self {
+        let mut summary = Self::default();
+        for node in nodes {
+            summary.nodes += 1;
+            match node.verdict.state {
+                State::Latest => summary.latest += 1,
+                State::Nacking => summary.nacking += 1,
+                State::Disconnected => summary.disconnected += 1,
+                State::Behind => {
+                    let age = now.duration_since(node.verdict.since);
+                    summary.behind += 1;
+                    summary.behind_over_30s += usize::from(age.is_ok_and(|age| age > LONG));
+                }
+            }
+        }
+        summary
+    }
+}

@@ -1,0 +1,162 @@
+//! Several replicas as one fleet.
+
+use std::sync::{Arc, Mutex};
+
+use axum::Router;
+use axum::body::Body;
+use http::Request;
+use portolan_admin::{Admin, Replica};
+use portolan_core::well_known::CLUSTER;
+use portolan_resources::{TypedResource as _, build};
+use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
+use portolan_types::envoy::service::status::v3::{ClientConfig, ClientStatusRequest};
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpSocket};
+
+use crate::bed::{Bed, Client, json};
+
+const FLEET: &str = "/api/v1/fleet";
+
+/// The list that all replicas share.
+#[derive(Clone, Default)]
+struct Replicas(Arc<Mutex<Vec<Replica>>>);
+
+impl Replicas {
+    /// Starts a replica that publishes a cluster with its own name.
+    async fn start(&self, name: &str) -> Bed {
+        let mut bed = Bed::new();
+        bed.publish("edge", [build::eds_cluster(name).to_resource()]);
+        let all = self.clone();
+        let admin = Admin::new(&bed.xds).with_replica(name);
+        bed.routes = admin
+            .with_replicas(move || all.0.lock().unwrap().clone())
+            .routes();
+        self.serve(name, bed.routes.clone()).await;
+        bed
+    }
+
+    async fn serve(&self, name: &str, routes: Router) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        self.add(name, listener.local_addr().unwrap());
+        tokio::spawn(axum::serve(listener, routes).into_future());
+    }
+
+    fn add(&self, name: &str, address: std::net::SocketAddr) {
+        let replica = Replica::new(name, format!("http://{address}")).unwrap();
+        self.0.lock().unwrap().push(replica);
+    }
+}
+
+async fn connect(bed: &Bed, id: &str) -> Client {
+    let mut client = Client::connect(&bed.xds, id, "edge").await;
+    client.subscribe(&CLUSTER, &[]).await;
+    let response = client.next().await;
+    client.answer(&response, None).await;
+    client
+}
+
+async fn client_status(bed: &Bed) -> Vec<ClientConfig> {
+    let mut csds = ClientStatusDiscoveryServiceClient::new(bed.routes.clone());
+    let response = csds.fetch_client_status(ClientStatusRequest::default());
+    response.await.unwrap().into_inner().config
+}
+
+#[tokio::test]
+async fn a_node_that_moved_counts_once_although_its_old_stream_is_open() {
+    let replicas = Replicas::default();
+    let (a, b) = (replicas.start("a").await, replicas.start("b").await);
+    let _old = [connect(&a, "moves/1").await, connect(&a, "stays").await];
+    // Times have a resolution of milliseconds.
+    let is_past =
+        |fleet: &Value| fleet["generated_at"].as_str() > fleet["nodes"][0]["connected_at"].as_str();
+    a.json_when(FLEET, is_past).await;
+    let _new = connect(&b, "moves/1").await;
+
+    for (bed, other, places) in [(&a, "b", json!(["b", null])), (&b, "a", json!([null, "a"]))] {
+        let has_moved = |fleet: &Value| {
+            json!([fleet["nodes"][0]["replica"], fleet["nodes"][1]["replica"]]) == places
+        };
+        let fleet = bed.json_when(FLEET, has_moved).await;
+        assert_eq!(fleet["summary"]["nodes"], 2);
+        assert_eq!(
+            fleet["other_replicas"],
+            json!([{ "name": other, "nodes": 1, "error": null }])
+        );
+
+        let configs = client_status(bed).await;
+        let clusters = configs
+            .iter()
+            .map(|config| (&*config.client_scope, &*config.generic_xds_configs[0].name));
+        assert_eq!(
+            clusters.collect::<Vec<_>>(),
+            [("moves/1", "b"), ("stays", "a")]
+        );
+
+        let dump = bed.json("/config_dump?node_id=moves%2F1").await;
+        assert_eq!(
+            dump["configs"][0]["dynamic_active_clusters"][0]["cluster"]["name"],
+            "b"
+        );
+        assert_eq!(bed.json("/api/v1/nodes/stays").await["group"], "edge");
+    }
+}
+
+#[tokio::test]
+async fn an_open_stream_counts_instead_of_a_newer_one_that_ended() {
+    let replicas = Replicas::default();
+    let (a, b) = (replicas.start("a").await, replicas.start("b").await);
+    let _streams = [connect(&a, "n").await, connect(&b, "n").await];
+    b.xds.drain();
+    let fleet = b
+        .json_when(FLEET, |fleet| fleet["nodes"][0]["replica"] == "a")
+        .await;
+    assert_eq!(fleet["summary"]["nodes"], 1);
+    assert_eq!(fleet["nodes"][0]["publication"], json!(null));
+}
+
+#[tokio::test]
+async fn unreachable_replicas_are_named_beside_the_other_nodes() {
+    let replicas = Replicas::default();
+    let a = replicas.start("a").await;
+    let _client = connect(&a, "n").await;
+    let closed = TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    replicas.add("closed", closed.local_addr().unwrap());
+    replicas.serve("empty", Router::new()).await;
+    replicas
+        .serve("foreign", Router::new().fallback("<html>"))
+        .await;
+
+    let fleet = a.json(FLEET).await;
+    assert_eq!(fleet["summary"]["nodes"], 1);
+    let configs = client_status(&a).await;
+    assert_eq!(configs[0].client_scope, "n");
+    let expected = [
+        ("closed", "refused"),
+        ("empty", "404"),
+        ("foreign", "invalid list"),
+    ];
+    for (at, (name, reason)) in expected.into_iter().enumerate() {
+        let replica = &fleet["other_replicas"][at];
+        assert_eq!(replica["name"], name);
+        assert!(
+            replica["error"].as_str().unwrap().contains(reason),
+            "{replica}"
+        );
+        let start = format!("replica {name} is unreachable: ");
+        assert!(configs[at + 1].client_scope.starts_with(&start));
+    }
+
+    let own = Request::get(FLEET).header("portolan-scope", "replica");
+    let own = json(a.send(own.body(Body::empty()).unwrap()).await).await;
+    assert_eq!(own["other_replicas"], json!([]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_never_responds_is_unreachable() {
+    let replicas = Replicas::default();
+    let a = replicas.start("a").await;
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    replicas.add("silent", silent.local_addr().unwrap());
+    assert!(a.json(FLEET).await["other_replicas"][0]["error"].is_string());
+}
