@@ -39,6 +39,13 @@ impl Workspace {
             command = Command::new(cargo);
             command.current_dir(&self.root);
         }
+        // `cargo xtask` sets these for this program. Build scripts that watch them would run again.
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        for name in names {
+            if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+                command.env_remove(name);
+            }
+        }
         command.args(arguments);
         command
     }
