@@ -25,6 +25,7 @@ mod prose;
 mod python;
 mod quick;
 mod sizes;
+mod status;
 mod test;
 mod traffic;
 mod validate_diff;
@@ -57,6 +58,8 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["quick"] => ci::quick(&workspace),
         ["codegen"] => codegen::write(&workspace),
         ["api", "--bless"] => api::bless(&workspace),
+        ["page", "--measure"] => page::measure(&workspace),
+        ["status"] => status::run(&workspace),
         ["prose", "--list", area] => prose::list(&workspace, area),
         ["prose", "--lower"] => prose::lower(&workspace),
         ["codegen", "--check"] => ci::run_one(&workspace, "codegen"),
@@ -80,6 +83,11 @@ fn usage() -> String {
         (
             "codegen [--check]",
             "regenerate portolan-types, or fail if it differs",
+        ),
+        ("page --measure", "time the fleet page with 10,000 nodes"),
+        (
+            "status",
+            "compare JSON, CSDS and metrics with 20 Envoys and gRPC clients; needs Go and Prometheus",
         ),
         ("api --bless", "rewrite the listings in docs/api"),
         (

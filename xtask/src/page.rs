@@ -3,10 +3,10 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 
 use crate::ci::Outcome;
-use crate::program::Program;
+use crate::program::{self, Profile};
 use crate::python;
 use crate::workspace::{Workspace, capture, succeed};
 
@@ -26,6 +26,18 @@ assert f'playwright=={importlib.metadata.version(\"playwright\")}\\n' in pinned
 ";
 
 pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+    script(workspace, "tests/page/test_page.py", Profile::Test)
+}
+
+/// Prints the times of the page with 10,000 nodes.
+pub(crate) fn measure(workspace: &Workspace) -> Result<()> {
+    match script(workspace, "tests/page/measure.py", Profile::Release)? {
+        Outcome::Passed(_) => Ok(()),
+        Outcome::Skipped(reason) => bail!(reason),
+    }
+}
+
+fn script(workspace: &Workspace, path: &str, profile: Profile) -> Result<Outcome> {
     let Some(browser) = browser(workspace) else {
         return Ok(Outcome::Skipped(
             "no Chromium; CHROMIUM_BIN can name a binary".to_owned(),
@@ -34,13 +46,11 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
     let requirements = ["-r", "tests/page/requirements.txt"];
     let python = python::with_packages(workspace, "playwright", &requirements, CHECK)
         .context("no Playwright")?;
-    let build = ["build", "--quiet", "-p", "portolan-tests", "--bin", "fleet"];
-    let programs = Program::build(&mut workspace.cargo(build))?;
-    let fleet = programs.first().context("the program was not built")?;
+    let fleet = program::binary(workspace, "fleet", profile)?;
     let mut tests = workspace.command(&python.to_string_lossy());
     tests
-        .arg("tests/page/test_page.py")
-        .env("FLEET", &fleet.path)
+        .args(["-B", path])
+        .env("FLEET", fleet)
         .env("CHROMIUM_BIN", &browser);
     succeed(&mut tests)?;
     Ok(Outcome::Passed(browser.display().to_string()))

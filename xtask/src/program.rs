@@ -6,7 +6,30 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::workspace::capture;
+use crate::workspace::{Workspace, capture};
+
+/// The settings with which a binary is built.
+#[derive(Clone, Copy)]
+pub(crate) enum Profile {
+    /// Those of `cargo test --workspace`, whose build is then reused.
+    Test,
+    Release,
+}
+
+/// Builds a binary of the workspace and returns its path.
+pub(crate) fn binary(workspace: &Workspace, name: &str, profile: Profile) -> Result<PathBuf> {
+    let mut cargo = workspace.cargo(["build", "--quiet", "--workspace", "--bin", name]);
+    match profile {
+        // Any test target enables the features of all dev-dependencies. This one is small.
+        Profile::Test => cargo.args(["--test", "publishing_cost"]),
+        Profile::Release => cargo.arg("--release"),
+    };
+    let mut programs = Program::build(&mut cargo)?.into_iter();
+    let program = programs.find(|program| program.name == name && !program.is_test);
+    Ok(program
+        .with_context(|| format!("cargo did not build {name}"))?
+        .path)
+}
 
 /// A program that was built.
 pub(crate) struct Program {
@@ -21,7 +44,7 @@ pub(crate) struct Program {
 impl Program {
     /// Runs a cargo that builds, and gives all programs that came of it.
     pub(crate) fn build(cargo: &mut Command) -> Result<Vec<Self>> {
-        let messages = capture(cargo.arg("--message-format=json"))?;
+        let messages = capture(cargo.arg("--message-format=json-render-diagnostics"))?;
         Self::read(&messages)
     }
 
