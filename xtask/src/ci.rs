@@ -1,5 +1,6 @@
 //! The gates for changes, ordered by cost, and the code that runs them.
 
+use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -63,11 +64,6 @@ pub(crate) const GATES: &[Gate] = &[
         validate_diff::gate,
     ),
     gate(
-        "growth",
-        "the cost of a stream does not grow with the number of resources",
-        growth::run,
-    ),
-    gate(
         "attack",
         "hostile clients do not affect others",
         attack::run,
@@ -91,18 +87,27 @@ pub(crate) const GATES: &[Gate] = &[
         features::run,
     ),
     gate("api", "docs/api lists the public API as it is", api::check),
+    gate(
+        "package",
+        "each library builds from its package",
+        package::run,
+    ),
+    gate(
+        "growth",
+        "the cost of a stream does not grow with the number of resources",
+        growth::run,
+    ),
     gate("msrv", "compiles with the oldest supported Rust", msrv::run),
     gate(
         "minimal",
         "compiles with the oldest allowed dependencies",
         minimal::run,
     ),
-    gate(
-        "package",
-        "each library builds from its package",
-        package::run,
-    ),
 ];
+
+/// The first gates of the two lanes with which [`GATES`] ends. The lanes run at the same time, because a build often uses
+/// only one core. Their gates must not depend on timing, and those of the second must not build in `target/debug`.
+const LANES: [&str; 2] = ["docs", "growth"];
 
 /// The last gate of [`GATES`] that [`quick()`] runs.
 const LAST_QUICK: &str = "prose";
@@ -119,51 +124,56 @@ pub(crate) fn is_gate(name: &str) -> bool {
 
 /// Runs all gates and returns an error with the names of the failed ones. With `fail_fast`, stops at the first failure.
 pub(crate) fn run(workspace: &Workspace, fail_fast: bool) -> Result<()> {
-    run_all(workspace, GATES, fail_fast)
+    let started = Instant::now();
+    let (rest, second) = GATES.split_at(position(LANES[1])?);
+    let (alone, first) = rest.split_at(position(LANES[0])?);
+    let mut failed = run_all(workspace, alone, fail_fast);
+    if failed.is_empty() || !fail_fast {
+        thread::scope(|scope| {
+            let second = scope.spawn(|| run_all(workspace, second, fail_fast));
+            failed.extend(run_all(workspace, first, fail_fast));
+            failed.extend(second.join().expect("gates do not panic"));
+        });
+    }
+    conclude(&failed, started)
 }
 
 /// Runs the gates that show most mistakes within two minutes, if only a few crates changed.
 pub(crate) fn quick(workspace: &Workspace) -> Result<()> {
-    let last = GATES.iter().position(|gate| gate.name == LAST_QUICK);
-    let last = last.context("no such gate")?;
-    run_all(workspace, GATES[..=last].iter().chain([&QUICK_TESTS]), true)
+    let started = Instant::now();
+    let gates = GATES[..=position(LAST_QUICK)?].iter().chain([&QUICK_TESTS]);
+    conclude(&run_all(workspace, gates, true), started)
 }
 
+fn position(name: &str) -> Result<usize> {
+    let position = GATES.iter().position(|gate| gate.name == name);
+    position.context("no such gate")
+}
+
+/// Returns the names of the gates that failed.
 fn run_all<'a>(
     workspace: &Workspace,
     gates: impl IntoIterator<Item = &'a Gate>,
     fail_fast: bool,
-) -> Result<()> {
-    let started = Instant::now();
-    let (mut run, mut failed) = (0, Vec::new());
-    for gate in gates {
-        run += 1;
-        if !report(gate, workspace) {
-            failed.push(gate.name);
-            if fail_fast {
-                break;
-            }
-        }
-    }
+) -> Vec<&'static str> {
+    let failed = gates.into_iter().filter(|gate| !report(gate, workspace));
+    let limit = if fail_fast { 1 } else { usize::MAX };
+    failed.take(limit).map(|gate| gate.name).collect()
+}
+
+fn conclude(failed: &[&str], started: Instant) -> Result<()> {
     ensure!(
         failed.is_empty(),
         "failed: {} ({:.0} s)",
         failed.join(", "),
         started.elapsed().as_secs_f32()
     );
-    println!(
-        "all {run} gates hold ({:.0} s)",
-        started.elapsed().as_secs_f32()
-    );
+    println!("all gates hold ({:.0} s)", started.elapsed().as_secs_f32());
     Ok(())
 }
 
 pub(crate) fn run_one(workspace: &Workspace, name: &str) -> Result<()> {
-    let gate = GATES
-        .iter()
-        .find(|gate| gate.name == name)
-        .context("no such gate")?;
-    if !report(gate, workspace) {
+    if !report(&GATES[position(name)?], workspace) {
         bail!("failed: {name}");
     }
     Ok(())

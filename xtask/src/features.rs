@@ -20,7 +20,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
             package,
             "--no-default-features",
             "--features",
-            feature,
+            &feature,
         ];
         succeed(&mut workspace.cargo(arguments)).with_context(|| format!("{package}/{feature}"))?;
         count += 1;
@@ -39,8 +39,9 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
     Ok(Outcome::Passed(format!("{count} combinations")))
 }
 
-/// Each library that has features with none of them, and with each alone.
-fn combinations(packages: &[Package]) -> impl Iterator<Item = (&str, &str)> {
+/// Each library that has features with none of them, and with each alone. The features that it only forwards are one
+/// combination, because the dependency is checked with each of them.
+fn combinations(packages: &[Package]) -> impl Iterator<Item = (&str, String)> {
     packages
         .iter()
         .filter(|package| package.directory.starts_with("crates/") && !package.features.is_empty())
@@ -48,10 +49,13 @@ fn combinations(packages: &[Package]) -> impl Iterator<Item = (&str, &str)> {
             let features = package
                 .features
                 .iter()
-                .map(String::as_str)
-                .filter(|feature| *feature != "default");
-            std::iter::once("")
-                .chain(features)
+                .filter(|feature| *feature != "default")
+                .cloned();
+            let (forwarded, own): (Vec<_>, Vec<_>) =
+                features.partition(|feature| package.forwarded.contains(feature));
+            std::iter::once(String::new())
+                .chain(own)
+                .chain((!forwarded.is_empty()).then(|| forwarded.join(",")))
                 .map(|feature| (package.name.as_str(), feature))
         })
 }
@@ -66,16 +70,18 @@ mod tests {
             name: name.to_owned(),
             directory: directory.to_owned(),
             features: features.iter().map(|&feature| feature.to_owned()).collect(),
+            forwarded: ["f", "g"].map(str::to_owned).into(),
             ..Package::default()
         };
         let packages = [
-            package("a", "crates/a", &["default", "x", "y"]),
+            package("a", "crates/a", &["default", "f", "g", "x", "y"]),
             package("b", "crates/b", &[]),
             package("t", "tests", &["x"]),
         ];
         assert_eq!(
             combinations(&packages).collect::<Vec<_>>(),
-            [("a", ""), ("a", "x"), ("a", "y")]
+            [("a", ""), ("a", "x"), ("a", "y"), ("a", "f,g")]
+                .map(|(name, features)| (name, features.to_owned()))
         );
     }
 }

@@ -25,6 +25,8 @@ pub(crate) struct Package {
     pub(crate) directory: String,
     pub(crate) rust_version: Option<String>,
     pub(crate) features: Vec<String>,
+    /// The features that enable one feature of a required dependency, and nothing else.
+    pub(crate) forwarded: BTreeSet<String>,
     /// Declared dependencies that a user of the library compiles, with any feature.
     pub(crate) dependencies: BTreeSet<String>,
     pub(crate) dev_dependencies: BTreeSet<String>,
@@ -97,6 +99,20 @@ impl Package {
                 _ => package.dependencies.insert(name),
             };
         }
+        let is_required = |name: &str| {
+            let mut dependencies = json["dependencies"].as_array().into_iter().flatten();
+            dependencies.any(|other| {
+                other["name"] == name && other["kind"].is_null() && other["optional"] == false
+            })
+        };
+        for (feature, enabled) in json["features"].as_object()? {
+            if let [enabled] = &enabled.as_array()?[..]
+                && let Some((dependency, _)) = enabled.as_str()?.split_once('/')
+                && is_required(dependency)
+            {
+                package.forwarded.insert(feature.clone());
+            }
+        }
         Some(package)
     }
 }
@@ -118,8 +134,8 @@ mod tests {
             "workspace_members": ["a 1"],
             "packages": [
                 { "id": "a 1", "name": "a", "manifest_path": "/r/crates/a/Cargo.toml", "rust_version": "1.88",
-                  "features": { "f": [] },
-                  "dependencies": [{ "name": "b", "kind": null }, { "name": "c", "kind": "dev" }] },
+                  "features": { "f": [], "g": ["b/g"] },
+                  "dependencies": [{ "name": "b", "kind": null, "optional": false }, { "name": "c", "kind": "dev" }] },
                 { "id": "b 1", "name": "b" },
                 { "id": "c 1", "name": "c" },
             ],
@@ -137,6 +153,7 @@ mod tests {
         assert_eq!(package.directory, "crates/a");
         assert_eq!(package.dependencies, BTreeSet::from(["b".to_owned()]));
         assert_eq!(package.dev_dependencies, BTreeSet::from(["c".to_owned()]));
-        assert_eq!(package.features, ["f"]);
+        assert_eq!(package.features, ["f", "g"]);
+        assert_eq!(package.forwarded, BTreeSet::from(["g".to_owned()]));
     }
 }

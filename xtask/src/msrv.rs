@@ -37,6 +37,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
         "--quiet",
         "--workspace",
         "--all-targets",
+        "--target-dir=target/msrv",
     ];
     succeed(workspace.command("rustup").args(cargo))?;
     Ok(Outcome::Passed(toolchain))

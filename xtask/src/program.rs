@@ -16,6 +16,12 @@ pub(crate) enum Profile {
     Release,
 }
 
+/// Builds a binary of the workspace like the tests, and creates a command for it.
+pub(crate) fn command(workspace: &Workspace, name: &str) -> Result<Command> {
+    let path = binary(workspace, name, Profile::Test)?;
+    Ok(workspace.command(&path.to_string_lossy()))
+}
+
 /// Builds a binary of the workspace and returns its path.
 pub(crate) fn binary(workspace: &Workspace, name: &str, profile: Profile) -> Result<PathBuf> {
     let mut cargo = workspace.cargo(["build", "--quiet", "--workspace", "--bin", name]);
