@@ -9,7 +9,8 @@ from pathlib import Path
 from fleet import Fleet
 from playwright.sync_api import Browser, sync_playwright
 
-RUNS = 7
+GROUPS = [("mesh", "web", 9_487), ("api", "web", 500), ("edge", "invalid", 9), ("batch", "slow", 4)]
+RUNS = 5
 # The server answers from its last reading for a second.
 PAUSE = 1.2
 # The time from the start of the navigation to the end of the first frame with rows.
@@ -36,8 +37,11 @@ def cpu(fleet: Fleet, action) -> float:
     return sum(used - before.get(thread, 0) for thread, used in by_thread().items())
 
 
-def update(fleet: Fleet) -> float:
-    time.sleep(PAUSE)
+def update(fleet: Fleet, group: str) -> float:
+    """The CPU time of the page's request after a publication for this group."""
+    fleet.publish(group, "web", f"new-{time.monotonic_ns()}")
+    while cpu(fleet, lambda: time.sleep(PAUSE)) > 5:
+        pass
     return cpu(fleet, lambda: urllib.request.urlopen(f"{fleet.address}api/v1/fleet").read())
 
 
@@ -57,11 +61,12 @@ def report(title: str, measure) -> None:
 
 
 def main(fleet: Fleet) -> None:
-    for group, cluster, nodes in [("mesh", "web", 9_987), ("edge", "invalid", 9), ("batch", "slow", 4)]:
+    for group, cluster, nodes in GROUPS:
         fleet.publish(group, cluster)
         fleet.connect(*[f"{group}-{number}" for number in range(nodes)])
     report("server CPU per second without a reader", lambda: cpu(fleet, lambda: time.sleep(0.9)))
-    report("server CPU per update", lambda: update(fleet))
+    report("server CPU per update, 9,487 nodes changed", lambda: update(fleet, "mesh"))
+    report("server CPU per update, 500 nodes changed", lambda: update(fleet, "api"))
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=os.environ["CHROMIUM_BIN"])
         report("first view, with an empty browser cache", lambda: first_view(fleet, browser))

@@ -88,7 +88,7 @@ impl ClientStatusDiscoveryService for ClientStatus {
 }
 
 async fn answer(
-    fleet: &Fleet,
+    fleet: &Arc<Fleet>,
     scope: Scope,
     request: ClientStatusRequest,
 ) -> Result<ClientStatusResponse, Status> {

@@ -141,8 +141,9 @@ pub use crate::health::ServerHealth;
 #[cfg(feature = "load-reports")]
 pub use crate::load_reports::{Load, LoadReport, LoadReportReceiver, LoadReports, LoadService};
 pub use crate::observe::{
-    DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, RejectionStatus, ResponseStatus,
-    StatusRegistry, StreamStatus, TransitionStatus, TurnInfo, TurnOutcome, TypeStatus,
+    DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, NodeSummaries, RejectionStatus,
+    ResponseStatus, StatusRegistry, StreamStatus, TransitionStatus, TurnInfo, TurnOutcome,
+    TypeStatus,
 };
 #[cfg(feature = "reflection")]
 pub use crate::reflection::reflection;

@@ -1,7 +1,6 @@
 //! The entry of a node in the list of the fleet.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::ResourceTypes;
@@ -14,7 +13,7 @@ use crate::verdict::{State, Verdict};
 /// How long a node without a stream is listed. After this time, it was probably stopped.
 const MEMORY: Duration = Duration::from_secs(600);
 
-#[derive(Deserialize, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 pub(super) struct ListedNode {
     pub(super) id: String,
     /// The name of the node's replica, unless it is this one.
@@ -36,21 +35,11 @@ pub(super) struct ListedNode {
 }
 
 impl ListedNode {
-    /// The connected nodes of a server, and those that disconnected lately.
-    pub(super) fn all(xds: &XdsServer, now: SystemTime) -> Vec<Self> {
-        let types = xds.status().resource_types();
-        let nodes = xds.status().nodes();
-        let mut nodes: Vec<_> = nodes.map(|node| Self::of(&node, types)).collect();
-        let ended = xds.status().all_ended_streams();
-        let mut listed = HashSet::new();
-        let last_streams = ended.iter().rev().filter(|stream| {
-            let connected = nodes.binary_search_by(|node| node.id.as_str().cmp(stream.node()));
-            let age = now.duration_since(stream.ended()).unwrap_or_default();
-            connected.is_err() && age < MEMORY && listed.insert(stream.node())
-        });
-        let disconnected: Vec<_> = last_streams.map(Self::of_ended).collect();
-        nodes.extend(disconnected);
-        nodes
+    /// An entry for each stream that ended lately. Its node can have reconnected.
+    pub(super) fn of_ended_streams(xds: &XdsServer, now: SystemTime) -> Vec<Self> {
+        let mut ended = xds.status().all_ended_streams();
+        ended.retain(|stream| now.duration_since(stream.ended()).unwrap_or_default() < MEMORY);
+        ended.iter().map(Self::of_ended).collect()
     }
 
     /// Marks a node of another replica. Each replica has its own numbers for publications.
@@ -62,13 +51,16 @@ impl ListedNode {
         }
     }
 
-    /// If several replicas list a node, the entry with the greatest value is current. A replica can still have an open
+    /// Of several entries for a node, the one with the greatest value is current. A replica can still have an open
     /// stream of a node that moved, until its keepalive fails.
     pub(super) fn recency(&self) -> (bool, SystemTime) {
-        (self.verdict.state != State::Disconnected, self.connected_at)
+        match self.verdict.state {
+            State::Disconnected => (false, self.verdict.since),
+            _ => (true, self.connected_at),
+        }
     }
 
-    fn of(node: &NodeStatus, types: &ResourceTypes) -> Self {
+    pub(super) fn of(node: &NodeStatus, types: &ResourceTypes) -> Self {
         let connected = node.streams().iter().map(StreamStatus::connected_since);
         let verdict = Verdict::of_node(node, types);
         let late = match verdict.state {
@@ -119,7 +111,7 @@ fn publication(node: &NodeStatus) -> Option<u64> {
 }
 
 /// The node's description of itself.
-#[derive(Default, Deserialize, Serialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Description {
     cluster: String,
     /// The group of the newest stream.

@@ -11,11 +11,12 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
-use portolan_server::XdsServer;
+use portolan_server::{NodeSummaries, XdsServer};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
 pub(crate) use self::listed_node::Description;
+use self::listed_node::ListedNode;
 use self::reading::Reading;
 use crate::query::Query;
 use crate::replica::{Replica, Replicas, Scope};
@@ -34,6 +35,7 @@ pub(crate) struct Fleet {
     pub(crate) xds: XdsServer,
     replica: Option<Arc<str>>,
     replicas: Replicas,
+    connected: Mutex<NodeSummaries<ListedNode>>,
     of_fleet: Mutex<Option<Arc<Reading>>>,
     /// Has its own lock, because two replicas can read each other at the same time.
     of_replica: Mutex<Option<Arc<Reading>>>,
@@ -46,6 +48,7 @@ impl Fleet {
             xds,
             replica,
             replicas,
+            connected: Mutex::default(),
             of_fleet: Mutex::default(),
             of_replica: Mutex::default(),
             waiting: Semaphore::new(MAX_WAITING),
@@ -60,7 +63,7 @@ impl Fleet {
         }
     }
 
-    pub(crate) async fn reading(&self, scope: Scope) -> Arc<Reading> {
+    pub(crate) async fn reading(self: &Arc<Self>, scope: Scope) -> Arc<Reading> {
         let mut newest = match scope {
             Scope::Fleet => self.of_fleet.lock().await,
             Scope::Replica => self.of_replica.lock().await,
@@ -73,8 +76,8 @@ impl Fleet {
             (replica, nodes)
         });
         let answers = join_all(answers).await;
-        let (xds, name) = (self.xds.clone(), self.replica.clone());
-        let read = move || Reading::new(&xds, name.as_deref(), scope, &answers);
+        let fleet = Arc::clone(self);
+        let read = move || Reading::new(&fleet, scope, &answers);
         let reading = tokio::task::spawn_blocking(read).await;
         let reading = reading.expect("reading the status does not panic");
         Arc::clone(newest.insert(Arc::new(reading)))
@@ -82,7 +85,7 @@ impl Fleet {
 
     /// Waits until the fleet differs from the one with this tag, or for the given time.
     async fn differing_from(
-        &self,
+        self: &Arc<Self>,
         scope: Scope,
         tag: &HeaderValue,
         wait: Duration,

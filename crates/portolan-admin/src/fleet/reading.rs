@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
 use http::HeaderValue;
-use portolan_server::XdsServer;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::Fleet;
 use super::listed_node::ListedNode;
 use crate::replica::{Replica, Scope};
 use crate::verdict::State;
@@ -34,26 +34,19 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    pub(super) fn new(
-        xds: &XdsServer,
-        replica: Option<&str>,
-        scope: Scope,
-        answers: &[Answer],
-    ) -> Self {
+    pub(super) fn new(fleet: &Fleet, scope: Scope, answers: &[Answer]) -> Self {
         let (at, now) = (Instant::now(), SystemTime::now());
-        let mut nodes = ListedNode::all(xds, now);
-        let mut other_replicas: Vec<_> = answers
-            .iter()
-            .map(|answer| add(&mut nodes, answer))
-            .collect();
-        if !answers.is_empty() {
-            nodes.sort_by(|a, b| (&a.id, b.recency()).cmp(&(&b.id, a.recency())));
-            nodes.dedup_by(|a, b| a.id == b.id);
-        }
+        let mut others = ListedNode::of_ended_streams(&fleet.xds, now);
+        let other_replicas = answers.iter().map(|answer| add(&mut others, answer));
+        let mut other_replicas: Vec<_> = other_replicas.collect();
+        let (status, mut connected) = (fleet.xds.status(), fleet.connected.blocking_lock());
+        let connected =
+            connected.update(status, |node| ListedNode::of(node, status.resource_types()));
+        let mut nodes = current_entries(connected.chain(&others));
         let mut elsewhere = HashMap::new();
         for ((replica, _), other) in answers.iter().zip(&mut other_replicas) {
             let is_there = |node: &&ListedNode| node.replica.as_deref() == Some(replica.name());
-            for node in nodes.iter().filter(is_there) {
+            for node in nodes.iter().copied().filter(is_there) {
                 other.nodes += 1;
                 elsewhere.insert(node.id.clone(), replica.clone());
             }
@@ -66,7 +59,7 @@ impl Reading {
         }
         let listed = Listed {
             generated_at: now,
-            replica,
+            replica: fleet.replica.as_deref(),
             other_replicas,
             omitted: summary.nodes - nodes.len(),
             summary,
@@ -85,6 +78,14 @@ impl Reading {
     pub(crate) fn replica_of(&self, node: &str) -> Option<&Replica> {
         self.elsewhere.get(node)
     }
+}
+
+/// One entry for each node, ordered by id.
+fn current_entries<'a>(entries: impl Iterator<Item = &'a ListedNode>) -> Vec<&'a ListedNode> {
+    let mut entries: Vec<_> = entries.map(|node| (node.id.as_str(), node)).collect();
+    entries.sort_by(|a, b| a.0.cmp(b.0).then_with(|| b.1.recency().cmp(&a.1.recency())));
+    entries.dedup_by_key(|(id, _)| *id);
+    entries.into_iter().map(|(_, node)| node).collect()
 }
 
 /// Adds the nodes of another replica.
@@ -125,7 +126,7 @@ struct Listed<'a> {
     other_replicas: Vec<OtherReplica<'a>>,
     summary: Summary,
     omitted: usize,
-    nodes: Vec<ListedNode>,
+    nodes: Vec<&'a ListedNode>,
 }
 
 #[derive(Serialize)]
@@ -147,7 +148,7 @@ struct Summary {
 }
 
 impl Summary {
-    fn of(nodes: &[ListedNode], now: SystemTime) -> Self {
+    fn of(nodes: &[&ListedNode], now: SystemTime) -> Self {
         let mut summary = Self::default();
         for node in nodes {
             summary.nodes += 1;

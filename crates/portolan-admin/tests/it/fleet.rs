@@ -153,3 +153,34 @@ async fn a_node_has_the_publication_that_it_acked_and_findings_about_a_nacked_on
     assert_eq!(fleet["nodes"][0]["publication"], json!(null));
     assert_eq!(fleet["nodes"][0]["late"], json!(["cluster"]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn summaries_read_only_the_nodes_whose_streams_changed() {
+    let bed = Bed::new();
+    bed.publish("edge", clusters(["a"]));
+    let mut summaries = portolan_server::NodeSummaries::default();
+    let mut update = async || {
+        // The paused clock advances when all streams are idle.
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        let mut read = Vec::new();
+        let nodes = summaries
+            .update(bed.xds.status(), |node| read.push(node.id().to_owned()))
+            .count();
+        (nodes, read.concat())
+    };
+    let mut clients = Vec::new();
+    for (id, nodes) in [("a", 1), ("b", 2), ("a", 2)] {
+        let mut client = Client::connect(&bed.xds, id, "edge").await;
+        client.subscribe(&CLUSTER, &[]).await;
+        assert_eq!(update().await, (nodes, id.to_owned()));
+        clients.push(client);
+    }
+    assert_eq!(update().await, (2, String::new()));
+    let response = clients[0].next().await;
+    clients[0].answer(&response, None).await;
+    assert_eq!(update().await, (2, "a".to_owned()));
+    clients.remove(0);
+    assert_eq!(update().await, (2, "a".to_owned()));
+    clients.remove(0);
+    assert_eq!(update().await, (1, String::new()));
+}

@@ -24,8 +24,8 @@ use self::metrics::{Series, StreamMetrics};
 pub(crate) use self::registry::Commands;
 use self::registry::Entry;
 pub use self::registry::{
-    DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, RejectionStatus, ResponseStatus,
-    StatusRegistry, StreamStatus, TransitionStatus, TypeStatus,
+    DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, NodeSummaries, RejectionStatus,
+    ResponseStatus, StatusRegistry, StreamStatus, TransitionStatus, TypeStatus,
 };
 pub use self::turn::{TurnInfo, TurnOutcome};
 #[cfg(feature = "metrics")]

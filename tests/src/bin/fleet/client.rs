@@ -1,6 +1,5 @@
 use std::net::SocketAddr;
 
-use portolan::core::TypeUrl;
 use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan::types::envoy::service::discovery::v3::{
     DeltaDiscoveryRequest, DeltaDiscoveryResponse,
@@ -16,7 +15,6 @@ pub(crate) const INVALID: &str = "invalid";
 const SLOW: &str = "slow";
 /// The number of nodes that share a connection.
 const PER_CONNECTION: usize = 50;
-const TYPES: [TypeUrl; 4] = [CLUSTER, ENDPOINT, LISTENER, ROUTE];
 
 /// Connects these nodes, and waits until each has received a response. Their groups are then published, so that a later
 /// change is a publication of its own. The streams remain open until the program ends.
@@ -25,7 +23,14 @@ pub(crate) async fn connect(server: SocketAddr, nodes: &[String]) -> Result<(), 
         let endpoint = Endpoint::from_shared(format!("http://{server}"))?;
         let channel = endpoint.connect().await?;
         for node in nodes {
-            let mut stream = Delta::open(channel.clone(), node, &TYPES).await?;
+            let mut stream = Delta::open(channel.clone(), node, &[CLUSTER, LISTENER]).await?;
+            for type_url in [ENDPOINT, ROUTE] {
+                stream.requests.send(DeltaDiscoveryRequest {
+                    type_url: type_url.to_string(),
+                    resource_names_subscribe: vec!["*".to_owned()],
+                    ..DeltaDiscoveryRequest::default()
+                })?;
+            }
             let first = stream.next().await?;
             answer(&stream, &first);
             tokio::spawn(follow(stream));

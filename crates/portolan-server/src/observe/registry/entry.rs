@@ -64,7 +64,7 @@ impl Entry {
 
     fn update(&self, update: impl FnOnce(&mut Progress, &FullState<'_>)) {
         if let Some(slot) = self.slot.get() {
-            let mut progress = slot.progress();
+            let mut progress = slot.progress_mut();
             update(&mut progress, &|url| self.is_full_state(url));
             let is_unsettled = progress.unsettled_since.is_some();
             self.is_unsettled.store(is_unsettled, Ordering::Relaxed);

@@ -1,3 +1,4 @@
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::SystemTime;
@@ -22,6 +23,7 @@ pub(super) struct Slot {
     mailbox: Mailbox,
     task: Waker,
     progress: Mutex<Progress>,
+    updates: AtomicUsize,
 }
 
 impl Slot {
@@ -34,6 +36,7 @@ impl Slot {
             mailbox: Mailbox::default(),
             task,
             progress: Mutex::new(Progress::new(connected)),
+            updates: AtomicUsize::new(0),
         }
     }
 
@@ -51,6 +54,18 @@ impl Slot {
 
     pub(super) fn take_commands(&self) -> Option<Commands> {
         self.mailbox.take()
+    }
+
+    /// Locks the progress for a change. A reader that sees the new count of [`updates`](Self::updates) also sees the change.
+    pub(super) fn progress_mut(&self) -> MutexGuard<'_, Progress> {
+        let progress = self.progress();
+        self.updates
+            .store(self.updates().wrapping_add(1), Ordering::Release);
+        progress
+    }
+
+    pub(super) fn updates(&self) -> usize {
+        self.updates.load(Ordering::Acquire)
     }
 
     pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
@@ -78,6 +93,11 @@ impl Index {
     pub(super) fn of_node(&self, id: &str) -> Vec<Arc<Slot>> {
         let slots = self.0.get(id);
         slots.map(|slots| slots.clone()).unwrap_or_default()
+    }
+
+    /// Visits the records of each node, while a part of the index is locked.
+    pub(super) fn for_each(&self, mut visit: impl FnMut(&[Arc<Slot>])) {
+        self.0.iter().for_each(|slots| visit(&slots));
     }
 
     /// The records of each node.

@@ -9,6 +9,7 @@ mod entry;
 mod index;
 mod node_status;
 mod progress;
+mod summaries;
 #[cfg(test)]
 mod tests;
 mod transition_status;
@@ -28,6 +29,7 @@ pub(super) use self::entry::Entry;
 use self::index::{Index, Slot};
 pub use self::node_status::{NodeStatus, StreamStatus};
 use self::progress::Progress;
+pub use self::summaries::NodeSummaries;
 pub use self::transition_status::{DelayedRemoval, DelayedUpdate, TransitionStatus};
 pub use self::type_status::{RejectionStatus, ResponseStatus, TypeStatus};
 use crate::StreamInfo;
