@@ -4,8 +4,8 @@ use std::fmt::Debug;
 
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
-use crate::BoxError;
 use crate::difference::{Difference, differences};
+use crate::{BoxError, Repairs};
 
 /// Checks a snapshot before it is published.
 ///
@@ -38,6 +38,13 @@ pub trait Gate<G>: Debug + Send + Sync {
     /// # Errors
     /// Returns an error to deny the snapshot. The message should name the problem and its solution.
     fn check(&self, proposal: &Proposal<'_, G>) -> Result<(), GateError>;
+
+    /// Removes or replaces single resources, so that one invalid resource does not stop the other changes. Default: no
+    /// repairs. [`Repairs`] has an example.
+    ///
+    /// All repairs precede all checks. The mass deletion guard, the consistency checks and each gate therefore check the
+    /// repaired snapshot.
+    fn repair(&self, _proposal: &Proposal<'_, G>, _repairs: &mut Repairs) {}
 }
 
 /// The input of a [`Gate`]: the next snapshot of a group, and its difference from the published one.

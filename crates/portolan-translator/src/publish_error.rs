@@ -48,6 +48,7 @@ mod tests {
     fn the_message_has_the_first_failed_groups_and_their_number() {
         let failed = |number: u8| {
             let report = PublishReport {
+                repairs: Vec::new(),
                 revision: Revision::NONE.next(),
                 outcome: Outcome::TranslateFailed(format!("no backend {number}").into()),
                 extent: Extent::Everything,

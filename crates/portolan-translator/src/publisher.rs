@@ -388,6 +388,7 @@ mod tests {
 
     fn report(number: u64, outcome: Outcome) -> Arc<PublishReport> {
         Arc::new(PublishReport {
+            repairs: Vec::new(),
             revision: revision(number),
             outcome,
             extent: Extent::Everything,

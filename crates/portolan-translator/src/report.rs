@@ -28,6 +28,8 @@ pub struct PublishReport {
     #[cfg(not(feature = "consistency"))]
     #[expect(dead_code, reason = "there are none")]
     pub(crate) findings: Findings,
+    /// The resources that gates removed or replaced. Each report lists them until the model is corrected.
+    pub repairs: Vec<crate::Repair>,
     /// The duration of each stage.
     pub times: StageTimes,
 }

@@ -11,7 +11,10 @@ use crate::TypeDiff;
 use crate::consistency::{Consistency, Findings};
 use crate::schedule::{Assignment, DeletionGuard, Publication, Work};
 use crate::translator::{BoxedIncremental, BoxedTranslator};
-use crate::{BoxError, Extent, Gate, GateError, MassDeletionGuard, Proposal, Stage, malformed};
+use crate::{
+    BoxError, Extent, Gate, GateError, MassDeletionGuard, Proposal, Repair, Stage, malformed,
+    repair,
+};
 
 /// The translator, and all checks of its result.
 #[derive(Debug)]
@@ -34,6 +37,7 @@ pub(crate) struct Verdict {
     /// The difference from the published snapshot.
     pub(crate) diff: Vec<TypeDiff>,
     pub(crate) findings: Findings,
+    pub(crate) repairs: Vec<Repair>,
 }
 
 #[derive(Debug)]
@@ -103,7 +107,7 @@ struct Base<'a> {
 
 impl<'a> Base<'a> {
     fn new(previous: Option<&'a Snapshot>, publication: Option<Publication>) -> Self {
-        let ours = previous.zip(publication);
+        let ours = previous.zip(publication.filter(|publication| !publication.is_repaired));
         let ours = ours.filter(|(previous, publication)| publication.is(previous.id()));
         Self { previous, ours }
     }
@@ -131,6 +135,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         {
             return Verdict::without_diff(Judgement::Unchanged(publication));
         }
+        let (next, repairs) = repair::run(&self.gates, group, previous.as_ref(), next);
         let proposal = Proposal::new(group, previous.as_ref(), &next);
         let differences = proposal.differences().iter();
         let diff = differences.map(|difference| difference.summary(self.reported_names));
@@ -144,6 +149,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             judgement,
             diff,
             findings,
+            repairs,
         }
     }
 
@@ -211,6 +217,7 @@ impl Verdict {
             judgement,
             diff: Vec::new(),
             findings: Findings::default(),
+            repairs: Vec::new(),
         }
     }
 }
@@ -331,6 +338,7 @@ mod tests {
         let publication = Publication {
             generation: Generation::default().next(),
             value: [first.id(); 2],
+            is_repaired: false,
         };
         let _ = slot.set(&0, first);
         let changed = resources / 2;
@@ -396,6 +404,7 @@ mod tests {
         let publication = Some(Publication {
             generation: Generation::default().next(),
             value: [first.id(); 2],
+            is_repaired: false,
         });
         let _ = slot.set(&0, first);
         assert!(matches!(

@@ -9,12 +9,19 @@ use crate::{Outcome, PublishReport};
 pub(super) struct ReportLog {
     published: LogLimit,
     failed: LogLimit,
+    repaired: LogLimit,
 }
 
 impl ReportLog {
     pub(super) fn report<G: GroupKey>(&mut self, now: Duration, group: &G, report: &PublishReport) {
         let (revision, outcome, extent) = (report.revision.get(), &report.outcome, report.extent);
         let times = report.times;
+        if let Some(first) = report.repairs.first()
+            && let Some(suppressed) = self.repaired.next_line(now)
+        {
+            let repairs = report.repairs.len();
+            tracing::warn!(?group, revision, repairs, suppressed, "a gate {first}");
+        }
         match outcome {
             Outcome::Published { .. } => {
                 if let Some(suppressed) = self.published.next_line(now) {

@@ -26,7 +26,8 @@ use crate::publisher::{Inbox, LastReports};
 use crate::schedule::{Ending, Forgotten, Publication, Schedule};
 use crate::stages::{Judgement, Stages};
 use crate::{
-    Outcome, PublishObserver, PublishReport, Revision, Stage, StageTimes, Translator, WatchedGroups,
+    Outcome, PublishObserver, PublishReport, Repair, Revision, Stage, StageTimes, Translator,
+    WatchedGroups,
 };
 
 /// Translates models and publishes the results. The loop does nothing until [`run`](Self::run) is polled.
@@ -267,9 +268,12 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let began = self.now();
         let nothing = |outcome| (outcome, Vec::new(), Findings::default());
         let mut publication = None;
+        let mut repairs = Vec::new();
         let (outcome, diff, findings) = match ended.end {
             End::Verdict(verdict) => {
-                let outcome = self.publish(&job.group, verdict.judgement, &mut publication);
+                repairs = verdict.repairs;
+                let outcome =
+                    self.publish(&job.group, verdict.judgement, &repairs, &mut publication);
                 (outcome, verdict.diff, verdict.findings)
             }
             End::Panicked(message) => nothing(Outcome::Panicked { stage, message }),
@@ -285,6 +289,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             extent: progress.extent(),
             diff,
             findings,
+            repairs,
             times: StageTimes {
                 wait: ended.started.saturating_sub(job.since),
                 translate,
@@ -308,6 +313,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         &self,
         group: &G,
         judgement: Judgement,
+        repairs: &[Repair],
         publication: &mut Option<Publication>,
     ) -> Outcome {
         let (next, previous) = match judgement {
@@ -336,7 +342,11 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             }
             _ => ([after; 2], Outcome::Published { generation }),
         };
-        *publication = Some(Publication { generation, value });
+        *publication = Some(Publication {
+            generation,
+            value,
+            is_repaired: !repairs.is_empty(),
+        });
         outcome
     }
 
