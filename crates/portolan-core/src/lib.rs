@@ -62,7 +62,7 @@ pub use resource_type::{
     well_known,
 };
 pub use snapshot::{Coverage, Generation, Publication, Referrer, Snapshot, SnapshotBuilder};
-pub use source::{Announced, Source, SubscriptionChange, View};
+pub use source::{Announced, Source, SubscriptionChange, TurnEnd, View};
 pub use stream_error::{StreamError, StreamErrorKind};
 pub use timed_entry::{heartbeat_entry, timed_entry, timed_entry_len};
 pub use type_url::TypeUrl;

@@ -3,7 +3,8 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use crate::{
-    Delivery, Name, Node, Peer, Publication, ResourceSet, Settlement, StreamError, TypeUrl,
+    Delivery, Name, Node, Peer, Publication, ResourceSet, Settlement, Snapshot, StreamError,
+    TypeUrl,
 };
 
 /// Provides resources to a server. It is usually the reading side of a cache.
@@ -72,6 +73,42 @@ pub trait View: Debug + Send {
     /// is also called for a publication without changes for this stream, but not for one that was superseded. Must not
     /// block.
     fn settled(&mut self, _settlement: Settlement) {}
+
+    /// The client sent a request. If its first request for a type `has_versions`, the client has resources from an earlier
+    /// stream. Must not block.
+    fn requested(&mut self, _type_url: &str, _has_versions: bool) {}
+
+    /// The stream has sent all responses that it can send for now. Unlike [`settled`](Self::settled), this call does not wait
+    /// for the end of a transition. Must not block.
+    fn turn_ended(&self, _turn: &TurnEnd<'_>) {}
+}
+
+/// The state of a stream that has no response to send, see [`View::turn_ended`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct TurnEnd<'a> {
+    /// The snapshot that the stream loaded.
+    pub loaded: &'a Snapshot,
+    /// The loaded snapshot without the updates and removals that a transition delays.
+    pub permitted: &'a Snapshot,
+    /// The types of which the client NACKed a permitted resource. `None` until the client has answered all responses.
+    pub nacked: Option<&'a [TypeUrl]>,
+}
+
+impl<'a> TurnEnd<'a> {
+    /// Creates the state from its fields.
+    #[must_use]
+    pub const fn new(
+        loaded: &'a Snapshot,
+        permitted: &'a Snapshot,
+        nacked: Option<&'a [TypeUrl]>,
+    ) -> Self {
+        Self {
+            loaded,
+            permitted,
+            nacked,
+        }
+    }
 }
 
 /// A change of a client's subscription to one type.

@@ -23,6 +23,17 @@ pub enum Request {
     Delta(DeltaRequest),
 }
 
+impl Request {
+    /// Whether the request has a `version_info` or `initial_resource_versions`.
+    #[must_use]
+    pub fn has_versions(&self) -> bool {
+        match self {
+            Self::Sotw(request) => !request.version.is_empty(),
+            Self::Delta(request) => !request.initial_versions.is_empty(),
+        }
+    }
+}
+
 /// The fields of a `DiscoveryRequest`. Names are raw bytes, because a client repeats all of them with each ACK, and the session
 /// only reads them if they changed.
 #[derive(Clone, Debug, Default)]

@@ -22,7 +22,10 @@ impl<H: NodeHash> SnapshotCacheReader<H> {
     }
 
     /// Opens a view, and returns it with its group.
-    pub(crate) fn open_group(
+    ///
+    /// # Errors
+    /// Returns the error of the [`NodeHash`].
+    pub fn open_group(
         &self,
         node: &Arc<Node>,
         peer: &Peer,

@@ -55,6 +55,13 @@ impl Publication {
     #[must_use]
     pub fn redecorated(&self, snapshot: Snapshot) -> Self {
         debug_assert!(self.snapshot.same_content(&snapshot));
+        self.variant(snapshot)
+    }
+
+    /// Returns the publication with another snapshot and the same generations. A view uses it if its node gets other
+    /// resources than the rest of the group.
+    #[must_use]
+    pub fn variant(&self, snapshot: Snapshot) -> Self {
         Self {
             snapshot,
             ..self.clone()

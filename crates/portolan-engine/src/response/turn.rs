@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::{
-    Facts, Generation, MissingName, Name, Publication, ResourceSet, Selection, Snapshot, TypeUrl,
-    View,
+    Facts, Generation, MissingName, Name, Publication, ResourceSet, Selection, Snapshot, TurnEnd,
+    TypeUrl, View,
 };
 
 use super::{Context, Outcome, Payload, compose, version};
@@ -74,7 +74,12 @@ impl Turns {
                 return Some(response);
             }
             turn.end(client, planner, now);
-            self.report_settled(client, planner, &turn);
+            let nacked = turn.nacked_types(client);
+            let loaded = turn.publication.snapshot();
+            view.turn_ended(&TurnEnd::new(loaded, &turn.snapshot, nacked.as_deref()));
+            if let Some(nacked) = nacked.filter(|_| !planner.is_delaying()) {
+                self.report_settled(client, turn.generation(), !nacked.is_empty());
+            }
         }
     }
 
@@ -84,18 +89,7 @@ impl Turns {
     }
 
     /// Reports that the client has answered everything of a publication.
-    fn report_settled(&mut self, client: &mut Client, planner: &Planner, turn: &Turn) {
-        let has_suspects = client.types.iter().any(TypeState::has_suspects_to_send);
-        let is_complete = turn.is_complete && !has_suspects && !planner.is_delaying();
-        let is_settled = client.types.iter().all(|s| s.in_flight.is_settled());
-        if !is_complete || !is_settled || client.types.is_empty() {
-            return;
-        }
-        let generation = turn.generation();
-        let rejecting = client.types.iter().any(|state| {
-            let set = turn.snapshot.set(state.url());
-            set.is_some_and(|set| state.has_nacked(set))
-        });
+    fn report_settled(&mut self, client: &mut Client, generation: Generation, rejecting: bool) {
         if self.settled.replace((generation, rejecting)) != Some((generation, rejecting)) {
             client.events.push_back(Event::Settled {
                 generation,
@@ -172,6 +166,20 @@ impl Turn {
                 state.nacked.retry.schedule(has_nacked, waits, now);
             }
         }
+    }
+
+    /// The types with NACKed resources, or `None` until the client has answered everything that the turn permits.
+    fn nacked_types(&self, client: &Client) -> Option<Vec<TypeUrl>> {
+        let is_open =
+            |state: &TypeState| state.has_suspects_to_send() || !state.in_flight.is_settled();
+        if !self.is_complete || client.types.is_empty() || client.types.iter().any(is_open) {
+            return None;
+        }
+        let nacked = client.types.iter().filter(|state| {
+            let set = self.snapshot.set(state.url());
+            set.is_some_and(|set| state.has_nacked(set))
+        });
+        Some(nacked.map(|state| state.url().clone()).collect())
     }
 
     /// The place of the next type.

@@ -197,6 +197,8 @@ impl<'a> Driver<'a> {
         );
         self.stream
             .observe(|callbacks, stream| callbacks.request(stream, &info));
+        self.view
+            .requested(info.type_url, inbound.request.has_versions());
         Ok(self.session.handle_request(inbound.request)?)
     }
 

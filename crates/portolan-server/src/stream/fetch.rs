@@ -34,6 +34,7 @@ async fn answer(stream: &mut OpenStream, opened: Opened) -> Result<(), CloseReas
     };
     let features = stream.server.config.features.node(&node);
     let fetch = Fetch::new(request, &call.scope, &stream.server.session)?.with_features(features);
+    view.requested(info.type_url, first.request.has_versions());
     // Subscribe before loading, so that a change wakes the call, and names are looked up.
     view.subscription_changed(&fetch.subscription());
     let response = newest(stream, view, &fetch).await?;

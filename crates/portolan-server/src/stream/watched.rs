@@ -2,7 +2,8 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use portolan_core::{
-    Delivery, Generation, Publication, ResourceSet, Settlement, SubscriptionChange, TypeUrl, View,
+    Delivery, Generation, Publication, ResourceSet, Settlement, SubscriptionChange, TurnEnd,
+    TypeUrl, View,
 };
 use tokio::time::Instant;
 
@@ -85,6 +86,14 @@ impl View for WatchedView {
 
     fn settled(&mut self, settlement: Settlement) {
         self.view.settled(settlement);
+    }
+
+    fn requested(&mut self, type_url: &str, has_versions: bool) {
+        self.view.requested(type_url, has_versions);
+    }
+
+    fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        self.view.turn_ended(turn);
     }
 }
 

@@ -364,9 +364,11 @@ impl<C: Client> Pair<C> {
             return false;
         };
         self.transcript.request(&request);
+        let type_url = type_of(&request, &self.setup.scope);
         stream
-            .invariants
-            .requested(type_of(&request, &self.setup.scope));
+            .view
+            .requested(type_url.as_str(), request.has_versions());
+        stream.invariants.requested(type_url);
         if let Err(error) = stream.session.handle_request(request) {
             self.transcript.note(&error);
             self.error.get_or_insert(error);
