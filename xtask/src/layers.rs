@@ -37,6 +37,15 @@ const LAYERS: &[(&str, &[&str])] = &[
         &["portolan-consistency", "portolan-core"],
     ),
     (
+        "portolan-steering",
+        &[
+            "portolan-cache",
+            "portolan-core",
+            "portolan-files",
+            "portolan-references",
+        ],
+    ),
+    (
         "portolan-admin",
         &[
             "portolan-cache",
@@ -44,6 +53,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-core",
             "portolan-files",
             "portolan-server",
+            "portolan-steering",
             "portolan-types",
         ],
     ),
@@ -68,6 +78,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-engine",
             "portolan-resources",
             "portolan-server",
+            "portolan-steering",
             "portolan-translator",
             "portolan-types",
         ],
@@ -92,6 +103,7 @@ const TESTED_WITH: &[(&str, &str)] = &[
     ("portolan-references", "portolan-types"),
     ("portolan-rest", "portolan-cache"),
     ("portolan-rest", "portolan-resources"),
+    ("portolan-steering", "portolan-testkit"),
 ];
 
 /// Crates that must work without an async runtime, sockets or a protobuf library, and the crates that provide these.

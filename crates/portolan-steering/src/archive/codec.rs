@@ -1,0 +1,360 @@
+//! Encodes an archive as a log of sets and an index. Each set is the difference from the previous one of its type, so the cost
+//! of a write depends on the change. Protobuf merges concatenated messages: all logs followed by the last index are one message.
+
+use std::collections::{BTreeMap, HashMap};
+use std::error::Error;
+use std::time::{Duration, UNIX_EPOCH};
+
+use portolan_core::well_known::SECRET;
+use portolan_core::{
+    Coverage, Resource, ResourceBuilder, ResourceError, ResourceFailure, ResourceSet,
+    ResourceTypes, Snapshot, TypeUrl, ValueId,
+};
+use prost::Message;
+
+use super::secrets::has_inline_secret;
+use super::{Archive, Secrets};
+use crate::config::Config;
+use crate::{ConfigId, StoreError};
+
+#[derive(Message)]
+struct StoredArchive {
+    #[prost(message, repeated, tag = "1")]
+    sets: Vec<StoredSet>,
+    #[prost(message, repeated, tag = "2")]
+    history: Vec<StoredConfig>,
+    #[prost(message, repeated, tag = "3")]
+    copies: Vec<StoredConfig>,
+    /// Positions in `sets`.
+    #[prost(uint32, repeated, tag = "4")]
+    sent: Vec<u32>,
+    /// JSON.
+    #[prost(bytes = "vec", tag = "5")]
+    ledger: Vec<u8>,
+}
+
+#[derive(Message)]
+struct StoredSet {
+    #[prost(string, tag = "1")]
+    type_url: String,
+    #[prost(message, repeated, tag = "2")]
+    upserts: Vec<StoredResource>,
+    #[prost(string, repeated, tag = "3")]
+    removals: Vec<String>,
+    #[prost(string, repeated, tag = "4")]
+    pending: Vec<String>,
+}
+
+#[derive(Message)]
+struct StoredResource {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    version: String,
+    #[prost(bytes = "bytes", tag = "3")]
+    body: bytes::Bytes,
+    #[prost(string, repeated, tag = "4")]
+    aliases: Vec<String>,
+    #[prost(uint64, optional, tag = "5")]
+    ttl_nanos: Option<u64>,
+    #[prost(bool, tag = "6")]
+    on_demand: bool,
+    #[prost(int32, tag = "7")]
+    failure_code: i32,
+    #[prost(string, optional, tag = "8")]
+    failure: Option<String>,
+}
+
+#[derive(Message)]
+struct StoredConfig {
+    #[prost(fixed64, tag = "1")]
+    id: u64,
+    #[prost(uint64, tag = "2")]
+    since_nanos: u64,
+    /// Positions in `sets` of the archive, with their labels.
+    #[prost(btree_map = "uint32, string", tag = "3")]
+    sets: BTreeMap<u32, String>,
+    /// The well-known types without a set that are empty. Other types without a set are not published.
+    #[prost(string, repeated, tag = "4")]
+    empty: Vec<String>,
+}
+
+/// Continues a log.
+#[derive(Debug)]
+pub(crate) struct Encoder {
+    secrets: Secrets,
+    /// The positions of the sets in the log.
+    positions: HashMap<(TypeUrl, ValueId), u32>,
+    last: BTreeMap<TypeUrl, ResourceSet>,
+    log: StoredArchive,
+}
+
+impl Encoder {
+    pub(crate) fn new(secrets: Secrets) -> Self {
+        Self {
+            secrets,
+            positions: HashMap::new(),
+            last: BTreeMap::new(),
+            log: StoredArchive::default(),
+        }
+    }
+
+    /// Returns the continuation of the log, and the index.
+    pub(crate) fn encode(&mut self, archive: &Archive) -> [Vec<u8>; 2] {
+        let index = StoredArchive {
+            sets: Vec::new(),
+            sent: archive
+                .sent
+                .iter()
+                .map(|(url, set)| self.set(url, set))
+                .collect(),
+            copies: archive
+                .copies
+                .iter()
+                .map(|config| self.config(config))
+                .collect(),
+            history: archive
+                .history
+                .iter()
+                .map(|config| self.config(config))
+                .collect(),
+            ledger: serde_json::to_vec(&archive.ledger)
+                .expect("the keys of all maps are texts or numbers"),
+        };
+        [
+            std::mem::take(&mut self.log).encode_to_vec(),
+            index.encode_to_vec(),
+        ]
+    }
+
+    fn config(
+        &mut self,
+        Config {
+            id,
+            snapshot,
+            since,
+        }: &Config,
+    ) -> StoredConfig {
+        let secrets = self.secrets;
+        let is_stored = |url: &TypeUrl| secrets == Secrets::Store || *url != SECRET;
+        let sets = snapshot
+            .sets()
+            .filter(|(url, _)| is_stored(url))
+            .map(|(url, set)| {
+                let label = snapshot.label(url).map(ToString::to_string);
+                (self.set(url, set), label.unwrap_or_default())
+            });
+        let types = ResourceTypes::well_known();
+        let urls = types.iter().map(|known| known.url());
+        let empty = urls
+            .filter(|url| is_stored(url) && snapshot.set(url).is_some_and(ResourceSet::is_empty));
+        StoredConfig {
+            id: id.0,
+            since_nanos: since.duration_since(UNIX_EPOCH).map_or(0, nanos),
+            sets: sets.collect(),
+            empty: empty.map(ToString::to_string).collect(),
+        }
+    }
+
+    fn set(&mut self, url: &TypeUrl, set: &ResourceSet) -> u32 {
+        let next = self.positions.len() as u32;
+        let position = *self
+            .positions
+            .entry((url.clone(), set.id()))
+            .or_insert(next);
+        if position != next {
+            return position;
+        }
+        let diff = set.diff_from(
+            &self
+                .last
+                .insert(url.clone(), set.clone())
+                .unwrap_or_default(),
+        );
+        let changed = diff.upserts().iter().chain(diff.retimed());
+        let (omitted, upserts): (Vec<_>, Vec<_>) = changed
+            .partition(|resource| self.secrets == Secrets::Omit && has_inline_secret(resource));
+        let pending = omitted.into_iter().map(Resource::name).chain(set.pending());
+        self.log.sets.push(StoredSet {
+            type_url: url.to_string(),
+            upserts: upserts.into_iter().map(StoredResource::of).collect(),
+            removals: diff.removals().iter().map(ToString::to_string).collect(),
+            pending: pending.map(ToString::to_string).collect(),
+        });
+        position
+    }
+}
+
+fn nanos(duration: Duration) -> u64 {
+    duration.as_nanos().try_into().unwrap_or(u64::MAX)
+}
+
+/// Reads a log that is followed by its index.
+pub(crate) fn decode(bytes: &[u8]) -> Result<Archive, StoreError> {
+    let stored = StoredArchive::decode(bytes).map_err(StoreError::new)?;
+    stored.restore().map_err(StoreError::new)
+}
+
+impl StoredArchive {
+    fn restore(self) -> Result<Archive, Box<dyn Error + Send + Sync>> {
+        let mut last = BTreeMap::<TypeUrl, ResourceSet>::new();
+        let mut sets = Vec::new();
+        for stored in self.sets {
+            let url = TypeUrl::from(stored.type_url);
+            let set = last.entry(url.clone()).or_default();
+            let mut edit = set.edit();
+            for name in stored.removals {
+                edit.remove(name);
+            }
+            for name in stored.pending {
+                edit.upsert(Resource::pending(&url, name)?);
+            }
+            for resource in stored.upserts {
+                edit.upsert(resource.restore(&url)?);
+            }
+            *set = edit.finish();
+            sets.push((url, set.clone()));
+        }
+        let set = |position: u32| {
+            sets.get(position as usize)
+                .cloned()
+                .ok_or("the index refers to a missing set")
+        };
+        let config = |stored: StoredConfig| -> Result<Config, Box<dyn Error + Send + Sync>> {
+            let mut snapshot = Snapshot::builder();
+            snapshot.set_coverage(Coverage::only(stored.empty.into_iter().map(TypeUrl::from)));
+            for (position, label) in stored.sets {
+                let (url, set) = set(position)?;
+                snapshot.put_set(&url, set)?;
+                if !label.is_empty() {
+                    snapshot.set_label(url, label);
+                }
+            }
+            let since = UNIX_EPOCH + Duration::from_nanos(stored.since_nanos);
+            Ok(Config {
+                id: ConfigId(stored.id),
+                snapshot: snapshot.build(),
+                since,
+            })
+        };
+        let mut archive = Archive {
+            history: self
+                .history
+                .into_iter()
+                .map(config)
+                .collect::<Result<_, _>>()?,
+            copies: self
+                .copies
+                .into_iter()
+                .map(config)
+                .collect::<Result<_, _>>()?,
+            sent: self.sent.into_iter().map(set).collect::<Result<_, _>>()?,
+            ledger: serde_json::from_slice(&self.ledger)?,
+        };
+        archive.ledger.restarted();
+        Ok(archive)
+    }
+}
+
+impl StoredResource {
+    fn of(resource: &Resource) -> Self {
+        let failure = resource.failure();
+        Self {
+            name: resource.name().to_string(),
+            version: resource.version().to_string(),
+            body: resource.body(),
+            aliases: resource.aliases().iter().map(ToString::to_string).collect(),
+            ttl_nanos: resource.ttl().map(nanos),
+            on_demand: resource.on_demand(),
+            failure_code: failure.map_or(0, |failure| failure.code().number().into()),
+            failure: failure.map(|failure| failure.message().to_owned()),
+        }
+    }
+
+    fn restore(self, url: &TypeUrl) -> Result<Resource, ResourceError> {
+        if let Some(message) = self.failure {
+            return Resource::failed(
+                url,
+                self.name,
+                ResourceFailure::from_code(self.failure_code, message)?,
+            );
+        }
+        let builder = Resource::builder(url, self.name, self.body)
+            .version(self.version)
+            .on_demand(self.on_demand);
+        let builder = self
+            .aliases
+            .into_iter()
+            .fold(builder, ResourceBuilder::alias);
+        match self.ttl_nanos {
+            Some(ttl) => builder.ttl(Duration::from_nanos(ttl)).build(),
+            None => builder.build(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
+    use portolan_testkit::fixture;
+
+    use super::*;
+
+    fn archive(snapshot: &Snapshot) -> Archive {
+        Archive {
+            history: vec![Config::new(snapshot.clone(), UNIX_EPOCH)],
+            ..Archive::default()
+        }
+    }
+
+    #[test]
+    fn attributes_errors_labels_and_coverage_are_restored() {
+        let ttl = Duration::from_millis(1500);
+        let mut snapshot = Snapshot::builder();
+        snapshot.cover_only([ENDPOINT]).set_label(CLUSTER, "v7");
+        snapshot
+            .insert(
+                fixture::cluster("a")
+                    .alias("b")
+                    .version("own")
+                    .ttl(ttl)
+                    .on_demand(true)
+                    .into(),
+            )
+            .unwrap();
+        snapshot
+            .upsert_failure(CLUSTER, "c", ResourceFailure::unavailable("down"))
+            .unwrap();
+        let snapshot = snapshot.build();
+        let bytes = Encoder::new(Secrets::Store)
+            .encode(&archive(&snapshot))
+            .concat();
+        let restored = decode(&bytes).unwrap().history.remove(0).snapshot;
+        assert!(restored.same_content(&snapshot));
+        assert!(restored.set(&LISTENER).is_none());
+        assert_eq!(restored.version_info(&CLUSTER), "v7");
+        assert_eq!(
+            restored.lookup(&CLUSTER, "a").present().unwrap().ttl(),
+            Some(ttl)
+        );
+        assert!((0..bytes.len()).all(|len| decode(&bytes[..len]).is_err()));
+    }
+
+    #[test]
+    fn the_bytes_written_for_a_change_do_not_grow_with_the_snapshot() {
+        let written = [10, 5_000].map(|size| {
+            let mut snapshot = Snapshot::builder();
+            for number in 0..size {
+                snapshot
+                    .insert(fixture::endpoints(format!("c{number}"), "old").into())
+                    .unwrap();
+            }
+            let (snapshot, mut encoder) = (snapshot.build(), Encoder::new(Secrets::Omit));
+            encoder.encode(&archive(&snapshot));
+            let mut next = snapshot.edit();
+            next.upsert(fixture::endpoints("c1", "new").into()).unwrap();
+            encoder.encode(&archive(&next.build())).concat().len()
+        });
+        assert_eq!(written[0], written[1]);
+    }
+}

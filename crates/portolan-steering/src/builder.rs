@@ -1,0 +1,167 @@
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
+use portolan_core::{Node, NodeHash, Peer, References};
+use portolan_references::EnvoyReferences;
+use tokio::time::Instant;
+
+use crate::archive::Secrets;
+use crate::driver::Stores;
+use crate::groups::Groups;
+use crate::store::records::Records;
+use crate::{DecisionStore, MemoryStore, RolloutPlan, SteeredCache, Steering};
+
+/// Configures [`Steering`]. Rollbacks need no settings. All replicas should have the same ones.
+#[derive(Debug)]
+#[must_use]
+pub struct SteeringBuilder {
+    settings: Settings,
+    decisions: Option<Box<dyn DecisionStore>>,
+    secrets: Secrets,
+    #[cfg(feature = "disk")]
+    disk: Option<crate::DiskStore>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub(crate) history: usize,
+    pub(crate) plan: Option<RolloutPlan>,
+    pub(crate) quarantines: bool,
+    pub(crate) quorum: usize,
+    pub(crate) voter: fn(&Node, &Peer) -> String,
+    pub(crate) references: Box<dyn References>,
+    /// A random id of this process.
+    pub(crate) replica: u64,
+    pub(crate) clock: Clock,
+}
+
+/// Tokio's clock, which never goes back.
+#[derive(Debug)]
+pub(crate) struct Clock(Instant, SystemTime);
+
+impl Clock {
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.0.elapsed()
+    }
+
+    pub(crate) fn time(&self) -> SystemTime {
+        self.1 + self.elapsed()
+    }
+}
+
+impl SteeringBuilder {
+    pub(crate) fn new() -> Self {
+        Self {
+            settings: Settings {
+                history: 16,
+                plan: None,
+                quarantines: false,
+                quorum: 3,
+                voter: |node, _| node.id().to_owned(),
+                references: Box::new(EnvoyReferences::default()),
+                replica: RandomState::new().hash_one(()),
+                clock: Clock(Instant::now(), SystemTime::now()),
+            },
+            decisions: None,
+            secrets: Secrets::Omit,
+            #[cfg(feature = "disk")]
+            disk: None,
+        }
+    }
+
+    /// Sends each new configuration to the nodes of a group in steps. Default: all nodes get it at once.
+    pub fn with_rollout(mut self, plan: RolloutPlan) -> Self {
+        self.settings.plan = Some(plan);
+        self
+    }
+
+    /// Quarantines resources and virtual hosts that a [quorum](Self::with_quorum) of nodes NACKs. Default: off.
+    ///
+    /// The nodes get the last ACKed version instead, or none if the resource is new. They get all other changes. If some
+    /// nodes ACK the resource, the quarantine only applies to the client versions that NACK it. The quarantine ends when the
+    /// resource changes. During a [rollout](Self::with_rollout), NACKs cause a rollback instead.
+    pub fn with_quarantine(mut self) -> Self {
+        self.settings.quarantines = true;
+        self
+    }
+
+    /// Sets how many distinct nodes must NACK to stop a rollout or to quarantine a resource; at least 1. Default: 3. With 1, any
+    /// client can stop changes for its group.
+    pub fn with_quorum(mut self, nodes: usize) -> Self {
+        self.settings.quorum = nodes.max(1);
+        self
+    }
+
+    /// Sets the name under which a stream counts towards the quorum. Default: the node id.
+    ///
+    /// A client can claim many node ids unless an admission check verifies them. Without such a check, use the peer's identity
+    /// or IP address.
+    pub fn with_voter(mut self, voter: fn(&Node, &Peer) -> String) -> Self {
+        self.settings.voter = voter;
+        self
+    }
+
+    /// Sets how many configurations a group keeps for rollbacks, including the model; at least 1. Default: 16. Each one uses
+    /// memory for the resources that were replaced since.
+    pub fn with_history(mut self, configurations: usize) -> Self {
+        self.settings.history = configurations.max(1);
+        self
+    }
+
+    /// Sets the store for decisions. Default: the disk if there is one, or else a [`MemoryStore`].
+    pub fn with_decisions(mut self, store: impl DecisionStore) -> Self {
+        self.decisions = Some(Box::new(store));
+        self
+    }
+
+    /// Writes each snapshot to the disk before any node gets it. Default: nothing is written.
+    ///
+    /// After a restart, new clients get the stored snapshot until the source provides a model. Reconnecting clients may have
+    /// newer resources, and get no responses until then. If a write fails, the snapshot is published nevertheless, and the
+    /// [status](crate::GroupStatus::errors) has the error until a retry succeeds.
+    #[cfg(feature = "disk")]
+    pub fn with_disk(mut self, disk: crate::DiskStore) -> Self {
+        self.decisions.get_or_insert_with(|| Box::new(disk.clone()));
+        self.disk = Some(disk);
+        self
+    }
+
+    /// Writes secrets to the disk and to the decision store, unencrypted.
+    ///
+    /// By default, the stores get no SDS resources, no resources with a private key in PEM format, and no resources with an
+    /// inline value in a field that the API marks as sensitive.
+    pub fn with_stored_secrets(mut self) -> Self {
+        self.secrets = Secrets::Store;
+        self
+    }
+
+    /// Sets how references between resources are read. Default: those of Envoy's API. Use the same as for the server, because
+    /// each resource remembers the first result.
+    pub fn with_references(mut self, references: impl References + 'static) -> Self {
+        self.settings.references = Box::new(references);
+        self
+    }
+
+    /// Reads the disk, and starts to steer a cache.
+    ///
+    /// # Panics
+    /// Panics outside of a Tokio runtime.
+    pub fn start<H: NodeHash>(
+        self,
+        writer: SnapshotCacheWriter<H::Key>,
+        reader: SnapshotCacheReader<H>,
+    ) -> SteeredCache<H> {
+        let stores = Stores {
+            records: match self.decisions {
+                Some(store) => Records::new(store, self.secrets),
+                None => Records::new(Box::new(MemoryStore::default()), Secrets::Store),
+            },
+            #[cfg(feature = "disk")]
+            disk: self.disk.map(|disk| (disk, self.secrets)),
+        };
+        let groups = Groups::start(Arc::new(self.settings), Arc::new(stores));
+        SteeredCache::new(Steering { groups }, writer, reader)
+    }
+}

@@ -1,0 +1,113 @@
+use std::sync::Arc;
+use std::task::Waker;
+
+use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
+use portolan_core::node_hash::group_name;
+use portolan_core::{
+    Announced, Generation, Node, NodeHash, Peer, Published, Snapshot, SnapshotWriter, Source,
+    StreamError, View,
+};
+
+use crate::Steering;
+use crate::group::Stream;
+use crate::groups::Lease;
+use crate::view::SteeredView;
+
+/// A snapshot cache under [`Steering`]: the [`SnapshotWriter`] for a publisher, and the [`Source`] for a server.
+///
+/// The wrapped cache holds the snapshot of the nodes that are not canaries. Do not write to it. Pass this source to the server
+/// directly, because a `MuxCache` does not forward the progress of its streams.
+#[derive(Debug)]
+pub struct SteeredCache<H: NodeHash> {
+    steering: Steering,
+    writer: SnapshotCacheWriter<H::Key>,
+    reader: SnapshotCacheReader<H>,
+}
+
+impl<H: NodeHash> SteeredCache<H> {
+    pub(crate) fn new(
+        steering: Steering,
+        writer: SnapshotCacheWriter<H::Key>,
+        reader: SnapshotCacheReader<H>,
+    ) -> Self {
+        Self {
+            steering,
+            writer,
+            reader,
+        }
+    }
+
+    /// The commands and the status.
+    #[must_use]
+    pub fn steering(&self) -> &Steering {
+        &self.steering
+    }
+
+    fn lease(&self, key: &H::Key) -> Lease {
+        let lease = self.steering.groups.lease(group_name(key));
+        lease.connect(|| {
+            let (writer, key) = (self.writer.clone(), key.clone());
+            Box::new(move |snapshot| match snapshot {
+                Some(snapshot) => writer.set(&key, snapshot),
+                None => {
+                    writer.clear(&key);
+                    Published::Unchanged(Generation::default())
+                }
+            })
+        });
+        lease
+    }
+}
+
+impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
+    /// Sets the model of a group. If a rollback or a rollout delays it, the result has the first generation that can contain it.
+    fn set(&self, group: &H::Key, snapshot: Snapshot) -> Published {
+        self.lease(group).set_model(snapshot)
+    }
+
+    /// The model of a group, which is from the disk after a restart.
+    fn get(&self, group: &H::Key) -> Option<Snapshot> {
+        let driver = self.steering.groups.get(&group_name(group))?;
+        Some(driver.group().archive.model()?.snapshot.clone())
+    }
+
+    /// Also deletes the history of the group, in memory and on the disk. Its decisions remain.
+    fn clear(&self, group: &H::Key) {
+        self.lease(group).clear_if(|_| true);
+    }
+
+    fn groups(&self) -> Vec<H::Key> {
+        self.writer.groups()
+    }
+}
+
+impl<H: NodeHash> Source for SteeredCache<H> {
+    fn open(
+        &self,
+        node: &Arc<Node>,
+        peer: &Peer,
+        waker: Waker,
+    ) -> Result<Box<dyn View>, StreamError> {
+        let (key, inner) = self.reader.open_group(node, peer, waker.clone())?;
+        let stream = Stream::new(node, peer, waker, &self.steering.groups.settings);
+        Ok(Box::new(SteeredView::new(self.lease(&key), stream, inner)))
+    }
+
+    fn announce(&self, budget: usize) -> Announced {
+        self.reader.announce(budget)
+    }
+
+    fn register_announcer(&self, waker: Waker) {
+        self.reader.register_announcer(waker);
+    }
+}
+
+impl<H: NodeHash> Clone for SteeredCache<H> {
+    fn clone(&self) -> Self {
+        Self::new(
+            self.steering.clone(),
+            self.writer.clone(),
+            self.reader.clone(),
+        )
+    }
+}

@@ -1,0 +1,139 @@
+//! Exchanges the decisions of a group with the store: read, apply the pending changes, compare and swap.
+
+use tokio::time::sleep;
+
+use super::{Driver, RETRY};
+use crate::config::Config;
+use crate::decisions::Change;
+use crate::group::Group;
+use crate::store::records::Record;
+use crate::{Event, EventKind, StoreError};
+
+/// Each conflict means that another replica made progress.
+const MAX_CONFLICTS: usize = 32;
+
+/// Whether the group has changes for the store. A model from the disk may be outdated, so it waits for the source.
+pub(super) fn has_changes(group: &Group) -> bool {
+    let mut pending = group.archive.ledger.pending().iter();
+    pending.any(|(change, _)| group.is_live || !matches!(change, Change::Model(_)))
+}
+
+impl Driver {
+    pub(super) async fn keep_synced(&self) {
+        loop {
+            if self.group().revision.is_some() {
+                self.needs_sync.notified().await;
+            }
+            while self.sync().await.is_err() {
+                sleep(RETRY).await;
+            }
+        }
+    }
+
+    pub(crate) async fn sync(&self) -> Result<(), StoreError> {
+        let _syncing = self.syncing.lock().await;
+        let result = self.exchange().await;
+        let error = result.as_ref().err().map(ToString::to_string);
+        let before = self.change(|group| std::mem::replace(&mut group.store_error, error.clone()));
+        if let (None, Some(error)) = (before, error) {
+            tracing::error!(group = self.name, error, "the decision store failed");
+            self.needs_sync.notify_one();
+        }
+        result
+    }
+
+    async fn exchange(&self) -> Result<(), StoreError> {
+        for _ in 0..MAX_CONFLICTS {
+            if self.try_exchange().await? {
+                return Ok(());
+            }
+        }
+        Err(StoreError::new(
+            "other replicas keep changing the decisions",
+        ))
+    }
+
+    /// Returns `false` after a conflict.
+    async fn try_exchange(&self) -> Result<bool, StoreError> {
+        let (changes, mut known) = {
+            let mut group = self.group();
+            group.archive.ledger.compact();
+            let changes = if has_changes(&group) {
+                group.archive.ledger.pending().to_vec()
+            } else {
+                Vec::new()
+            };
+            (
+                changes,
+                group.archive.configs().cloned().collect::<Vec<_>>(),
+            )
+        };
+        let records = &self.stores.records;
+        let (revision, record) = self.read(&mut known).await?;
+        let is_damaged = record.is_err();
+        let mut record = match record {
+            Err(_)
+                if changes
+                    .iter()
+                    .any(|(change, _)| matches!(change, Change::Release(_))) =>
+            {
+                Record::default()
+            }
+            // Another replica may have replaced the content since the record was read.
+            Err(_) if records.read(&self.name).await?.0 != revision => return Ok(false),
+            record => record?,
+        };
+        let before = record.decisions.clone();
+        let events: Vec<_> = changes
+            .iter()
+            .flat_map(|(change, at)| record.decisions.apply(change, *at))
+            .collect();
+        let needed = record.decisions.configs();
+        let find = |id: &_| known.iter().find(|config| config.id == *id).cloned();
+        let copies: Vec<_> = needed.iter().filter_map(find).collect();
+        if is_damaged || record.decisions != before {
+            record.written = self.settings.clock.time();
+            let upload = (needed != *record.configs()).then(|| copies.clone());
+            if !records
+                .write(&self.name, revision, &mut record, upload)
+                .await?
+            {
+                return Ok(false);
+            }
+        }
+        events.iter().for_each(|event| self.report(event));
+        self.change(|group| group.stored(revision, record.decisions, changes.len(), copies));
+        Ok(true)
+    }
+
+    /// Reads the record, and adds its configurations to `known`.
+    async fn read(
+        &self,
+        known: &mut Vec<Config>,
+    ) -> Result<(u64, Result<Record, StoreError>), StoreError> {
+        let (revision, record) = self.stores.records.read(&self.name).await?;
+        if let Ok(record) = &record
+            && record
+                .configs()
+                .iter()
+                .any(|id| known.iter().all(|config| config.id != *id))
+        {
+            match self.stores.records.download(record).await? {
+                Ok(copies) => known.extend(copies),
+                Err(damage) => return Ok((revision, Err(damage))),
+            }
+        }
+        Ok((revision, record))
+    }
+
+    fn report(&self, Event { kind, text, .. }: &Event) {
+        #[cfg(feature = "metrics")]
+        crate::metrics::count(*kind);
+        match kind {
+            EventKind::RolledBack | EventKind::RolloutFailed | EventKind::Quarantined => {
+                tracing::warn!(group = self.name, "{text}")
+            }
+            _ => tracing::info!(group = self.name, "{text}"),
+        }
+    }
+}

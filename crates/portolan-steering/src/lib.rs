@@ -1,0 +1,78 @@
+//! Decides which configuration each node gets: the newest one, an earlier one, or the newest one without the resources that
+//! clients NACK.
+//!
+//! | task | see |
+//! |---|---|
+//! | return to an earlier configuration | [`Steering::rollback`] |
+//! | send each change to some nodes first | [`RolloutPlan`] |
+//! | publish all changes except the NACKed ones | [`SteeringBuilder::with_quarantine`] |
+//! | restart while the source of the model is unreachable | `DiskStore`, with the feature `disk` |
+//! | let all replicas obey the same decisions | [`DecisionStore`] |
+//!
+//! A *configuration* consists of the clusters, listeners, scoped routes, route configurations, virtual hosts and extension
+//! configurations of a snapshot. Endpoints, secrets, runtime layers and custom types always come from the newest snapshot.
+//! Only a cluster that the newest snapshot does not have keeps its last known endpoints.
+//!
+//! With the crate `portolan`, pass a [`SteeringBuilder`] to `ControlPlaneBuilder::with_steering`. Without it, wrap a cache:
+//!
+//! ```
+//! use portolan_cache::SnapshotCache;
+//! use portolan_core::{NodeId, Resource, Snapshot, SnapshotWriter, well_known::CLUSTER};
+//! use portolan_steering::{ConfigId, Steering, Until};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let (writer, reader) = SnapshotCache::new(NodeId::default()).split();
+//! let cache = Steering::builder().start(writer.clone(), reader);
+//!
+//! let mut good = Snapshot::builder();
+//! good.insert(Resource::builder(CLUSTER, "web", &b"\x0a\x03web"[..]))?;
+//! let (group, good) = ("edge".to_owned(), good.build());
+//! let _ = cache.set(&group, good.clone());
+//! let _ = cache.set(&group, Snapshot::empty());
+//!
+//! cache.steering().rollback("edge", ConfigId::of(&good), Until::ModelChanges).await?;
+//! assert!(writer.get(&group).is_some_and(|served| served.same_content(&good)));
+//! # Ok(())
+//! # }
+//! ```
+
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
+mod archive;
+mod builder;
+mod cache;
+mod compose;
+mod config;
+mod decisions;
+mod driver;
+mod group;
+mod groups;
+mod ledger;
+#[cfg(feature = "metrics")]
+mod metrics;
+mod quarantine;
+mod rollout;
+mod status;
+mod steering;
+mod store;
+mod view;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use crate::builder::SteeringBuilder;
+pub use crate::cache::SteeredCache;
+pub use crate::config::{ConfigId, InvalidConfigId};
+pub use crate::decisions::Until;
+pub use crate::rollout::{Canary, RolloutPlan, Step};
+pub use crate::status::{
+    Event, EventKind, GroupStatus, PastConfig, QuarantineStatus, RollbackStatus, RolloutStatus,
+};
+pub use crate::steering::{Steering, SteeringError};
+#[cfg(feature = "disk")]
+pub use crate::store::DiskStore;
+pub use crate::store::{DecisionStore, MemoryStore, StoreError, StoreFuture};
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

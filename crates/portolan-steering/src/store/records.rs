@@ -1,0 +1,256 @@
+//! The layout of the decisions in a store.
+//!
+//! `decisions/GROUP` has the record of a group as JSON. `content/HASH/NONCE/N` are the parts of the configurations that the
+//! record refers to, because a new replica cannot get them from its source. The parts are written before the record.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::{DecisionStore, StoreError, StoreFuture};
+use crate::ConfigId;
+use crate::archive::{Archive, Encoder, Secrets, decode};
+use crate::config::{Config, digest};
+use crate::decisions::Decisions;
+
+const FORMAT: u32 = 1;
+const PREFIX: &str = "decisions/";
+const MAX_VALUE: usize = 1 << 20;
+/// Clients can choose their groups, so the number of records needs a limit.
+const MAX_RECORDS: usize = 10_000;
+/// The deadline of one operation.
+const DEADLINE: Duration = Duration::from_secs(5);
+/// A watch on a broken connection may never return.
+const MAX_WATCH: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(crate) struct Records {
+    store: Box<dyn DecisionStore>,
+    secrets: Secrets,
+    count: AtomicUsize,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Record {
+    format: u32,
+    pub(crate) written: SystemTime,
+    pub(crate) decisions: Decisions,
+    content: Content,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Content {
+    configs: BTreeSet<ConfigId>,
+    keys: Vec<String>,
+    checksum: u64,
+}
+
+impl Record {
+    /// The configurations that the store has.
+    pub(crate) fn configs(&self) -> &BTreeSet<ConfigId> {
+        &self.content.configs
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, StoreError> {
+        let problem = match serde_json::from_slice::<Self>(bytes) {
+            Ok(record) if record.format == FORMAT => return Ok(record),
+            Ok(record) => format!("format {} is not supported", record.format),
+            Err(error) => error.to_string(),
+        };
+        Err(unreadable(&problem))
+    }
+}
+
+impl Default for Record {
+    fn default() -> Self {
+        Self {
+            format: FORMAT,
+            written: UNIX_EPOCH,
+            decisions: Decisions::default(),
+            content: Content::default(),
+        }
+    }
+}
+
+impl Records {
+    pub(crate) fn new(store: Box<dyn DecisionStore>, secrets: Secrets) -> Self {
+        Self {
+            store,
+            secrets,
+            count: AtomicUsize::new(0),
+        }
+    }
+
+    /// The revision of the store, and those of the records by group.
+    pub(crate) async fn list(&self) -> Result<(u64, BTreeMap<String, u64>), StoreError> {
+        let (revision, keys) = in_time(self.store.list(PREFIX)).await?;
+        self.count.store(keys.len(), Ordering::Relaxed);
+        let groups = keys
+            .iter()
+            .filter_map(|(key, revision)| Some((key.strip_prefix(PREFIX)?.to_owned(), *revision)));
+        Ok((revision, groups.collect()))
+    }
+
+    pub(crate) async fn changed(&self, after: u64) -> Result<(), StoreError> {
+        timeout(MAX_WATCH, self.store.changed(after))
+            .await
+            .unwrap_or(Ok(()))
+    }
+
+    /// The revision of a record, and the record unless it is damaged.
+    pub(crate) async fn read(
+        &self,
+        group: &str,
+    ) -> Result<(u64, Result<Record, StoreError>), StoreError> {
+        Ok(
+            match in_time(self.store.get(&format!("{PREFIX}{group}"))).await? {
+                Some((revision, bytes)) => (revision, Record::parse(&bytes)),
+                None => (0, Ok(Record::default())),
+            },
+        )
+    }
+
+    /// The configurations of a record, unless they are damaged.
+    pub(crate) async fn download(
+        &self,
+        record: &Record,
+    ) -> Result<Result<Vec<Config>, StoreError>, StoreError> {
+        let mut bytes = Vec::new();
+        for key in &record.content.keys {
+            bytes.extend(in_time(self.store.get(key)).await?.unwrap_or_default().1);
+        }
+        let checksum = record.content.checksum;
+        let decoding = spawn_blocking(move || match digest([&bytes]) == checksum {
+            true => decode(&bytes).map(|archive| archive.copies),
+            false => Err(unreadable("the checksum of their resources is wrong")),
+        });
+        decoding.await.map_err(StoreError::new)
+    }
+
+    /// Replaces a record, and returns whether it still had this revision. `copies` replace its configurations.
+    pub(crate) async fn write(
+        &self,
+        group: &str,
+        revision: u64,
+        record: &mut Record,
+        copies: Option<Vec<Config>>,
+    ) -> Result<bool, StoreError> {
+        if revision == 0 && self.count.load(Ordering::Relaxed) >= MAX_RECORDS {
+            return Err(StoreError::new(format!(
+                "the store has decisions for {MAX_RECORDS} groups, which is the limit"
+            )));
+        }
+        let mut obsolete = Vec::new();
+        if let Some(copies) = copies {
+            // These parts belong to the current record, or to writers that fail if this one succeeds.
+            obsolete = self.parts(group).await?;
+            record.content = self.upload(group, copies).await?;
+        }
+        let bytes = serde_json::to_vec(record).map_err(StoreError::new)?;
+        if bytes.len() > MAX_VALUE {
+            return Err(StoreError::new(
+                "the decisions are larger than 1 MiB; release the quarantine",
+            ));
+        }
+        self.replace(group, revision, Some(bytes), obsolete).await
+    }
+
+    pub(crate) async fn delete(&self, group: &str, revision: u64) -> Result<bool, StoreError> {
+        self.replace(group, revision, None, self.parts(group).await?)
+            .await
+    }
+
+    async fn replace(
+        &self,
+        group: &str,
+        revision: u64,
+        value: Option<Vec<u8>>,
+        obsolete: Vec<(String, u64)>,
+    ) -> Result<bool, StoreError> {
+        let is_written = in_time(
+            self.store
+                .swap(&format!("{PREFIX}{group}"), revision, value),
+        )
+        .await?;
+        if is_written {
+            self.discard(obsolete).await;
+        }
+        Ok(is_written)
+    }
+
+    /// Deletes parts as far as possible. The next upload deletes the others.
+    async fn discard(&self, parts: Vec<(String, u64)>) {
+        for (key, revision) in parts {
+            if in_time(self.store.swap(&key, revision, None))
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
+    }
+
+    async fn parts(&self, group: &str) -> Result<Vec<(String, u64)>, StoreError> {
+        Ok(in_time(self.store.list(&directory(group))).await?.1)
+    }
+
+    async fn upload(&self, group: &str, copies: Vec<Config>) -> Result<Content, StoreError> {
+        let configs = copies.iter().map(|config| config.id).collect();
+        let mut encoder = Encoder::new(self.secrets);
+        let encoding = spawn_blocking(move || {
+            let bytes = encoder
+                .encode(&Archive {
+                    copies,
+                    ..Archive::default()
+                })
+                .concat();
+            (digest([&bytes]), bytes)
+        });
+        let (checksum, bytes) = encoding.await.map_err(StoreError::new)?;
+        let prefix = format!(
+            "{}{:016x}/",
+            directory(group),
+            RandomState::new().hash_one(())
+        );
+        let mut keys = Vec::new();
+        for (number, part) in bytes.chunks(MAX_VALUE).enumerate() {
+            let key = format!("{prefix}{number}");
+            if let Err(error) = in_time(self.store.swap(&key, 0, Some(part.to_vec()))).await {
+                // Each retry would otherwise leave more parts in a store that is nearly full.
+                self.discard(in_time(self.store.list(&prefix)).await?.1)
+                    .await;
+                return Err(error);
+            }
+            keys.push(key);
+        }
+        Ok(Content {
+            configs,
+            keys,
+            checksum,
+        })
+    }
+}
+
+fn directory(group: &str) -> String {
+    format!("content/{:016x}/", digest([group]))
+}
+
+fn unreadable(problem: &str) -> StoreError {
+    StoreError::new(format!(
+        "cannot read the stored decisions: {problem}; release the group to discard them"
+    ))
+}
+
+async fn in_time<T>(operation: StoreFuture<'_, T>) -> Result<T, StoreError> {
+    let late = |_| {
+        StoreError::new(format!(
+            "the decision store did not answer within {DEADLINE:?}"
+        ))
+    };
+    timeout(DEADLINE, operation).await.map_err(late)?
+}

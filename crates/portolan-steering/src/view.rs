@@ -1,0 +1,102 @@
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+use portolan_core::{
+    Delivery, DeliveryOutcome, Publication, ResourceSet, Settlement, TurnEnd, TypeUrl, View,
+};
+
+use crate::group::Stream;
+use crate::groups::Lease;
+
+/// A view of the cache with the snapshot that the group chooses for the stream.
+#[derive(Debug)]
+pub(crate) struct SteeredView {
+    driver: Lease,
+    id: u64,
+    inner: RefCell<Box<dyn View>>,
+    /// A publisher waits for its model, so the cache only gets a settlement when the stream has the model.
+    settlement: Cell<Option<Settlement>>,
+}
+
+impl SteeredView {
+    pub(crate) fn new(driver: Lease, stream: Stream, inner: Box<dyn View>) -> Self {
+        let mut group = driver.group();
+        let id = group.streams.last_key_value().map_or(0, |(id, _)| id + 1);
+        group.streams.insert(id, stream);
+        drop(group);
+        Self {
+            driver,
+            id,
+            inner: RefCell::new(inner),
+            settlement: Cell::new(None),
+        }
+    }
+
+    fn forward_settlement(&self) {
+        if let Some(settlement) = self
+            .settlement
+            .get()
+            .filter(|_| self.driver.group().has_model(self.id))
+        {
+            self.settlement.set(None);
+            self.inner.borrow_mut().settled(settlement);
+        }
+    }
+}
+
+impl View for SteeredView {
+    fn load(&self) -> Option<Publication> {
+        // The driver writes to the cache under this lock, so the generation belongs to the snapshot.
+        let mut group = self.driver.group();
+        let publication = self.inner.borrow().load()?;
+        Some(publication.variant(group.load(self.id)?))
+    }
+
+    fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
+        let mut sets = self.driver.group().archive.sets(type_url);
+        sets.extend(self.inner.borrow().history(type_url));
+        sets
+    }
+
+    fn group(&self) -> Option<Arc<str>> {
+        self.inner.borrow().group()
+    }
+
+    fn requested(&mut self, type_url: &str, has_versions: bool) {
+        if let Some(stream) = self.driver.group().streams.get_mut(&self.id) {
+            stream.requested(type_url, has_versions);
+        }
+    }
+
+    fn delivered(&mut self, delivery: &Delivery<'_>) {
+        if let DeliveryOutcome::Nacked(error) = delivery.outcome
+            && let Some(stream) = self.driver.group().streams.get_mut(&self.id)
+        {
+            stream.nacked(delivery.type_url, error);
+        }
+        self.inner.get_mut().delivered(delivery);
+    }
+
+    fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        if self.driver.group().turn_ended(self.id, turn) {
+            self.driver.wake();
+        }
+        let is_rejecting = turn.nacked.map(|nacked| !nacked.is_empty());
+        if self.settlement.get().map(Settlement::is_rejecting) == is_rejecting {
+            self.forward_settlement();
+        }
+    }
+
+    fn settled(&mut self, settlement: Settlement) {
+        self.settlement.set(Some(settlement));
+        self.forward_settlement();
+    }
+}
+
+impl Drop for SteeredView {
+    fn drop(&mut self) {
+        // Dropping a waker can run the destructor of its task, so the lock is released first.
+        let stream = self.driver.group().streams.remove(&self.id);
+        drop(stream);
+    }
+}

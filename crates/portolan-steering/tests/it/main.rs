@@ -1,0 +1,11 @@
+//! Simulated Envoys on steered caches, with virtual time.
+
+#![cfg(test)]
+
+mod bed;
+mod crash;
+mod disk;
+mod quarantine;
+mod rollback;
+mod rollout;
+mod stores;

@@ -1,0 +1,172 @@
+use portolan_core::{Node, Snapshot};
+use portolan_steering::EventKind::{QuarantineEnded, Quarantined};
+use portolan_steering::{MemoryStore, Steering, SteeringBuilder};
+use portolan_testkit::{EnvoyMux, fixture};
+
+use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run, with};
+
+fn quarantining() -> SteeringBuilder {
+    Steering::builder().with_quarantine()
+}
+
+fn with_bad(cluster: &str) -> Snapshot {
+    with(&model(cluster), [fixture::static_cluster("x").bad()])
+}
+
+fn have_x(fleet: &[Envoy]) -> Vec<bool> {
+    fleet
+        .iter()
+        .map(|envoy| envoy.client.clusters().contains_key("x"))
+        .collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_nacked_resource_keeps_its_last_version_on_all_replicas_until_it_changes() {
+    let store = MemoryStore::default();
+    let (first, mut fleet) = fleet(quarantining().with_decisions(store.clone()), 9).await;
+    first.publish(&with(
+        &model("a"),
+        [fixture::static_cluster("x").revision(1)],
+    ));
+    run(&mut fleet, 1).await;
+    first.publish(&with_bad("b"));
+    run(&mut fleet, 2).await;
+    assert_eq!(routes(&fleet), "b".repeat(9));
+    let second = Replica::start(quarantining().with_decisions(store));
+    fleet.extend(second.envoys(9..10));
+    let corrected = with(&model("c"), [fixture::static_cluster("x").revision(2)]);
+    for (next, expected) in [(with_bad("c"), "rev=1"), (corrected, "rev=2")] {
+        first.publish(&next);
+        second.publish(&next);
+        run(&mut fleet, 1).await;
+        assert_eq!(routes(&fleet), "c".repeat(10));
+        assert!(
+            fleet
+                .iter()
+                .all(|envoy| envoy.client.clusters()["x"] == expected)
+        );
+    }
+    assert!(!fleet[9].transcript().to_string().contains("NACK"));
+    assert_eq!(second.events(), [Quarantined, QuarantineEnded]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_route_does_not_move_to_a_cluster_that_is_left_out() {
+    let (replica, mut fleet) = fleet(quarantining(), 3).await;
+    replica.publish(&with(
+        &model("b"),
+        [fixture::cluster("b").bad(), fixture::static_cluster("x")],
+    ));
+    run(&mut fleet, 90).await;
+    assert!(replica.status().quarantine[0].is_left_out);
+    fleet.extend(replica.envoys(3..4));
+    run(&mut fleet, 1).await;
+    assert_eq!(routes(&fleet), "aaaa");
+    assert_eq!(have_x(&fleet), [true; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_resources_of_several_types_in_the_first_model_are_left_out_until_released() {
+    let replica = Replica::start(quarantining());
+    replica.publish(&with(&with_bad("a"), [fixture::tcp_listener("t").bad()]));
+    let mut fleet = replica.envoys(0..3);
+    run(&mut fleet, 30).await;
+    assert_eq!(replica.events(), [Quarantined; 2]);
+    assert_eq!(routes(&fleet), "aaa");
+    fleet
+        .iter_mut()
+        .for_each(|envoy| envoy.client.reject_when(|_| false));
+    replica
+        .0
+        .steering()
+        .release_quarantine(GROUP)
+        .await
+        .unwrap();
+    run(&mut fleet, 1).await;
+    assert_eq!(have_x(&fleet), [true; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_invalid_cluster_and_an_invalid_route_of_one_change_are_both_found() {
+    let (replica, mut fleet) = fleet(quarantining(), 3).await;
+    replica.publish(&with(&with_bad("a"), [fixture::route("r", ["a"]).bad()]));
+    run(&mut fleet, 30).await;
+    assert_eq!(replica.events(), [Quarantined; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_invalid_cluster_is_found_while_other_resources_change_every_second() {
+    let (replica, mut fleet) = fleet(quarantining(), 3).await;
+    for revision in 0..30 {
+        let changes = [
+            fixture::route("r", ["a"]).revision(revision),
+            fixture::static_cluster("y").revision(revision),
+        ];
+        replica.publish(&with(&with_bad("a"), changes));
+        run(&mut fleet, 1).await;
+    }
+    assert_eq!(replica.events(), [Quarantined]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_quarantine_spares_client_versions_that_ack() {
+    let (replica, mut fleet) = fleet(quarantining(), 0).await;
+    for (number, version) in ["1.30", "1.30", "1.30", "1.40"].into_iter().enumerate() {
+        let node = Node::new(format!("n{number}")).with_user_agent("envoy", version);
+        fleet.push(replica.connect(node, EnvoyMux::Legacy));
+    }
+    fleet[3].client.reject_when(|_| false);
+    run(&mut fleet, 1).await;
+    replica.publish(&with_bad("b"));
+    run(&mut fleet, 30).await;
+    assert_eq!(
+        replica.status().quarantine[0].clients.as_ref().unwrap(),
+        &["envoy 1.30"]
+    );
+    assert_eq!(have_x(&fleet), [false, false, false, true]);
+    assert_eq!(routes(&fleet), "bbbb");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minority_does_not_remove_a_resource_that_equal_clients_ack() {
+    let (replica, mut fleet) = fleet(quarantining(), 7).await;
+    fleet[3..]
+        .iter_mut()
+        .for_each(|envoy| envoy.client.reject_when(|_| false));
+    replica.publish(&with_bad("a"));
+    run(&mut fleet, 30).await;
+    assert_eq!(have_x(&fleet[3..]), [true; 4]);
+    assert!(replica.status().quarantine.is_empty());
+    assert_eq!(replica.events(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_client_with_many_streams_and_node_ids_changes_nothing_for_others() {
+    let steering = quarantining().with_voter(|node, _| node.cluster().to_owned());
+    let (replica, mut fleet) = fleet(steering, 6).await;
+    fleet[0].client.reject_when(|_| true);
+    replica.publish(&with_bad("a"));
+    run(&mut fleet, 60).await;
+    assert_eq!(replica.events(), []);
+    fleet.iter_mut().for_each(Envoy::skip);
+    let mut other = [replica.connect(Node::new("other").with_cluster("other"), EnvoyMux::Delta)];
+    other[0].client.reject_when(|_| false);
+    run(&mut other, 1).await;
+    assert_eq!(have_x(&other), [true]);
+    run(&mut fleet, 1).await;
+    fleet.iter_mut().for_each(Envoy::expect_quiet);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_without_a_store_does_not_delete_the_valid_version_of_a_nacked_resource() {
+    let (mut replica, mut fleet) = fleet(quarantining(), 3).await;
+    replica.publish(&with(&model("a"), [fixture::static_cluster("x")]));
+    run(&mut fleet, 1).await;
+    replica = Replica::start(quarantining());
+    replica.publish(&with_bad("a"));
+    fleet
+        .iter_mut()
+        .for_each(|envoy| envoy.connect_to(&replica.0));
+    run(&mut fleet, 90).await;
+    assert_eq!(have_x(&fleet), [true; 3]);
+}
