@@ -11,6 +11,7 @@ use http::header;
 use portolan_cache::SnapshotCacheWriter;
 use portolan_core::GroupKey;
 use portolan_server::XdsServer;
+use portolan_steering::Steering;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
@@ -42,6 +43,7 @@ pub struct Admin {
     replica: Option<Arc<str>>,
     replicas: Replicas,
     groups: Option<Arc<dyn GroupStore>>,
+    steering: Option<Steering>,
 }
 
 impl Admin {
@@ -52,6 +54,7 @@ impl Admin {
             replica: None,
             replicas: Replicas(Arc::new(Vec::new)),
             groups: None,
+            steering: None,
         }
     }
 
@@ -61,6 +64,12 @@ impl Admin {
     /// are.
     pub fn with_groups<K: GroupKey>(mut self, groups: &SnapshotCacheWriter<K>) -> Self {
         self.groups = Some(Arc::new(groups.clone()));
+        self
+    }
+
+    /// Adds the rollbacks, rollouts and quarantines of the groups. Default: none.
+    pub fn with_steering(mut self, steering: &Steering) -> Self {
+        self.steering = Some(steering.clone());
         self
     }
 
@@ -124,6 +133,7 @@ impl Admin {
         let client_status = client_status.into_axum_router().reset_fallback();
         let routes = page::routes().merge(list).merge(nodes);
         let routes = routes.merge(client_status);
+        let routes = routes.merge(crate::steering::routes(self.steering.clone()));
         match &self.groups {
             Some(store) => routes.merge(self.group_routes(store)),
             None => routes,

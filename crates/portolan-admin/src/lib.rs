@@ -11,6 +11,8 @@
 //! | `/api/v1/groups` | the node groups with their last publication |
 //! | `/api/v1/groups/{name}` | the resources of a group, its publications, and which nodes have not ACKed them |
 //! | `/api/v1/groups/{name}/diff?from=5&to=7` | the difference between two publications |
+//! | `/api/v1/steering` | the groups with a rollback, a rollout, a quarantine, a restored snapshot or an error of a store |
+//! | `/api/v1/steering/{name}` | the same for one group, with its earlier configurations and last decisions |
 //! | `/config_dump?node_id=ID` | the resources that a node was sent, as in Envoy's own admin interface |
 //!
 //! The client status discovery service (CSDS) has the same data for tools that speak gRPC.
@@ -82,6 +84,7 @@ mod query;
 mod replica;
 mod reply;
 mod secret;
+mod steering;
 mod time;
 mod verdict;
 

@@ -1,8 +1,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_cache::{SnapshotCache, SnapshotCacheWriter};
-use portolan_core::{GroupKey, NodeHash, ResourceType};
+use portolan_cache::SnapshotCache;
+use portolan_core::{GroupKey, NodeHash, ResourceType, SnapshotWriter, Source};
 use portolan_server::{Admission, Callbacks, SessionConfig, XdsServer, XdsServerBuilder};
 use portolan_translator::{
     DeliveryTracker, Gate, GroupWatch, IncrementalTranslator, PublishLoop, PublishLoopBuilder,
@@ -54,11 +54,13 @@ pub struct ControlPlaneBuilder<M, H: NodeHash, D = ()> {
     cache: SnapshotCache<H>,
     publish_loop: Box<BuildLoop<M, H::Key, D>>,
     server: Box<dyn FnOnce(XdsServerBuilder) -> XdsServerBuilder + Send>,
+    #[cfg(feature = "steering")]
+    steering: Option<crate::steering::SteeringBuilder>,
 }
 
 /// The loop's builder needs the cache, which exists only at the start.
 type BuildLoop<M, K, D> =
-    dyn FnOnce(Arc<SnapshotCacheWriter<K>>, WatchedGroups<K>) -> PublishLoopBuilder<M, K, D> + Send;
+    dyn FnOnce(Arc<dyn SnapshotWriter<K>>, WatchedGroups<K>) -> PublishLoopBuilder<M, K, D> + Send;
 
 impl<M: Send + Sync + 'static, H: NodeHash> ControlPlaneBuilder<M, H> {
     pub(crate) fn new(node_hash: H, translator: impl Translator<M, H::Key>) -> Self {
@@ -71,6 +73,8 @@ impl<M: Send + Sync + 'static, H: NodeHash> ControlPlaneBuilder<M, H> {
                 PublishLoop::builder(translator, writer, groups)
             }),
             server: Box::new(|server| server),
+            #[cfg(feature = "steering")]
+            steering: None,
         }
     }
 }
@@ -95,6 +99,8 @@ where
                 before(writer, groups).with_incremental_translator(incremental)
             }),
             server: self.server,
+            #[cfg(feature = "steering")]
+            steering: self.steering,
         }
     }
 
@@ -109,6 +115,14 @@ where
     /// [mass deletion guard](crate::translator::MassDeletionGuard).
     pub fn with_gate(self, gate: impl Gate<H::Key> + 'static) -> Self {
         self.with_publish_loop(|publish_loop| publish_loop.with_gate(gate))
+    }
+
+    /// Enables [rollbacks, rollouts in steps, quarantine and the store](crate::steering). Default: all nodes get each change
+    /// at once.
+    #[cfg(feature = "steering")]
+    pub fn with_steering(mut self, steering: crate::steering::SteeringBuilder) -> Self {
+        self.steering = Some(steering);
+        self
     }
 
     /// Adds an observer for the result of each translation. Default: none.
@@ -188,13 +202,34 @@ where
             .with_observer(Arc::new(watch))
             .with_delivery_sink(Arc::<DeliveryTracker<H::Key>>::clone(&tracker))
             .split();
-        let publish_loop = (self.publish_loop)(Arc::new(snapshots.clone()), groups);
+        let writer: Arc<dyn SnapshotWriter<H::Key>> = Arc::new(snapshots.clone());
+        #[cfg_attr(not(feature = "steering"), allow(clippy::redundant_clone))]
+        let source: Arc<dyn Source> = Arc::new(reader.clone());
+        #[cfg(feature = "steering")]
+        let (steering, writer, source) = match self.steering {
+            Some(steering) => {
+                let cache = Arc::new(steering.start(snapshots.clone(), reader));
+                (
+                    Some(cache.steering().clone()),
+                    Arc::clone(&cache) as _,
+                    cache as _,
+                )
+            }
+            None => (None, writer, source),
+        };
+        let publish_loop = (self.publish_loop)(writer, groups);
         #[cfg(feature = "metrics")]
         let publish_loop = publish_loop.with_observer(times);
         let (publisher, publish_loop) = publish_loop.with_tracker(tracker).build();
         publish_loop.spawn();
-        let xds = (self.server)(XdsServer::builder(Arc::new(reader))).build();
-        ControlPlane::new(publisher, snapshots, xds)
+        let xds = (self.server)(XdsServer::builder(source)).build();
+        ControlPlane {
+            publisher,
+            snapshots,
+            xds,
+            #[cfg(feature = "steering")]
+            steering,
+        }
     }
 }
 

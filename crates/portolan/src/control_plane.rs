@@ -36,9 +36,11 @@ use crate::ControlPlaneBuilder;
 /// ```
 #[derive(Clone, Debug)]
 pub struct ControlPlane<M, K: GroupKey, D = ()> {
-    publisher: Publisher<M, K, D>,
-    snapshots: SnapshotCacheWriter<K>,
-    xds: XdsServer,
+    pub(crate) publisher: Publisher<M, K, D>,
+    pub(crate) snapshots: SnapshotCacheWriter<K>,
+    pub(crate) xds: XdsServer,
+    #[cfg(feature = "steering")]
+    pub(crate) steering: Option<crate::steering::Steering>,
 }
 
 impl<M: Send + Sync + 'static, K: GroupKey> ControlPlane<M, K> {
@@ -53,18 +55,6 @@ impl<M: Send + Sync + 'static, K: GroupKey> ControlPlane<M, K> {
 }
 
 impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
-    pub(crate) fn new(
-        publisher: Publisher<M, K, D>,
-        snapshots: SnapshotCacheWriter<K>,
-        xds: XdsServer,
-    ) -> Self {
-        Self {
-            publisher,
-            snapshots,
-            xds,
-        }
-    }
-
     /// Replaces the model, and waits until it is published for each group that has nodes. Short for
     /// [`Publisher::publish`].
     ///
@@ -92,7 +82,20 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
     /// ```
     #[cfg(feature = "admin")]
     pub fn admin(&self) -> portolan_admin::Admin {
-        portolan_admin::Admin::new(&self.xds).with_groups(&self.snapshots)
+        let admin = portolan_admin::Admin::new(&self.xds).with_groups(&self.snapshots);
+        #[cfg(feature = "steering")]
+        if let Some(steering) = &self.steering {
+            return admin.with_steering(steering);
+        }
+        admin
+    }
+
+    /// Rolls groups back, and reports their rollouts and quarantines. `None` without
+    /// [`with_steering`](ControlPlaneBuilder::with_steering).
+    #[cfg(feature = "steering")]
+    #[must_use]
+    pub fn steering(&self) -> Option<&crate::steering::Steering> {
+        self.steering.as_ref()
     }
 
     /// The publisher, which passes models to the publish loop.
@@ -102,7 +105,7 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
     }
 
     /// The published snapshots of all node groups. You can publish here as well, but the next translation of the group
-    /// replaces your snapshot.
+    /// replaces your snapshot. With steering, nodes only get the snapshots of the translator.
     #[must_use]
     pub fn snapshots(&self) -> &SnapshotCacheWriter<K> {
         &self.snapshots

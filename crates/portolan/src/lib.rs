@@ -164,6 +164,7 @@
 //! - Groups of nodes and authentication: `custom_node_hash`, `callbacks_and_admission`, `mtls_identity`
 //! - Large or partial updates: `incremental_translator`, `linear_endpoints`, `mux`, `on_demand_virtual_hosts`
 //! - Checks before an update, and its result: `publish_gate`, `wait_for_acks`, `metrics_prometheus`
+//! - Bad changes and outages: `rollback`, `canary`, `restart_without_source`
 //! - Resources and servers of your own: `custom_resource_type`, `ttl_runtime`, `embed_in_axum`
 //!
 //! # Features
@@ -171,6 +172,8 @@
 //! | feature | adds |
 //! |---|---|
 //! | `admin` | the module `admin`, and `ControlPlane::admin`: a page and JSON with the status of each node |
+//! | `steering` | the module `steering`, and `ControlPlaneBuilder::with_steering`: rollbacks, rollouts in steps, quarantine |
+//! | `store` | `steering`, and `steering::DiskStore` for restarts without the source |
 //! | `tls-ring`, `tls-aws-lc` | access to the client certificates of tonic's own TLS support |
 //! | `health` | the gRPC health service, which reports the readiness of the control plane |
 //! | `load-reports` | the load reporting service (LRS), see `XdsServer::load_reports` |
@@ -203,6 +206,8 @@ pub use portolan_core as core;
 pub use portolan_engine as engine;
 pub use portolan_resources as resources;
 pub use portolan_server as server;
+#[cfg(feature = "steering")]
+pub use portolan_steering as steering;
 pub use portolan_translator as translator;
 pub use portolan_types as types;
 pub use tokio_clock::TokioClock;

@@ -5,6 +5,7 @@ import { showChange } from "./change.js";
 import { h, render } from "./dom.js";
 import { listenToFolds } from "./fold.js";
 import { Document } from "./service.js";
+import { followSteering, steeringSections } from "./steering.js";
 import { count, number, since } from "./text.js";
 import { tree } from "./tree.js";
 
@@ -25,6 +26,7 @@ page.addEventListener("input", ({ target }) => {
 });
 
 listenToFolds(page, draw);
+followSteering(draw);
 
 /** Shows the group of the address. `isNew` fetches it again. */
 export function showGroup(fleet, current, isNew) {
@@ -70,6 +72,7 @@ function draw() {
   render(
     page,
     heading,
+    steeringSections(current.name),
     h(
       "div.halves",
       h(

@@ -39,6 +39,8 @@ const FILES: &[(&str, &str)] = &[
     file!("nodes_view.js"),
     file!("page.css"),
     file!("service.js"),
+    file!("steering.css"),
+    file!("steering.js"),
     file!("text.js"),
     file!("tree.js"),
 ];

@@ -1,0 +1,111 @@
+//! `GET /api/v1/steering` and below: rollbacks, rollouts and quarantines.
+
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::routing::get;
+use portolan_steering::{GroupStatus, QuarantineStatus, Steering};
+use serde_json::{Value, json};
+
+use crate::names::type_name;
+use crate::reply::{Json, Problem};
+use crate::time;
+
+/// The number of listed groups.
+const MAX_GROUPS: usize = 100;
+
+pub(crate) fn routes(steering: Option<Steering>) -> Router {
+    Router::new()
+        .route("/api/v1/steering", get(list))
+        .route("/api/v1/steering/{name}", get(details))
+        .with_state(steering)
+}
+
+async fn list(State(steering): State<Option<Steering>>) -> Json<Value> {
+    let read = move || {
+        let mut groups = steering
+            .iter()
+            .flat_map(Steering::statuses)
+            .filter(needs_attention);
+        let listed: Vec<_> = groups
+            .by_ref()
+            .take(MAX_GROUPS)
+            .map(|status| summary(&status))
+            .collect();
+        json!({ "enabled": steering.is_some(), "groups": listed, "omitted": groups.count() })
+    };
+    Json(
+        tokio::task::spawn_blocking(read)
+            .await
+            .expect("reading does not panic"),
+    )
+}
+
+async fn details(
+    State(steering): State<Option<Steering>>,
+    Path(name): Path<String>,
+) -> Result<Json<Value>, Problem> {
+    let status = steering.and_then(|steering| steering.status(&name));
+    let status =
+        status.ok_or_else(|| Problem::not_found("there is no steered group with this name"))?;
+    let history = status.history.iter().map(|config| {
+        json!({
+            "id": config.id,
+            "since": time::text(config.since),
+            "label": config.label,
+            "denied": config.is_denied,
+            "omitted": config.omitted,
+        })
+    });
+    let events = status
+        .events
+        .iter()
+        .map(|event| json!({ "at": time::text(event.at), "kind": event.kind, "text": event.text }));
+    let mut details = summary(&status);
+    details["history"] = history.collect();
+    details["events"] = events.collect();
+    Ok(Json(details))
+}
+
+fn needs_attention(status: &GroupStatus) -> bool {
+    status.is_restored
+        || status.served != status.model
+        || status.rollback.is_some()
+        || status.rollout.is_some()
+        || !status.quarantine.is_empty()
+        || !status.errors.is_empty()
+}
+
+fn summary(status: &GroupStatus) -> Value {
+    json!({
+        "name": status.name,
+        "model": status.model,
+        "served": status.served,
+        "restored": status.is_restored,
+        "errors": status.errors,
+        "rollback": status.rollback.as_ref().map(|rollback| json!({
+            "until": rollback.until,
+            "reason": rollback.reason,
+        })),
+        "rollout": status.rollout.as_ref().map(|rollout| json!({
+            "to": rollout.to,
+            "step": rollout.step,
+            "steps": rollout.steps,
+            "acked": rollout.acked,
+            "nacked": rollout.nacked,
+            "waiting": rollout.waiting,
+        })),
+        "quarantine": status.quarantine.iter().map(quarantined).collect::<Value>(),
+    })
+}
+
+fn quarantined(resource: &QuarantineStatus) -> Value {
+    json!({
+        "type": type_name(&resource.type_url),
+        "name": resource.name,
+        "virtual_host": resource.virtual_host,
+        "left_out": resource.is_left_out,
+        "error": resource.error,
+        "nacked_by": resource.nacked_by,
+        "clients": resource.clients,
+    })
+}
