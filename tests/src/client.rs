@@ -86,6 +86,16 @@ impl Sotw {
             ..DiscoveryRequest::default()
         });
     }
+
+    /// NACKs a response.
+    pub fn nack(&self, response: &DiscoveryResponse) {
+        let _ = self.requests.send(DiscoveryRequest {
+            type_url: response.type_url.clone(),
+            response_nonce: response.nonce.clone(),
+            error_detail: Some(Default::default()),
+            ..DiscoveryRequest::default()
+        });
+    }
 }
 
 impl Delta {

@@ -2,10 +2,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan::cache::{MuxCache, SnapshotCache, SnapshotCacheReader, SnapshotCacheWriter};
+use portolan::cache::{MuxCache, SnapshotCache};
 use portolan::core::node_hash::NodeCluster;
-use portolan::core::{Snapshot, SnapshotBuilder, Source, TypeUrl};
+use portolan::core::{Snapshot, SnapshotBuilder, SnapshotWriter, Source, TypeUrl};
 use portolan::server::{LoadReports, SafeTimes, SessionConfig, Transitions, XdsServer};
+use portolan::steering::{DiskStore, Steering};
+use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -22,12 +24,16 @@ const DRAIN: Duration = Duration::from_secs(1);
 pub struct TestControlPlane {
     group: String,
     session: SessionConfig,
-    writer: SnapshotCacheWriter<String>,
+    writer: Writer,
+    /// The directory of the store.
+    disk: Option<TempDir>,
     beside: Option<Beside>,
     recorder: Arc<Recorder>,
     address: SocketAddr,
     running: Option<Running>,
 }
+
+type Writer = Box<dyn SnapshotWriter<String>>;
 
 /// An additional source for one type.
 #[derive(Debug)]
@@ -63,7 +69,7 @@ impl TestControlPlane {
         type_url: TypeUrl,
         source: Arc<dyn Source>,
     ) -> Result<Self, TestError> {
-        Self::start_of(group, session(), Some(Beside { type_url, source })).await
+        Self::start_of(group, session(), Some(Beside { type_url, source }), None).await
     }
 
     /// Like [`start`](Self::start), with a configuration of sessions.
@@ -71,15 +77,24 @@ impl TestControlPlane {
     /// # Errors
     /// As [`start`](Self::start).
     pub async fn start_with(group: &str, session: SessionConfig) -> Result<Self, TestError> {
-        Self::start_of(group, session, None).await
+        Self::start_of(group, session, None, None).await
+    }
+
+    /// Like [`start_with`](Self::start_with), with a store on the disk that survives a restart.
+    ///
+    /// # Errors
+    /// There is no free port, or no temporary directory.
+    pub async fn start_stored(group: &str, session: SessionConfig) -> Result<Self, TestError> {
+        Self::start_of(group, session, None, Some(TempDir::new()?)).await
     }
 
     async fn start_of(
         group: &str,
         session: SessionConfig,
         beside: Option<Beside>,
+        disk: Option<TempDir>,
     ) -> Result<Self, TestError> {
-        let (writer, reader) = SnapshotCache::new(NodeCluster::default()).split();
+        let (writer, reader) = cache(disk.as_ref())?;
         let recorder = Arc::new(Recorder::default());
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
@@ -89,6 +104,7 @@ impl TestControlPlane {
             group: group.to_owned(),
             session,
             writer,
+            disk,
             beside,
             recorder,
             address,
@@ -145,9 +161,13 @@ impl TestControlPlane {
     /// The error of `change`.
     pub fn edit<E>(
         &self,
-        change: impl FnMut(&mut SnapshotBuilder) -> Result<(), E>,
+        change: impl FnOnce(&mut SnapshotBuilder) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.writer.update(&self.group, change).map(drop)
+        if let Some(mut builder) = self.writer.get(&self.group).as_ref().map(Snapshot::edit) {
+            change(&mut builder)?;
+            let _ = self.writer.set(&self.group, builder.build());
+        }
+        Ok(())
     }
 
     /// The published version of a type.
@@ -191,7 +211,7 @@ impl TestControlPlane {
         &mut self,
         fill: impl FnOnce(&mut SnapshotBuilder) -> Result<(), TestError>,
     ) -> Result<(), TestError> {
-        let (writer, reader) = SnapshotCache::new(NodeCluster::default()).split();
+        let (writer, reader) = cache(self.disk.as_ref())?;
         let mut builder = Snapshot::builder();
         fill(&mut builder)?;
         let _ = writer.set(&self.group, builder.build());
@@ -219,16 +239,23 @@ fn session() -> SessionConfig {
     SessionConfig::default().with_transitions(Transitions::Safe(times))
 }
 
+fn cache(disk: Option<&TempDir>) -> Result<(Writer, Arc<dyn Source>), TestError> {
+    let (writer, reader) = SnapshotCache::new(NodeCluster::default()).split();
+    let Some(directory) = disk else {
+        return Ok((Box::new(writer), Arc::new(reader)));
+    };
+    let disk = DiskStore::open(directory.path().join("state.db"))?;
+    let cache = Steering::builder().with_disk(disk).start(writer, reader);
+    Ok((Box::new(cache.clone()), Arc::new(cache)))
+}
+
 /// Combines the published snapshots with the additional source.
-fn put_together(
-    published: SnapshotCacheReader<NodeCluster>,
-    beside: Option<&Beside>,
-) -> Arc<dyn Source> {
+fn put_together(published: Arc<dyn Source>, beside: Option<&Beside>) -> Arc<dyn Source> {
     let Some(Beside { type_url, source }) = beside else {
-        return Arc::new(published);
+        return published;
     };
     let mut mux = MuxCache::builder();
-    let published = mux.part("published", Arc::new(published));
+    let published = mux.part("published", published);
     let beside = mux.part("beside", Arc::clone(source));
     mux.otherwise([published])
         .route(type_url.clone(), [published, beside]);

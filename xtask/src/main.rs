@@ -65,6 +65,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["codegen", "--check"] => ci::run_one(&workspace, "codegen"),
         ["attack", rest @ ..] if !rest.is_empty() => attack::run_with(&workspace, rest),
         ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest).map(drop),
+        ["traffic", "--steering"] => traffic::steering(&workspace),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
         ["validate-diff", rest @ ..] => validate_diff::run(&workspace, rest),
         [gate] if ci::is_gate(gate) => ci::run_one(&workspace, gate),
@@ -105,6 +106,10 @@ fn usage() -> String {
         (
             "grpc --runs N",
             "the gate grpc, with each run N times; --only TEXT selects",
+        ),
+        (
+            "traffic --steering",
+            "the part of the gate traffic with quarantine, rollouts and restarts",
         ),
         (
             "traffic --all",

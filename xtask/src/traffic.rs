@@ -16,6 +16,7 @@ const CANNOT_TELL: i32 = 3;
 const RATE: &str = "400";
 
 pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+    steering(workspace)?;
     let status = program(workspace)?
         .args(["--gate", "--rate", RATE])
         .status()?;
@@ -24,6 +25,11 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
         Some(CANNOT_TELL) => Ok(Outcome::Skipped("could not keep the pace".to_owned())),
         _ => bail!("requests were lost, or none where some must be: see above"),
     }
+}
+
+/// Checks quarantine, rollouts, a rollback and restarts with a small fleet.
+pub(crate) fn steering(workspace: &Workspace) -> Result<()> {
+    succeed(program(workspace)?.arg("--steering"))
 }
 
 /// Runs all scenarios, or the ones that the arguments select, and prints a table. Without Go or its modules, the table

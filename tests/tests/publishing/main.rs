@@ -7,5 +7,6 @@ mod consistency;
 mod extents;
 mod last_good;
 mod reclaim;
+mod steering;
 mod waiting;
 mod wire;

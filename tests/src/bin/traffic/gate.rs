@@ -13,11 +13,12 @@ use crate::{Bench, edge_gateway, scenarios};
 const INCONCLUSIVE: u8 = 3;
 
 /// The runs, and whether they must lose requests. The runs that must show that a loss is detected.
-const RUNS: [(&str, Mode, Expected); 4] = [
+const RUNS: [(&str, Mode, Expected); 5] = [
     ("endpoints_late", Mode::Ordered, Expected::Losses),
     ("endpoints_late", Mode::Safe, Expected::Nothing),
     ("move_and_retire", Mode::Safe, Expected::Nothing),
     ("all_names", Mode::Safe, Expected::Nothing),
+    ("restart", Mode::Stored, Expected::Nothing),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,6 +32,13 @@ impl Link {
         let _ = (&mut self.task).await;
     }
 
+    /// Drops all connections, and forwards new ones to another server.
+    pub(crate) async fn redirect(&mut self, server: SocketAddr) -> Result<(), TestError> {
+        self.cut().await;
+        self.server = server;
+        self.mend().await
+    }
+
     /// Accepts connections again.
     pub(crate) async fn mend(&mut self) -> Result<(), TestError> {
         let listener = TcpListener::bind(self.address).await?;

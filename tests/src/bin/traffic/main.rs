@@ -3,6 +3,7 @@
 //! ```text
 //! cargo xtask traffic                                       # the short form, as in CI
 //! cargo xtask traffic --all --runs 5                        # all scenarios, with a peer if there is Go
+//! cargo xtask traffic --steering                            # quarantine, rollouts and restarts of a fleet
 //! cargo run -p portolan-tests --bin traffic -- --envoy PATH --only moves
 //! ```
 
@@ -18,6 +19,7 @@ mod peer;
 mod plane;
 mod report;
 mod scenarios;
+mod steering;
 mod tally;
 mod upstream;
 mod world;
@@ -40,7 +42,7 @@ use crate::tally::Tally;
 #[derive(Debug, Parser)]
 struct Args {
     /// The Envoy to run.
-    #[arg(long, value_name = "PATH", required_unless_present = "list")]
+    #[arg(long, value_name = "PATH", required_unless_present_any = ["list", "replica"])]
     envoy: Option<PathBuf>,
     /// The program of `benches/peers/go`, for comparison.
     #[arg(long, value_name = "PATH")]
@@ -61,6 +63,12 @@ struct Args {
     /// Run a few scenarios, and check their results.
     #[arg(long)]
     gate: bool,
+    /// Check quarantine, rollouts, a rollback and restarts with several Envoys and two control plane processes.
+    #[arg(long)]
+    steering: bool,
+    /// Run as one of these processes.
+    #[arg(long, hide = true, num_args = 1..)]
+    replica: Vec<String>,
     /// Show the messages of runs that lost requests.
     #[arg(long)]
     trace: bool,
@@ -77,12 +85,18 @@ const PROTOCOLS: [(&str, Bootstrap); 4] = [
 #[tokio::main]
 async fn main() -> ExitCode {
     let args = Args::parse();
+    if !args.replica.is_empty() {
+        return steering::exit(steering::serve(&args.replica).await);
+    }
     let Some(envoy) = args.envoy.clone().filter(|_| !args.list) else {
         for scenario in scenarios::ALL {
             println!("{:<22} {}", scenario.name, scenario.about);
         }
         return ExitCode::SUCCESS;
     };
+    if args.steering {
+        return steering::exit(steering::run(&envoy).await);
+    }
     let bench = Bench {
         envoy,
         peer: args.peer.clone(),

@@ -15,17 +15,25 @@ pub(crate) const GRACE: Duration = Duration::from_secs(1);
 pub(crate) enum Mode {
     Ordered,
     Safe,
+    /// `Safe`, with a store on the disk.
+    Stored,
     /// Another control plane: it sends snapshots in the order of types.
     GoControlPlane,
 }
 
 impl Mode {
-    pub(crate) const ALL: [Self; 3] = [Self::Ordered, Self::Safe, Self::GoControlPlane];
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Ordered,
+        Self::Safe,
+        Self::Stored,
+        Self::GoControlPlane,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Ordered => "Ordered",
             Self::Safe => "Safe",
+            Self::Stored => "Stored",
             Self::GoControlPlane => "go-control-plane",
         }
     }
@@ -34,7 +42,7 @@ impl Mode {
     pub(crate) fn session(self) -> Option<SessionConfig> {
         let transitions = match self {
             Self::Ordered => Transitions::Ordered,
-            Self::Safe => Transitions::Safe(
+            Self::Safe | Self::Stored => Transitions::Safe(
                 SafeTimes::default()
                     .with_grace_period(GRACE)
                     .with_drain_time(Duration::from_secs(DRAIN_SECONDS.into())),

@@ -32,7 +32,10 @@ impl Plane {
     ) -> Result<Self, TestError> {
         match mode.session() {
             Some(session) => {
-                let plane = TestControlPlane::start_with(cluster, session).await?;
+                let plane = match mode {
+                    Mode::Stored => TestControlPlane::start_stored(cluster, session).await?,
+                    _ => TestControlPlane::start_with(cluster, session).await?,
+                };
                 Ok(Self::Portolan(Box::new(plane)))
             }
             None => {

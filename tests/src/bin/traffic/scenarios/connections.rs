@@ -18,7 +18,7 @@ pub(super) async fn client_away(lab: &mut Lab) -> Result<(), TestError> {
     lab.link.mend().await
 }
 
-/// The new process has no state of the previous one.
+/// The new process has no state of the previous one, except for its store.
 pub(super) async fn restart(lab: &mut Lab) -> Result<(), TestError> {
     lab.begin().await?;
     let waiting = ClusterSpec::waiting_for(lab.two.address, Waits::Forever);
