@@ -96,6 +96,20 @@ impl DemoClient {
         self.responses.message().await
     }
 
+    /// ACKs responses until one has resources, and returns that one.
+    ///
+    /// # Errors
+    /// The stream ended.
+    pub async fn next_update(&mut self) -> Result<DeltaDiscoveryResponse, Status> {
+        while let Some(response) = self.next().await? {
+            self.accept(&response).await;
+            if !response.resources.is_empty() {
+                return Ok(response);
+            }
+        }
+        Err(Status::unavailable("the server closed the stream"))
+    }
+
     /// ACKs a response.
     pub async fn accept(&mut self, response: &DeltaDiscoveryResponse) {
         self.answer(response, None).await;

@@ -12,6 +12,15 @@ mod from_go_control_plane {}
 #[doc = include_str!("../../docs/observability.md")]
 mod observability {}
 
+#[doc = include_str!("../../docs/restart.md")]
+mod restart {}
+
+#[doc = include_str!("../../docs/rollback.md")]
+mod rollback {}
+
+#[doc = include_str!("../../docs/rollouts.md")]
+mod rollouts {}
+
 #[doc = include_str!("../../docs/transitions.md")]
 mod transitions {}
 

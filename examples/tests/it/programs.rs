@@ -323,3 +323,46 @@ fn http(address: &str, request: &str) -> String {
     connection.read_to_string(&mut answer).unwrap();
     answer
 }
+
+#[test]
+fn rollback() {
+    shows(
+        env!("CARGO_BIN_EXE_rollback"),
+        &[
+            "first model: cart-v1",
+            "bad change: cart-v2",
+            "after the rollback: cart-v1",
+            "corrected model: cart-v3",
+            "was rolled back before",
+            "after the release: cart-v2",
+        ],
+    );
+}
+
+#[test]
+fn restart_without_source() {
+    shows(
+        env!("CARGO_BIN_EXE_restart_without_source"),
+        &[
+            "a new proxy gets 30 clusters",
+            "restored from the disk: true",
+            "mass deletion denied",
+            "the proxy gets service-30",
+            "restored from the disk: false",
+        ],
+    );
+}
+
+#[test]
+fn canary() {
+    shows(
+        env!("CARGO_BIN_EXE_canary"),
+        &[
+            "canary gets cart-slow",
+            "the health check failed: canary is slow",
+            "canary gets cart-v1",
+            "canary gets cart-v2",
+            "other gets cart-v2",
+        ],
+    );
+}
