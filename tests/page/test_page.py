@@ -155,6 +155,15 @@ class PageTest(unittest.TestCase):
         other.process.kill()
         expect(self.page.locator("#replicas")).to_contain_text("other is unreachable")
 
+    def test_a_node_opens_although_its_script_failed_to_load_before(self) -> None:
+        self.fleet.publish("edge", "web")
+        self.fleet.connect("edge-1")
+        self.page.route("**/details.js", lambda route: route.abort(), times=1)
+        with self.page.expect_event("requestfailed"):
+            self.open()
+        self.rows().first.click()
+        expect(self.page.locator("#node h2")).to_have_text("edge-1")
+
     def test_markup_in_names_and_messages_is_text(self) -> None:
         self.fleet.publish(MARKUP, f"invalid{MARKUP}")
         self.fleet.connect(f"{MARKUP}-1")

@@ -1,6 +1,7 @@
 //! The entry of a node in the list of the fleet.
 
 use std::borrow::Cow;
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::ResourceTypes;
@@ -32,6 +33,8 @@ pub(super) struct ListedNode {
     publication: Option<u64>,
     #[serde(with = "crate::time")]
     connected_at: SystemTime,
+    #[serde(skip)]
+    json: OnceLock<Vec<u8>>,
 }
 
 impl ListedNode {
@@ -40,6 +43,15 @@ impl ListedNode {
         let mut ended = xds.status().all_ended_streams();
         ended.retain(|stream| now.duration_since(stream.ended()).unwrap_or_default() < MEMORY);
         ended.iter().map(Self::of_ended).collect()
+    }
+
+    /// The entry as JSON. An entry that remains for several readings is encoded once.
+    pub(super) fn json(&self) -> &[u8] {
+        self.json.get_or_init(|| {
+            let mut json = Vec::with_capacity(256);
+            serde_json::to_writer(&mut json, self).expect("maps have keys of text");
+            json
+        })
     }
 
     /// Marks a node of another replica. Each replica has its own numbers for publications.
@@ -76,6 +88,7 @@ impl ListedNode {
             late,
             publication: publication(node),
             connected_at: connected.min().expect("a connected node has a stream"),
+            json: OnceLock::new(),
         }
     }
 
@@ -89,6 +102,7 @@ impl ListedNode {
             late: Vec::new(),
             publication: None,
             connected_at: stream.opened(),
+            json: OnceLock::new(),
         }
     }
 }

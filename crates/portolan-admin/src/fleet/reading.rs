@@ -63,9 +63,8 @@ impl Reading {
             other_replicas,
             omitted: summary.nodes - nodes.len(),
             summary,
-            nodes,
         };
-        let body = serde_json::to_vec(&listed).expect("maps have keys of text");
+        let body = listed.json(&nodes);
         Self {
             at,
             tag: tag(&body),
@@ -126,7 +125,23 @@ struct Listed<'a> {
     other_replicas: Vec<OtherReplica<'a>>,
     summary: Summary,
     omitted: usize,
-    nodes: Vec<&'a ListedNode>,
+}
+
+impl Listed<'_> {
+    /// The JSON of these fields, followed by the field `nodes`.
+    fn json(&self, nodes: &[&ListedNode]) -> Vec<u8> {
+        let mut json = serde_json::to_vec(self).expect("maps have keys of text");
+        json.pop();
+        json.extend(b",\"nodes\":[");
+        json.reserve(nodes.iter().map(|node| node.json().len() + 2).sum());
+        for node in nodes {
+            json.extend(node.json());
+            json.push(b',');
+        }
+        json.pop_if(|last| *last == b',');
+        json.extend(b"]}");
+        json
+    }
 }
 
 #[derive(Serialize)]

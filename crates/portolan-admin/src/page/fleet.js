@@ -26,7 +26,7 @@ export function prepare(nodes, replica) {
     node.replica ??= replica;
     node.group ??= "";
     node.reason ??= "";
-    node.start = Date.parse(node.since);
+    node.start = node.state === "latest" ? 0 : Date.parse(node.since);
     node.order = orderOf(node.id);
   }
   return nodes;
@@ -53,7 +53,7 @@ export function sort(nodes, now) {
   return nodes.sort(
     (a, b) =>
       a.rank - b.rank ||
-      (a.state === "latest" ? 0 : a.start - b.start) ||
+      a.start - b.start ||
       (a.order < b.order ? -1 : a.order > b.order ? 1 : 0),
   );
 }

@@ -2,11 +2,8 @@
 
 import * as address from "./address.js";
 import { prepare, sort, summarize } from "./fleet.js";
-import { showGroup } from "./group_view.js";
-import { showGroups } from "./groups_view.js";
 import { showConnection, showHeadline, showReplicas } from "./head.js";
 import { listenToKeys } from "./keys.js";
-import { showNode } from "./node_view.js";
 import { showNodes } from "./nodes_view.js";
 import { follow } from "./service.js";
 import { clock, updateTimes } from "./text.js";
@@ -16,6 +13,9 @@ import { clock, updateTimes } from "./text.js";
  * nodes are omitted.
  */
 const fleet = { nodes: null, summary: null, replica: "", confirmedAt: Date.now(), error: null };
+
+/** The promise of the module with the other views. */
+let details = null;
 
 follow({
   changed({ generated_at, replica, other_replicas, summary, nodes }) {
@@ -45,7 +45,11 @@ follow({
 });
 
 for (const event of ["hashchange", "popstate", "addresschange"]) {
-  addEventListener(event, () => show({ isNew: false }));
+  addEventListener(event, () => {
+    // The browser only repeats a failed import after a reload.
+    if (!fleet.error) details?.catch(() => location.reload());
+    show({ isNew: false });
+  });
 }
 listenToKeys();
 setInterval(tick, 1000);
@@ -76,7 +80,12 @@ function show({ isNew }) {
     view.hidden = view.id !== (current.view || "nodes");
   }
   if (!current.view) showNodes(fleet.nodes, current);
-  showNode(fleet.nodes, current.view ? "" : current.node, isNew);
-  showGroups(fleet.nodes, current, isNew);
-  showGroup(fleet.nodes, current, isNew);
+  details ??= afterNextFrame().then(() => import("./details.js"));
+  details.then(
+    ({ showDetails }) => showDetails(fleet.nodes, address.read(), isNew),
+    (error) => console.error(error),
+  );
 }
+
+const afterNextFrame = () =>
+  new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));

@@ -21,10 +21,18 @@ macro_rules! file {
 
 const INDEX: &str = include_str!("index.html");
 
+/// One response has all styles, because each request delays the first view.
+const STYLES: &str = concat!(
+    include_str!("page.css"),
+    include_str!("lists.css"),
+    include_str!("details.css"),
+    include_str!("steering.css")
+);
+
 const FILES: &[(&str, &str)] = &[
     file!("address.js"),
     file!("change.js"),
-    file!("details.css"),
+    file!("details.js"),
     file!("dom.js"),
     file!("fleet.js"),
     file!("fold.js"),
@@ -33,13 +41,11 @@ const FILES: &[(&str, &str)] = &[
     file!("head.js"),
     file!("keys.js"),
     file!("list.js"),
-    file!("lists.css"),
     file!("main.js"),
     file!("node_view.js"),
     file!("nodes_view.js"),
-    file!("page.css"),
+    ("page.css", STYLES),
     file!("service.js"),
-    file!("steering.css"),
     file!("steering.js"),
     file!("text.js"),
     file!("tree.js"),
@@ -81,16 +87,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn index_loads_every_file() {
+    fn the_page_loads_every_file() {
         for (name, _) in FILES {
-            assert!(INDEX.contains(&format!("=\"page/{name}\"")), "{name}");
+            let mut texts = FILES.iter().map(|(_, text)| *text).chain([INDEX]);
+            assert!(
+                texts.any(|text| text.contains(&format!("/{name}\""))),
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn scripts_import_only_existing_files() {
         for (name, text) in FILES {
-            let imports = text.split(" from \"./").skip(1);
+            let imports = text.split("\"./").skip(1);
             for import in imports.map(|rest| rest.split('"').next()) {
                 let exists = FILES.iter().any(|(known, _)| Some(*known) == import);
                 assert!(exists, "{name} imports {import:?}");

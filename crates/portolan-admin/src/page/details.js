@@ -1,0 +1,12 @@
+// The views beside the list of nodes. The page loads them after it has shown this list.
+
+import { showGroup } from "./group_view.js";
+import { showGroups } from "./groups_view.js";
+import { showNode } from "./node_view.js";
+
+/** Shows the node, the group or the list of groups of the address `current`. `isNew` fetches them again. */
+export function showDetails(nodes, current, isNew) {
+  showNode(nodes, current.view ? "" : current.node, isNew);
+  showGroups(nodes, current, isNew);
+  showGroup(nodes, current, isNew);
+}
