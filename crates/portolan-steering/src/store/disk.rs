@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rusqlite::config::DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{block_in_place, spawn_blocking};
@@ -17,7 +18,6 @@ use crate::lock;
 const FORMAT: i64 = 1;
 const SCHEMA: &str = "
     PRAGMA journal_mode = WAL;
-    PRAGMA journal_size_limit = 8388608;
     BEGIN IMMEDIATE;
     CREATE TABLE IF NOT EXISTS archives (name TEXT PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL);
     CREATE TABLE IF NOT EXISTS logs (name TEXT, number INTEGER, data BLOB NOT NULL, PRIMARY KEY (name, number));
@@ -101,6 +101,13 @@ impl DiskStore {
                 ));
             }
         }
+        store.run(|database| {
+            // The `-wal` and `-shm` files remain after a stop, because the next start could not create them on a full disk.
+            database
+                .connection
+                .set_db_config(SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+            database.number("PRAGMA journal_size_limit = 8388608")
+        })?;
         store.with_max_size(1 << 30)
     }
 

@@ -216,3 +216,13 @@ async fn secrets_and_inline_keys_reach_the_disk_only_on_request() {
         );
     }
 }
+
+#[test]
+fn a_start_after_a_regular_stop_needs_no_new_files() {
+    let directory = tempdir().unwrap();
+    let files = || fs::read_dir(&directory).unwrap().count();
+    drop(on_disk(&directory));
+    let before = files();
+    let _open = on_disk(&directory);
+    assert_eq!(files(), before);
+}
