@@ -104,8 +104,10 @@ impl Decisions {
         let events = match change {
             Change::Model(target) => self.model_changed(*target),
             Change::Rollback { from, to, until } => {
-                (self.model, self.base) = (Some(*from), Some(*to));
-                self.deny(*from);
+                // The replica that got the command may not have the bad model yet.
+                let model = *self.model.get_or_insert(*from);
+                self.base = Some(*to);
+                self.deny(model);
                 self.denied.retain(|id| id != to);
                 vec![self.hold(*until, "requested by an operator".to_owned())]
             }

@@ -5,7 +5,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use portolan_steering::EventKind::{
     RolloutCompleted, RolloutOvertaken, RolloutStarted, StepPassed,
 };
-use portolan_steering::{MemoryStore, RolloutPlan, Steering, SteeringBuilder, Step};
+use portolan_steering::{MemoryStore, RolloutPlan, Steering, SteeringBuilder, Step, Until};
 use portolan_testkit::fixture;
 
 use crate::bed::{GROUP, Replica, fleet, model, routes, run, with};
@@ -253,4 +253,22 @@ async fn a_replica_with_an_outdated_model_does_not_stop_the_rollout_for_long() {
         run(&mut envoys, 35).await;
         assert_eq!(routes(&envoys), "cccc");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_on_a_replica_that_lags_behind_outlasts_its_late_model() {
+    let store = MemoryStore::default();
+    let (current, mut envoys) = fleet(in_steps().with_decisions(store.clone()), 4).await;
+    let (lagging, _) = fleet(in_steps().with_decisions(store), 0).await;
+    current.publish(&model("b"));
+    run(&mut envoys, 1).await;
+    let rollback =
+        lagging
+            .0
+            .steering()
+            .rollback(GROUP, lagging.status().model, Until::ModelChanges);
+    rollback.await.unwrap();
+    lagging.publish(&model("b"));
+    run(&mut envoys, 2).await;
+    assert_eq!(routes(&envoys), "aaaa");
 }
