@@ -164,8 +164,9 @@ impl Driver {
     async fn keep_steering(&self) {
         let mut check = JoinSet::new();
         loop {
+            let now = self.settings.clock.elapsed();
             let (canary, outdated, is_active) = {
-                let (mut group, now) = (self.group(), self.settings.clock.elapsed());
+                let mut group = self.group();
                 let canary = group.roll_out(&self.name, now);
                 group.isolate(now);
                 if group.archive.model().is_some() {
@@ -173,6 +174,8 @@ impl Driver {
                 }
                 (canary, group.outdated(), group.is_active())
             };
+            // Clients can cause passes, and a pass locks the group for a time that grows with its streams.
+            let pause = ((self.settings.clock.elapsed() - now) * 4).clamp(PAUSE, TICK);
             if canary.is_some() || !is_active {
                 check = JoinSet::new();
             }
@@ -188,7 +191,7 @@ impl Driver {
                 batch.iter().for_each(std::task::Waker::wake_by_ref);
                 yield_now().await;
             }
-            sleep(PAUSE).await;
+            sleep(pause).await;
             tokio::select! {
                 () = self.needs_pass.notified() => {}
                 () = sleep(TICK), if is_active => {}
