@@ -8,8 +8,8 @@ import subprocess
 class Fleet:
     """A control plane with its page at `address`."""
 
-    def __init__(self, port: int = 0) -> None:
-        program = [os.environ["FLEET"], "--port", str(port)]
+    def __init__(self, port: int = 0, options: tuple[str, ...] = ()) -> None:
+        program = [os.environ["FLEET"], "--port", str(port), *options]
         self.process = subprocess.Popen(
             program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )

@@ -45,6 +45,20 @@ class PageTest(unittest.TestCase):
     def expect_names(self, *names: str) -> None:
         expect(self.page.locator("#node-list .row .name")).to_have_text(list(names))
 
+    def test_a_quarantine_a_rollout_and_its_verdict_are_shown(self) -> None:
+        self.fleet.kill()
+        self.fleet = Fleet(options=("--steering",))
+        self.fleet.publish("edge", "cart", "invalid-1")
+        self.fleet.connect("edge-1", "edge-2", "edge-3")
+        self.open("#view=group&name=edge")
+        notices, group = self.page.locator("#steering"), self.page.locator("#group")
+        expect(group).to_contain_text("invalid-1 is left out for all nodes", timeout=60_000)
+        self.fleet.publish("edge", "cart", "search")
+        expect(notices).to_contain_text("Rollout in step 1 of 1", timeout=60_000)
+        self.fleet.publish("edge", "cart", "search", "invalid-2")
+        expect(notices).to_contain_text("failed in step 1: 3 nodes NACKed", timeout=60_000)
+        expect(group).to_contain_text("model, rolled back", timeout=60_000)
+
     def test_changes_appear_without_a_reload(self) -> None:
         self.open()
         self.expect_headline("No nodes are connected")

@@ -24,6 +24,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use portolan::admin::Replica;
 use portolan::core::NodeHash;
 use portolan::prelude::*;
+use portolan::steering::{RolloutPlan, Steering};
 use portolan::types::prost_types::Duration;
 use portolan_tests::TestError;
 use tokio::net::TcpListener;
@@ -34,6 +35,9 @@ struct Args {
     /// The port of the fleet page. By default a free one.
     #[arg(long, default_value_t = 0)]
     port: u16,
+    /// Roll changes out without ever completing, and quarantine NACKed resources.
+    #[arg(long)]
+    steering: bool,
 }
 
 /// The clusters of each group.
@@ -51,7 +55,12 @@ async fn main() -> Result<(), TestError> {
     tokio::spawn(axum::serve(listener, Router::new().fallback(render)).into_future());
 
     let by_prefix = NodeId::default().map(|id: String| group_of(&id).to_owned());
-    let plane = ControlPlane::builder(by_prefix, translate).start();
+    let mut plane = ControlPlane::builder(by_prefix, translate);
+    if args.steering {
+        let plan = RolloutPlan::new([]).with_health_check(|_| pending());
+        plane = plane.with_steering(Steering::builder().with_rollout(plan).with_quarantine());
+    }
+    let plane = plane.start();
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let xds = incoming.local_addr()?;
     tokio::spawn(plane.serve(incoming).until(pending::<()>()));
