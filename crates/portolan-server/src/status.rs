@@ -102,6 +102,7 @@ fn code_of_unreadable(error: &RequestError) -> Code {
         | RequestError::NodeIdTooLong { .. }
         | RequestError::TooManyNodeValues { .. }
         | RequestError::TooManyNames { .. }
+        | RequestError::TooManyLoadEntries { .. }
         | RequestError::TooMuchUnread
         | RequestError::TooSlow { .. } => Code::ResourceExhausted,
         RequestError::Framing(_) => Code::Internal,

@@ -1,6 +1,7 @@
 //! The load reporting service (LRS), and the load that clients reported.
 
 mod service;
+mod stream;
 mod sum;
 
 use std::collections::BTreeMap;
@@ -11,8 +12,8 @@ use std::time::Duration;
 
 use portolan_core::Locality;
 use portolan_types::envoy::config::endpoint::v3::ClusterStats;
-use portolan_types::envoy::service::load_stats::v3::load_reporting_service_server::LoadReportingServiceServer;
 use tokio::sync::broadcast;
+use tokio::time::Instant;
 
 pub use self::service::LoadService;
 pub use self::sum::Load;
@@ -21,8 +22,8 @@ use crate::server;
 /// The number of reports that a [`LoadReportReceiver`] can be behind.
 const BACKLOG: usize = 64;
 
-/// The maximum size of a report in bytes. It suffices for some thousand clusters.
-const MAX_REPORT: usize = 1 << 20;
+/// The number of intervals after which a report no longer counts.
+const MAX_AGE: u32 = 3;
 
 /// The load reports of clients. Created by [`XdsServer::load_reports`](crate::XdsServer::load_reports). Clones share the reports.
 ///
@@ -71,6 +72,7 @@ struct Shared {
 pub struct LoadReport {
     node: Arc<str>,
     clusters: Vec<ClusterStats>,
+    received: Instant,
 }
 
 impl LoadReport {
@@ -100,18 +102,26 @@ impl LoadReports {
 
     /// The service. Add it to the routes of the server.
     ///
-    /// The [admission check](crate::Admission) does not apply to it. To accept reports only from your own clients, require
-    /// client certificates. The open streams of this service count as streams of the server.
+    /// The [admission check](crate::Admission) receives the first request of each stream, without a type. The open streams of
+    /// this service count as streams of the server. A report can have 1 MiB, and 20,000 clusters, localities, endpoints and
+    /// metrics.
     #[must_use]
-    pub fn service(&self) -> LoadReportingServiceServer<LoadService> {
-        LoadReportingServiceServer::new(LoadService(self.clone()))
-            .max_decoding_message_size(MAX_REPORT)
+    pub fn service(&self) -> LoadService {
+        LoadService(self.clone())
     }
 
-    /// The load of a cluster in each locality, summed over the latest reports of all connected clients.
+    /// The load of a cluster in each locality, summed over the latest reports of all connected clients. A report counts for
+    /// at most three intervals.
     #[must_use]
     pub fn of_cluster(&self, cluster: &str) -> BTreeMap<Locality, Load> {
-        let latest: Vec<_> = self.0.latest().values().cloned().collect();
+        let mut latest: Vec<_> = self.0.latest().values().cloned().collect();
+        // Clients report at most once per second.
+        let max_age = self
+            .0
+            .interval
+            .max(Duration::from_secs(1))
+            .saturating_mul(MAX_AGE);
+        latest.retain(|report| report.received.elapsed() <= max_age);
         let reported = latest.iter().flat_map(|report| &report.clusters);
         sum::by_locality(reported.filter(|stats| stats.cluster_name == cluster))
     }

@@ -1,107 +1,78 @@
-use std::fmt;
-use std::pin::Pin;
+//! The service does not use the generated stub, which would decode reports before admission and without limits.
+
+use std::convert::Infallible;
+use std::future::{Ready, ready};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
 
-use futures_core::Stream;
-use futures_util::stream::unfold;
-use portolan_types::envoy::service::load_stats::v3::load_reporting_service_server::LoadReportingService;
-use portolan_types::envoy::service::load_stats::v3::{LoadStatsRequest, LoadStatsResponse};
-use tonic::{Request, Response, Status, Streaming};
+use bytes::Bytes;
+use futures_util::stream::try_unfold;
+use http::{Request, Response};
+use portolan_types::envoy::service::load_stats::v3::LoadStatsResponse;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codec::{EncodeBody, EncodeBuf, Encoder};
+use tonic::server::NamedService;
+use tower_service::Service;
 
-use super::{LoadReport, LoadReports, Shared};
-use crate::server::Place;
-use crate::shutdown::DrainWatch;
+use super::LoadReports;
+use super::stream::LoadStream;
+use crate::service::grpc_response;
 use crate::status::Rejection;
 
 /// The gRPC service of [`LoadReports`].
+#[derive(Clone, Debug)]
 pub struct LoadService(pub(super) LoadReports);
 
-impl fmt::Debug for LoadService {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-#[tonic::async_trait]
-impl LoadReportingService for LoadService {
-    type StreamLoadStatsStream =
-        Pin<Box<dyn Stream<Item = Result<LoadStatsResponse, Status>> + Send>>;
-
-    async fn stream_load_stats(
-        &self,
-        request: Request<Streaming<LoadStatsRequest>>,
-    ) -> Result<Response<Self::StreamLoadStatsStream>, Status> {
-        let shared = Arc::clone(&self.0.0);
-        let place = shared.server.take_place().map_err(Rejection::status)?;
-        let number = shared.streams.fetch_add(1, Ordering::Relaxed);
-        let stream = LoadStream {
-            number,
-            drain: shared.server.drain.watch(number),
-            shared,
-            requests: request.into_inner(),
-            node: None,
-            _place: place,
-        };
-        let responses = unfold(stream, |mut stream| async {
-            let response = stream.next().await.transpose()?;
-            Some((response, stream))
+impl LoadService {
+    fn open(&self, request: Request<Body>) -> Result<Response<Body>, Rejection> {
+        if !request.uri().path().ends_with("/StreamLoadStats") {
+            return Err(Rejection::NoSuchMethod);
+        }
+        let stream = LoadStream::open(Arc::clone(&self.0.0), request)?;
+        let responses = try_unfold(stream, |mut stream| async {
+            Ok(stream.next().await?.map(|response| (response, stream)))
         });
-        Ok(Response::new(Box::pin(responses)))
+        let body =
+            EncodeBody::new_server(ResponseEncoder, responses, None, Default::default(), None);
+        Ok(grpc_response(Body::new(body)))
     }
 }
 
-/// A stream of a client. It ends when the server shuts down.
-struct LoadStream {
-    number: u64,
-    drain: DrainWatch,
-    shared: Arc<Shared>,
-    requests: Streaming<LoadStatsRequest>,
-    /// Known after the first request.
-    node: Option<Arc<str>>,
-    _place: Place,
+impl NamedService for LoadService {
+    const NAME: &'static str = "envoy.service.load_stats.v3.LoadReportingService";
 }
 
-impl LoadStream {
-    /// Reads reports until a response is due, which is only after the first request.
-    async fn next(&mut self) -> Result<Option<LoadStatsResponse>, Status> {
-        loop {
-            let request = tokio::select! {
-                biased;
-                () = self.drain.due() => return Ok(None),
-                request = self.requests.message() => request?,
-            };
-            let Some(request) = request else {
-                return Ok(None);
-            };
-            let Some(node) = self.node.clone() else {
-                let node = request.node.ok_or_else(|| {
-                    Status::invalid_argument("the first request of the stream has no node")
-                })?;
-                self.node = Some(node.id.into());
-                return Ok(Some(self.instructions()));
-            };
-            let clusters = request.cluster_stats;
-            let report = Arc::new(LoadReport { node, clusters });
-            self.shared
-                .latest()
-                .insert(self.number, Arc::clone(&report));
-            // Without a receiver, only the latest reports are needed.
-            let _ = self.shared.news.send(report);
-        }
+impl<B> Service<Request<B>> for LoadService
+where
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Ready<Result<Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
     }
 
-    fn instructions(&self) -> LoadStatsResponse {
-        LoadStatsResponse {
-            send_all_clusters: true,
-            load_reporting_interval: self.shared.interval.try_into().ok(),
-            ..LoadStatsResponse::default()
-        }
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        ready(Ok(self.open(request.map(Body::new)).unwrap_or_else(
+            |rejection| {
+                self.0.0.server.log.not_opened(Self::NAME, rejection);
+                rejection.status().into_http()
+            },
+        )))
     }
 }
 
-impl Drop for LoadStream {
-    fn drop(&mut self) {
-        self.shared.latest().remove(&self.number);
+struct ResponseEncoder;
+
+impl Encoder for ResponseEncoder {
+    type Item = LoadStatsResponse;
+    type Error = Status;
+
+    fn encode(&mut self, response: Self::Item, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        prost::Message::encode(&response, out).map_err(|error| Status::internal(error.to_string()))
     }
 }

@@ -31,7 +31,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, header};
+use portolan_core::Peer;
 use portolan_engine::Scope;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -77,14 +79,8 @@ fn open(
     if config.disabled == Some(method.variant()) {
         return Err(Rejection::VariantDisabled);
     }
-    if is_compressed(request.headers()) {
-        return Err(Rejection::Compressed);
-    }
     let (head, body) = request.into_parts();
-    let peer = contain("the peer extractor", || {
-        config.peer.extract(&head.extensions)
-    });
-    let peer = peer.ok_or(Rejection::NoPeer)?;
+    let peer = accept(server, &head)?;
     let place = server.take_place()?;
     let bounds = Bounds {
         size: config.max_request_size,
@@ -102,12 +98,30 @@ fn open(
         peer,
         head,
     });
-    let mut response = Response::new(spawn(Arc::clone(server), place, call, requests));
+    Ok(grpc_response(spawn(
+        Arc::clone(server),
+        place,
+        call,
+        requests,
+    )))
+}
+
+/// Checks the headers of a call, and returns its peer.
+pub(crate) fn accept(server: &Shared, head: &Parts) -> Result<Peer, Rejection> {
+    if is_compressed(&head.headers) {
+        return Err(Rejection::Compressed);
+    }
+    let extract = || server.config.peer.extract(&head.extensions);
+    contain("the peer extractor", extract).ok_or(Rejection::NoPeer)
+}
+
+pub(crate) fn grpc_response(body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
     let content_type = HeaderValue::from_static("application/grpc");
     response
         .headers_mut()
         .insert(header::CONTENT_TYPE, content_type);
-    Ok(response)
+    response
 }
 
 fn is_compressed(headers: &HeaderMap) -> bool {

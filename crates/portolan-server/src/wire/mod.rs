@@ -1,6 +1,8 @@
 //! Converts between encoded messages and the types of the session and the source.
 
 mod fields;
+#[cfg(feature = "load-reports")]
+pub(crate) mod load_report;
 mod node;
 mod request;
 mod requests;

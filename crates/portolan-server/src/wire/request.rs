@@ -64,6 +64,12 @@ pub enum RequestError {
         /// The limit.
         max: usize,
     },
+    /// A load report has too many entries.
+    #[error("the load report has more than {max} clusters, localities, endpoints and metrics")]
+    TooManyLoadEntries {
+        /// The limit.
+        max: usize,
+    },
     /// Too many bytes of requests on this connection have not arrived completely. See
     /// [`with_max_unread`](crate::XdsServerBuilder::with_max_unread).
     #[error("too many requests on this connection are incomplete")]

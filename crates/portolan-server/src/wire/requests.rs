@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::request::{Bounds, Inbound, read};
-use super::unread::{Arriving, UnreadBudget};
+use super::unread::{Arriving, Reservation, UnreadBudget};
 use crate::{CloseReason, RequestError};
 
 /// Length of the header of a gRPC message.
@@ -57,6 +57,17 @@ impl Requests {
 
     /// Returns the next request, or `None` if the client has closed its side. Dropping the future loses no data.
     pub(crate) async fn next(&mut self) -> Result<Option<Inbound>, CloseReason> {
+        let Some((message, memory)) = self.next_message().await? else {
+            return Ok(None);
+        };
+        let request = read(self.variant, message, self.bounds)?;
+        Ok(Some(request.with_memory(memory)))
+    }
+
+    /// Like [`next`](Self::next), but returns the encoded message and its share of the memory.
+    pub(crate) async fn next_message(
+        &mut self,
+    ) -> Result<Option<(Bytes, Option<Reservation>)>, CloseReason> {
         loop {
             if let Some(message) = self.take_message()? {
                 let arriving = self.arriving.take();
@@ -65,8 +76,7 @@ impl Requests {
                     // Copy the remaining bytes, because they would keep the memory of the message alive.
                     self.buffer = BytesMut::from(&self.buffer[..]);
                 }
-                let request = read(self.variant, message, self.bounds)?;
-                return Ok(Some(request.with_memory(memory)));
+                return Ok(Some((message, memory)));
             }
             self.reserve().await?;
             match self.frame().await? {

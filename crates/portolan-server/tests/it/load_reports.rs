@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::Locality;
-use portolan_server::{Load, LoadReports, LoadService, XdsServer};
+use portolan_core::{Locality, StreamError};
+use portolan_server::{Admission, AdmissionRequest, Load, LoadReports, XdsServer};
 use portolan_types::envoy::config::core::v3::Locality as LocalityMessage;
 use portolan_types::envoy::config::endpoint::v3::{ClusterStats, UpstreamLocalityStats};
 use portolan_types::envoy::service::load_stats::v3::load_reporting_service_client::LoadReportingServiceClient;
-use portolan_types::envoy::service::load_stats::v3::load_reporting_service_server::LoadReportingServiceServer;
 use portolan_types::envoy::service::load_stats::v3::{LoadStatsRequest, LoadStatsResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -24,7 +23,7 @@ struct Client {
 
 impl Client {
     async fn open(loads: &LoadReports, id: &str) -> Self {
-        let service: LoadReportingServiceServer<LoadService> = loads.service();
+        let service = loads.service();
         let (requests, receiver) = mpsc::channel(4);
         let first = LoadStatsRequest {
             node: Some(node(id)),
@@ -138,4 +137,82 @@ async fn a_report_without_a_node_is_an_error_and_a_shutdown_ends_the_streams() {
         .stream_load_stats(ReceiverStream::new(receiver))
         .await;
     assert_eq!(denied.unwrap_err().code(), Code::Unavailable);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_report_of_a_silent_client_counts_for_three_intervals() {
+    let (_xds, loads) = loads();
+    let mut client = Client::open(&loads, "one").await;
+    client.report("a", 4, 0).await;
+    tokio::time::advance(Duration::from_secs(14)).await;
+    assert_eq!(loads.of_cluster("web").len(), 1);
+    tokio::time::advance(Duration::from_secs(2)).await;
+    assert!(loads.of_cluster("web").is_empty());
+}
+
+#[derive(Debug)]
+struct OnlyA;
+
+impl Admission for OnlyA {
+    async fn admit(&self, request: AdmissionRequest<'_>) -> Result<(), StreamError> {
+        match request.node().id() {
+            "a" => Ok(()),
+            _ => Err(StreamError::denied("unknown node")),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn denied_invalid_and_oversized_reports_end_the_stream_and_do_not_count() {
+    use http_body_util::{BodyExt, Full};
+    use tower_service::Service;
+
+    let xds = XdsServer::builder(Arc::new(TestSource::default()))
+        .with_admission(OnlyA)
+        .build();
+    let loads = xds.load_reports(Duration::from_secs(5));
+    let mut reports = loads.subscribe();
+    let nested = |numbers: &[u8], inner: Vec<u8>| {
+        numbers.iter().rfold(inner, |inner, number| {
+            let mut outer = vec![number << 3 | 2];
+            prost::encode_length_delimiter(inner.len(), &mut outer).unwrap();
+            [outer, inner].concat()
+        })
+    };
+    let many = |outer, number| nested(outer, nested(&[number], vec![]).repeat(20_001));
+    let (invalid, exhausted) = (Code::InvalidArgument, Code::ResourceExhausted);
+    for (id, report, code, reason) in [
+        ("b", vec![], Code::PermissionDenied, "unknown node"),
+        (
+            &"a".repeat(3000),
+            vec![],
+            exhausted,
+            "node id has 3000 bytes",
+        ),
+        ("a", b"\x12\x05".into(), invalid, "at byte 2"),
+        (
+            "a",
+            nested(&[2, 1], vec![0xff]),
+            invalid,
+            "ClusterStats.cluster_name",
+        ),
+        ("a", vec![0; 2 << 20], exhausted, "limit of 1048576"),
+        ("a", many(&[], 2), exhausted, "more than 20000"),
+        ("a", many(&[2], 2), exhausted, "more than 20000"),
+        ("a", many(&[2, 2], 5), exhausted, "more than 20000"),
+        ("a", many(&[2, 2, 7, 6], 1), exhausted, "more than 20000"),
+    ] {
+        let frame =
+            |message: Vec<u8>| [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat();
+        let body = [nested(&[1, 1], id.into()), report].map(frame).concat();
+        let path = "/envoy.service.load_stats.v3.LoadReportingService/StreamLoadStats";
+        let request = http::Request::post(path).body(Full::from(body)).unwrap();
+        let response = loads.service().call(request).await.unwrap();
+        let response = response.into_body().collect().await.unwrap();
+        let status = Status::from_header_map(response.trailers().unwrap()).unwrap();
+        assert_eq!(status.code(), code, "{status}");
+        assert!(status.message().contains(reason), "{status}");
+    }
+    drop(loads);
+    assert_eq!(reports.next().await, None);
 }

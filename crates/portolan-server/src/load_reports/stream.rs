@@ -1,0 +1,137 @@
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use http::request::Parts;
+use portolan_core::Peer;
+use portolan_engine::{SotwRequest, Variant};
+use portolan_types::envoy::service::load_stats::v3::LoadStatsResponse;
+use tokio::time::Instant;
+use tonic::body::Body;
+use tonic::server::NamedService;
+use tonic::{Code, Status};
+
+use super::{LoadReport, LoadService, Shared};
+use crate::server::Place;
+use crate::service::accept;
+use crate::status::Rejection;
+use crate::wire::{Bounds, Requests, load_report, parse_node};
+use crate::{AdmissionRequest, CloseReason, Method, RequestInfo};
+
+/// The maximum size of a report in bytes. It suffices for some thousand clusters.
+const MAX_REPORT: usize = 1 << 20;
+
+/// A stream of a client. It ends when the server shuts down.
+pub(super) struct LoadStream {
+    number: u64,
+    shared: Arc<Shared>,
+    peer: Peer,
+    head: Parts,
+    requests: Requests,
+    /// Known after admission.
+    node: Option<Arc<str>>,
+    _place: Place,
+}
+
+impl LoadStream {
+    pub(super) fn open(
+        shared: Arc<Shared>,
+        request: http::Request<Body>,
+    ) -> Result<Self, Rejection> {
+        let (server, (head, body)) = (&shared.server, request.into_parts());
+        let peer = accept(server, &head)?;
+        let size = MAX_REPORT.min(server.config.max_request_size);
+        let (bounds, unread) = (Bounds { size, names: 0 }, Arc::clone(&server.unread));
+        Ok(Self {
+            _place: server.take_place()?,
+            number: shared.streams.fetch_add(1, Ordering::Relaxed),
+            requests: Requests::new(body, Variant::Sotw, bounds, unread, peer.address()),
+            shared,
+            peer,
+            head,
+            node: None,
+        })
+    }
+
+    /// Returns the next response, or `None` at the end of the stream.
+    pub(super) async fn next(&mut self) -> Result<Option<LoadStatsResponse>, Status> {
+        let mut drain = self.shared.server.drain.watch(self.number);
+        let reason = tokio::select! {
+            biased;
+            () = drain.due() => return Ok(None),
+            result = self.read() => match result {
+                Ok(response) => return Ok(Some(response)),
+                Err(reason) => reason,
+            },
+        };
+        if reason.is_denial() {
+            let span = tracing::info_span!("load_stream", peer = ?self.peer.address());
+            span.in_scope(|| self.shared.server.log.denied(&reason));
+        }
+        match reason.status() {
+            status if status.code() == Code::Ok => Ok(None),
+            status => Err(status),
+        }
+    }
+
+    /// Reads reports until a response is due, which is only after the first request.
+    async fn read(&mut self) -> Result<LoadStatsResponse, CloseReason> {
+        loop {
+            let (message, _memory) = self
+                .requests
+                .next_message()
+                .await?
+                .ok_or(CloseReason::HalfClosed)?;
+            let Some(node) = self.node.clone() else {
+                self.admit(message).await?;
+                return Ok(LoadStatsResponse {
+                    send_all_clusters: true,
+                    load_reporting_interval: self.shared.interval.try_into().ok(),
+                    ..LoadStatsResponse::default()
+                });
+            };
+            let clusters = load_report::clusters(message)?;
+            let report = Arc::new(LoadReport {
+                node,
+                clusters,
+                received: Instant::now(),
+            });
+            self.shared
+                .latest()
+                .insert(self.number, Arc::clone(&report));
+            // Without a receiver, only the latest reports are needed.
+            let _ = self.shared.news.send(report);
+        }
+    }
+
+    async fn admit(&mut self, first: Bytes) -> Result<(), CloseReason> {
+        let (config, len) = (&self.shared.server.config, first.len());
+        let node = load_report::node(first)?.ok_or(CloseReason::NoNode)?;
+        let node = parse_node(node, config.max_node_size)?;
+        if let Some(admission) = &config.admission {
+            let request = &SotwRequest::default().into();
+            let decision = admission.admit_boxed(AdmissionRequest {
+                service: LoadService::NAME,
+                method: Method::Stream,
+                peer: &self.peer,
+                headers: &self.head.headers,
+                extensions: &self.head.extensions,
+                node: &node,
+                request: RequestInfo {
+                    type_url: "",
+                    request,
+                    len,
+                },
+            });
+            decision.await.map_err(CloseReason::NotAdmitted)?;
+        }
+        self.node = Some(node.id().into());
+        Ok(())
+    }
+}
+
+impl Drop for LoadStream {
+    fn drop(&mut self) {
+        self.shared.latest().remove(&self.number);
+    }
+}

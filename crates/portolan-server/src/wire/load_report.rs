@@ -1,0 +1,75 @@
+//! Decodes `envoy.service.load_stats.v3.LoadStatsRequest`.
+
+use bytes::Bytes;
+use portolan_types::envoy::config::endpoint::v3::ClusterStats;
+use prost::Message;
+
+use super::RequestError;
+use super::fields::{Fields, Value};
+
+/// An entry can have two bytes in the message, and some hundred in memory.
+const MAX_ENTRIES: usize = 20_000;
+
+/// Returns the encoded node. Nothing else is decoded before admission.
+pub(crate) fn node(message: Bytes) -> Result<Option<Bytes>, RequestError> {
+    for field in Fields::of(message) {
+        if let (1, Value::Bytes(node)) = field.map_err(malformed)? {
+            return Ok(Some(node));
+        }
+    }
+    Ok(None)
+}
+
+pub(crate) fn clusters(message: Bytes) -> Result<Vec<ClusterStats>, RequestError> {
+    count_entries(message.clone())?;
+    Ok(WithoutNode::decode(message)
+        .map_err(malformed)?
+        .cluster_stats)
+}
+
+#[derive(Message)]
+struct WithoutNode {
+    #[prost(message, repeated, tag = "2")]
+    cluster_stats: Vec<ClusterStats>,
+}
+
+#[derive(Clone, Copy)]
+enum Part {
+    Report,
+    Cluster,
+    Locality,
+    Endpoint,
+}
+
+fn count_entries(report: Bytes) -> Result<(), RequestError> {
+    let (mut entries, mut left) = (0, vec![(Part::Report, report)]);
+    while let Some((part, message)) = left.pop() {
+        for field in Fields::of(message) {
+            let (number, Value::Bytes(value)) = field.map_err(malformed)? else {
+                continue;
+            };
+            match (part, number) {
+                (Part::Report, 2) => left.push((Part::Cluster, value)),
+                (Part::Cluster, 2) => left.push((Part::Locality, value)),
+                (Part::Locality, 7) => left.push((Part::Endpoint, value)),
+                // Metadata counts with the most values that fit into it.
+                (Part::Endpoint, 6) => entries += value.len() / 2,
+                // Categories of dropped requests, and metrics.
+                (_, 5) => {}
+                _ => continue,
+            }
+            entries += 1;
+            if entries > MAX_ENTRIES {
+                return Err(RequestError::TooManyLoadEntries { max: MAX_ENTRIES });
+            }
+        }
+    }
+    Ok(())
+}
+
+fn malformed(error: impl std::error::Error) -> RequestError {
+    RequestError::Malformed {
+        message: "LoadStatsRequest",
+        reason: error.to_string(),
+    }
+}
