@@ -31,7 +31,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         "portolan-server",
         &["portolan-core", "portolan-engine", "portolan-types"],
     ),
-    ("portolan-rest", &["portolan-server", "portolan-types"]),
+    (
+        "portolan-rest",
+        &["portolan-files", "portolan-server", "portolan-types"],
+    ),
     (
         "portolan-translator",
         &["portolan-consistency", "portolan-core"],

@@ -21,6 +21,8 @@
 //! [`to_yaml`] writes a message in the form that Envoy reads, for example its
 //! [`bootstrap`](portolan_resources::build::bootstrap). A [`GrpcBootstrap`] is the same for gRPC clients.
 //!
+//! [`to_json`] and [`from_json`] convert single messages for other programs.
+//!
 //! [`Printer`] shows resources as JSON without their secrets.
 //!
 //! # Limits
@@ -29,6 +31,7 @@
 mod document;
 mod encode;
 mod grpc;
+mod json;
 mod merge;
 mod node;
 mod place;
@@ -41,6 +44,7 @@ mod schema;
 mod write;
 
 pub use grpc::{GrpcBootstrap, GrpcServer};
+pub use json::{InvalidJson, from_json, to_json};
 pub use merge::{Merged, merge};
 pub use place::Place;
 pub use printer::Printer;

@@ -21,7 +21,7 @@ const HEADER: usize = 5;
 pub(crate) async fn fetch<K: ServiceKind>(
     xds: &XdsServer,
     mut head: Parts,
-    request: &DiscoveryRequest,
+    request: DiscoveryRequest,
 ) -> Result<DiscoveryResponse, Problem> {
     let method = K::FETCH.unwrap_or_default();
     let path = format!("/{}/{method}", K::NAME);
@@ -43,7 +43,7 @@ pub(crate) async fn fetch<K: ServiceKind>(
     }
 }
 
-fn frame(request: &DiscoveryRequest) -> Bytes {
+fn frame(request: DiscoveryRequest) -> Bytes {
     let len = request.encoded_len();
     let mut frame = BytesMut::with_capacity(HEADER + len);
     frame.put_u8(0);
@@ -66,6 +66,6 @@ fn status(headers: &HeaderMap, trailers: &HeaderMap) -> Option<Status> {
     Status::from_header_map(trailers).or_else(|| Status::from_header_map(headers))
 }
 
-fn failed(error: &dyn std::fmt::Display) -> Problem {
+pub(crate) fn failed(error: &dyn std::fmt::Display) -> Problem {
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
 }

@@ -4,8 +4,9 @@
 //! then requests each type again and again: every `refresh_delay`, it sends a discovery request as JSON, and receives a
 //! discovery response, or the status 304 if nothing has changed.
 //!
-//! Use gRPC where you can. With REST, updates arrive late, the server cannot order them, and it does not learn whether a
-//! client rejected a resource.
+//! Use gRPC where you can. With REST, updates arrive late, the server cannot order them, and Envoy sends no NACKs. If an
+//! Envoy still has its old version after three equal responses, the server reports a NACK to its log, metrics and
+//! callbacks. The reason is only in Envoy's log.
 //!
 //! ```no_run
 //! use portolan_server::XdsServer;
@@ -38,24 +39,22 @@
 //! | `/v3/discovery:extension_configs` | extension configurations |
 //!
 //! An error has the body `{"error": "…"}`. The resources of a response must be messages of the xDS APIs.
+//! A request can have 4 MiB and 100,000 values, and must arrive within 10 s. A node without a snapshot gets the status 503.
 
 mod call;
-mod json;
 mod problem;
+mod request;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, FromRequest, Request, State};
+use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use bytes::Bytes;
 use http::{StatusCode, header};
 use portolan_server::XdsServer;
 use portolan_server::service::{Cds, Ecds, Eds, Lds, Rds, Rtds, Sds, ServiceKind, Srds};
 
 use crate::problem::Problem;
-
-/// The maximum size of a request in bytes. Envoy's node has about 60 kB, and each name is part of the request.
-const MAX_REQUEST: usize = 4 << 20;
+use crate::request::RequestReader;
 
 /// The routes for a server, see the [documentation of the crate](crate).
 pub fn routes(xds: &XdsServer) -> Router {
@@ -68,23 +67,21 @@ pub fn routes(xds: &XdsServer) -> Router {
         .route("/v3/discovery:secrets", post(discover::<Sds>))
         .route("/v3/discovery:runtime", post(discover::<Rtds>))
         .route("/v3/discovery:extension_configs", post(discover::<Ecds>))
-        .layer(DefaultBodyLimit::max(MAX_REQUEST))
-        .with_state(xds.clone())
+        .with_state((xds.clone(), RequestReader::new()))
 }
 
 async fn discover<K: ServiceKind>(
-    State(xds): State<XdsServer>,
+    State((xds, reader)): State<(XdsServer, RequestReader)>,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
-    let body = Bytes::from_request(Request::from_parts(head.clone(), body), &()).await;
-    let body = body.map_err(|error| Problem::new(error.status(), error.body_text()))?;
-    let request = json::read_request(&body)?;
+    let request = reader.read(body).await?;
     let version = request.version_info.clone();
-    let response = call::fetch::<K>(&xds, head, &request).await?;
+    let response = call::fetch::<K>(&xds, head, request).await?;
     if response.version_info == version && !version.is_empty() {
         return Ok(StatusCode::NOT_MODIFIED.into_response());
     }
+    let json = portolan_files::to_json(&response).map_err(|error| call::failed(&error))?;
     let headers = [(header::CONTENT_TYPE, "application/json")];
-    Ok((headers, json::write_response(&response)?).into_response())
+    Ok((headers, json).into_response())
 }

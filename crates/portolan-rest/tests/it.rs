@@ -12,6 +12,7 @@ use portolan_core::{NodeId, Snapshot};
 use portolan_resources::{AddTyped, build};
 use portolan_server::XdsServer;
 use serde_json::{Value, json};
+use tokio_stream::StreamExt;
 use tower_service::Service;
 
 /// A server with the cluster `web` for the node `edge-1`.
@@ -59,7 +60,20 @@ async fn errors_have_a_status_and_a_reason() {
     let xds = server();
     let deep = format!("{}{}", r#"{"node":"#.repeat(10_000), "}".repeat(10_000));
     let large = " ".repeat((4 << 20) + 1);
+    let many = json!({ "node": { "metadata": { "list": vec![0; 100_000] } } }).to_string();
+    let long = json!({ "node": "é".repeat(10_000) }).to_string();
     for (body, status, reason) in [
+        (
+            &*many,
+            StatusCode::BAD_REQUEST,
+            "100000 values at byte 200021",
+        ),
+        (&long, StatusCode::BAD_REQUEST, "at line 1 column 20010"),
+        (
+            r#"{"node":{"id":"edge-1"},"typeUrl":"other"}"#,
+            StatusCode::BAD_REQUEST,
+            "other",
+        ),
         ("{", StatusCode::BAD_REQUEST, "at line 1 column 1"),
         ("{}{}", StatusCode::BAD_REQUEST, "trailing characters"),
         (
@@ -84,6 +98,29 @@ async fn errors_have_a_status_and_a_reason() {
         let (found, answer) = post(&xds, "/v3/discovery:clusters", body.to_owned()).await;
         let error = answer["error"].as_str().unwrap_or_default();
         assert_eq!(found, status, "{shown}: {error}");
+        assert!(error.len() < 1024, "{shown}");
         assert!(error.contains(reason), "{shown}: {error}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn incomplete_requests_have_limited_memory_and_time() {
+    let mut routes = portolan_rest::routes(&server());
+    let mut post = |body| routes.call(Request::post("/v3/discovery:clusters").body(body).unwrap());
+    let start = bytes::Bytes::from(vec![b' '; 4 << 20]);
+    let mut calls = tokio::task::JoinSet::new();
+    for _ in 0..33 {
+        let start = tokio_stream::once(std::io::Result::Ok(start.clone()));
+        calls.spawn(post(Body::from_stream(
+            start.chain(tokio_stream::pending()),
+        )));
+    }
+    let responses = calls.join_all().await.into_iter();
+    let statuses: Vec<_> = responses
+        .map(|response| response.unwrap().status())
+        .collect();
+    assert_eq!(statuses[0], StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(statuses[1..], [StatusCode::REQUEST_TIMEOUT; 32]);
+    let response = post(r#"{"node":{"id":"edge-1"}}"#.into()).await;
+    assert_eq!(response.unwrap().status(), StatusCode::OK);
 }
