@@ -123,6 +123,7 @@ mod stream;
 mod text;
 mod transitions_for;
 pub mod transport;
+mod unapplied;
 mod unsettled;
 mod wire;
 

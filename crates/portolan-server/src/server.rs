@@ -21,6 +21,7 @@ use crate::shutdown::Drain;
 use crate::start_queue::StartQueue;
 use crate::status::Rejection;
 use crate::transport::{Incoming, Serve, tuned};
+use crate::unapplied::Unapplied;
 use crate::unsettled::UnsettledNodes;
 use crate::wire::UnreadBudget;
 use crate::{StatusRegistry, XdsServerBuilder};
@@ -41,6 +42,7 @@ pub(crate) struct Shared {
     pub(crate) session: Arc<SessionConfig>,
     pub(crate) config: Config,
     pub(crate) drain: Drain,
+    pub(crate) unapplied: Unapplied,
     pub(crate) unsettled: UnsettledNodes,
     pub(crate) unread: Arc<UnreadBudget>,
     pub(crate) long_turns: LongTurns,
@@ -76,6 +78,7 @@ impl XdsServer {
             session,
             config,
             drain: Drain::new(),
+            unapplied: Unapplied::default(),
             unsettled: UnsettledNodes::default(),
             long_turns: LongTurns::default(),
             announcer: Announcer::default(),

@@ -12,6 +12,15 @@ pub(super) fn notify(stream: &OpenStream, node: &Node, view: &mut dyn View, even
     stream.observe(|callbacks, stream| callbacks.event(stream, event));
 }
 
+/// Passes an event that the server only inferred to the log and the observers. The source must not base decisions on it.
+pub(super) fn notify_inferred(stream: &OpenStream, event: &Event) {
+    stream
+        .server
+        .log
+        .event(event, |suppressed| log(event, suppressed));
+    stream.observe(|callbacks, stream| callbacks.event(stream, event));
+}
+
 fn notify_source(stream: &OpenStream, node: &Node, view: &mut dyn View, event: &Event) {
     match event {
         Event::SubscriptionChanged {

@@ -1,12 +1,14 @@
 //! A `Fetch` call with one request and one response.
 
-use portolan_core::{Settlement, View};
-use portolan_engine::{Fetch, Request, Response};
+use portolan_core::{Node, Settlement, View};
+use portolan_engine::{Event, Fetch, Request, Response, SotwRequest};
 use tokio::time::Instant;
 
+use super::events::notify_inferred;
 use super::opening::Opened;
 use super::signal::Flag;
 use super::{OpenStream, reached};
+use crate::unapplied::ATTEMPTS;
 use crate::wire::frame;
 use crate::{CloseReason, RequestInfo, ResponseInfo};
 
@@ -45,7 +47,34 @@ async fn answer(stream: &mut OpenStream, opened: Opened) -> Result<(), CloseReas
     };
     stream.outlet.send(framed);
     stream.observe(|callbacks, stream| callbacks.response(stream, &info));
+    // Other callers, such as scripts, need not repeat the version that they received.
+    if node.user_agent_name() == "envoy" {
+        infer_nack(stream, &node, request, &response);
+    }
     Ok(())
+}
+
+fn infer_nack(stream: &OpenStream, node: &Node, request: &SotwRequest, response: &Response) {
+    let host = stream.info.peer().address().map(|address| address.ip());
+    let subscription = (host, node.id(), response.type_url.as_str(), &request.names);
+    if stream
+        .server
+        .unapplied
+        .count(subscription, &request.version, response.version.as_str())
+    {
+        let event = Event::Nacked {
+            type_url: response.type_url.clone(),
+            nonce: response.nonce,
+            version: response.version.clone(),
+            generation: response.generation,
+            code: tonic::Code::Unknown.into(),
+            message: format!(
+                "the client has not applied this version after {ATTEMPTS} responses; its log has the reason"
+            ),
+            stale: false,
+        };
+        notify_inferred(stream, &event);
+    }
 }
 
 /// Returns the newest response. If there is none, if names are still being looked up, or if the client already has the

@@ -1,22 +1,30 @@
-//! An Envoy that requests its resources as JSON follows a change, and keeps its resources after an invalid one.
+//! An Envoy that requests its resources as JSON follows a change, and keeps its resources after an invalid one, which
+//! the server reports.
 
 use portolan::core::SnapshotBuilder;
 use portolan::resources::build::HttpConnectionManagerExt;
 use portolan::resources::{AddTyped, build};
 use portolan::types::envoy::config::cluster::v3::Cluster;
-use portolan_tests::{Backend, Envoy, TestError, get};
+use portolan_tests::{Backend, Envoy, TestError, eventually, get};
 
-use super::{Stage, soon};
+use super::{SOON, Stage, soon};
 use crate::listener;
 
 pub(super) async fn check(stage: &Stage) -> Result<(), TestError> {
     stage.publish(|out| fill(stage, out, &stage.backend))?;
     let envoy = stage.envoy().await?;
-    soon("the first answer", || answers(&envoy, "backend")).await?;
+    // The first request decodes the schema.
+    eventually("the first answer", 10 * SOON, || answers(&envoy, "backend")).await?;
 
     let next = Backend::start("next").await?;
     stage.publish(|out| fill(stage, out, &next))?;
-    soon("an answer after the change", || answers(&envoy, "next")).await?;
+    eventually("an answer after the change", 10 * SOON, || {
+        answers(&envoy, "next")
+    })
+    .await?;
+    if stage.nacks(0) > 0 {
+        return Err("a valid response was reported as NACKed".into());
+    }
 
     stage.publish(|out| {
         fill(stage, out, &next)?;
@@ -32,6 +40,10 @@ pub(super) async fn check(stage: &Stage) -> Result<(), TestError> {
             0 => Err("none".into()),
             _ => Ok(()),
         }
+    })
+    .await?;
+    eventually("the report of the server", 10 * SOON, || async {
+        (stage.nacks(0) > 0).then_some(()).ok_or("none")
     })
     .await?;
     answers(&envoy, "next").await
