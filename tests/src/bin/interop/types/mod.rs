@@ -7,6 +7,7 @@ mod load_report;
 mod neighbour;
 mod never_warm;
 mod on_demand_cluster;
+mod on_demand_secret;
 mod port_taken;
 mod resolved;
 mod rest;
@@ -133,7 +134,13 @@ pub(crate) const IN_EACH_MUX: [(&str, Check); 7] = [
 ];
 
 /// Checks that take seconds. They are independent of each other, and run concurrently.
-pub(crate) const LASTING: [(&str, Bootstrap, Check); 7] = [
+pub(crate) const LASTING: [(&str, Bootstrap, Check); 9] = [
+    ("secrets on demand over ADS delta", Bootstrap::DELTA, |s| {
+        Box::pin(on_demand_secret::check(s))
+    }),
+    ("secrets on demand over ADS sotw", Bootstrap::SOTW, |s| {
+        Box::pin(on_demand_secret::check(s))
+    }),
     ("REST", Bootstrap::REST, |s| Box::pin(rest::check(s))),
     ("load reports", Bootstrap::DELTA.with_load_reports(), |s| {
         Box::pin(load_report::check(s))
