@@ -1,3 +1,4 @@
+use portolan_resources::build::GRPC_SERVER_LISTENER_TEMPLATE;
 use portolan_types::envoy::config::core::v3::Node;
 use serde::Serialize;
 
@@ -7,7 +8,8 @@ use crate::write::Readable;
 /// A bootstrap for gRPC clients and servers that request their configuration with xDS.
 ///
 /// They read it from the file that the environment variable `GRPC_XDS_BOOTSTRAP` names, or from the variable
-/// `GRPC_XDS_BOOTSTRAP_CONFIG` itself.
+/// `GRPC_XDS_BOOTSTRAP_CONFIG` itself. A server requests the
+/// [`grpc_server_listener`](portolan_resources::build::grpc_server_listener) of its address.
 ///
 /// ```
 /// use portolan_files::{GrpcBootstrap, GrpcServer};
@@ -16,7 +18,7 @@ use crate::write::Readable;
 /// let server = |name: &str| GrpcServer::new(name).with_ca_file("/etc/ssl/certs/ca-certificates.crt");
 /// let bootstrap = GrpcBootstrap::new(build::node("cart-1", "cart"), server("xds-1.example:443"))
 ///     .with_fallback(server("xds-2.example:443"));
-/// println!("{}", bootstrap.to_json()?);
+/// assert!(bootstrap.to_json()?.contains(r#""locality": {}"#));
 /// # Ok::<(), portolan_files::WriteError>(())
 /// ```
 #[derive(Clone, Debug)]
@@ -37,7 +39,9 @@ pub struct GrpcServer {
 impl GrpcBootstrap {
     /// The bootstrap of a client with one control plane.
     #[must_use]
-    pub fn new(node: Node, server: GrpcServer) -> Self {
+    pub fn new(mut node: Node, server: GrpcServer) -> Self {
+        // grpc-js rejects a node without a locality.
+        node.locality.get_or_insert_default();
         Self {
             node,
             servers: vec![server],
@@ -59,6 +63,7 @@ impl GrpcBootstrap {
         let bootstrap = Bootstrap {
             xds_servers: self.servers.iter().map(GrpcServer::to_serde).collect(),
             node: Readable::new(&self.node)?,
+            server_listener_resource_name_template: GRPC_SERVER_LISTENER_TEMPLATE,
         };
         serde_json::to_string_pretty(&bootstrap).map_err(|error| WriteError(error.to_string()))
     }
@@ -127,6 +132,7 @@ impl GrpcServer {
 struct Bootstrap<'a> {
     xds_servers: Vec<Server<'a>>,
     node: Readable,
+    server_listener_resource_name_template: &'a str,
 }
 
 #[derive(Serialize)]

@@ -1,7 +1,7 @@
 //! Runs an example as a process and reads its output.
 
 use std::ffi::OsStr;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
@@ -20,6 +20,7 @@ impl Program {
     pub(crate) fn start<S: AsRef<OsStr>>(path: &str, args: impl IntoIterator<Item = S>) -> Self {
         let mut process = Command::new(path)
             .args(args)
+            .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
@@ -44,6 +45,11 @@ impl Program {
                 None => panic!("no line with {text:?} among:\n{}", self.seen.join("\n")),
             }
         }
+    }
+
+    /// Writes a line to the standard input.
+    pub(crate) fn enter(&mut self, line: &str) {
+        writeln!(self.process.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
     /// The lines read so far.

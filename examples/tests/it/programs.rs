@@ -267,6 +267,22 @@ fn load_reports() {
     );
 }
 
+/// The gate `grpc` tests the resources with real clients.
+#[test]
+fn proxyless_grpc() {
+    let mut program = Program::start::<&str>(env!("CARGO_BIN_EXE_proxyless_grpc"), []);
+    program.expect("client.py xds:///greeter");
+    for (line, answer) in [
+        ("101", "not a number from 0 to 100"),
+        ("20", "the canary receives 20 %"),
+        ("", "open streams: 0"),
+    ] {
+        program.enter(line);
+        program.expect(answer);
+    }
+    program.interrupt();
+}
+
 #[test]
 fn certificate_renewal() {
     let mut program = Program::start(env!("CARGO_BIN_EXE_certificate_renewal"), ["6"]);

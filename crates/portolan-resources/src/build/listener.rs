@@ -1,17 +1,24 @@
 use std::net::SocketAddr;
 
 use portolan_types::Any;
+use portolan_types::envoy::config::core::v3::TrafficDirection;
 use portolan_types::envoy::config::listener::v3::{
     ApiListener, Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter,
 };
+use portolan_types::envoy::config::route::v3::NonForwardingAction;
+use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::extensions::filters::listener::tls_inspector::v3::TlsInspector;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::TcpProxy;
 use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::tcp_proxy::ClusterSpecifier;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::DownstreamTlsContext;
 
+use super::route::route;
 use super::tls::tls_socket;
-use super::{http_connection_manager, listener_filter, network_filter, socket_address};
+use super::{
+    HttpConnectionManagerExt, http_connection_manager, listener_filter, network_filter,
+    route_configuration, socket_address, virtual_host,
+};
 
 /// A TCP listener with these filter chains.
 ///
@@ -76,6 +83,26 @@ pub fn api_listener(name: impl Into<String>, manager: &HttpConnectionManager) ->
             api_listener: Some(Any::pack(manager)),
         }),
         ..Listener::default()
+    }
+}
+
+/// The name of a [`grpc_server_listener`], with `%s` for its address. The bootstrap of the server needs it as its
+/// `server_listener_resource_name_template`.
+pub const GRPC_SERVER_LISTENER_TEMPLATE: &str = "grpc/server?xds.resource.listening_address=%s";
+
+/// A listener for an xDS-enabled gRPC server, which accepts all calls without TLS. The server accepts no calls while its
+/// listener is missing.
+///
+/// `address` must be the one that the server binds. In grpc-java, the IP address is always `0.0.0.0`.
+#[must_use]
+pub fn grpc_server_listener(address: SocketAddr) -> Listener {
+    let all = route("/", Action::NonForwardingAction(NonForwardingAction {}));
+    let routes = route_configuration("inbound", [virtual_host("all", ["*"], [all])]);
+    let manager = http_connection_manager("inbound").with_inline_routes(routes);
+    let name = GRPC_SERVER_LISTENER_TEMPLATE.replace("%s", &address.to_string());
+    Listener {
+        traffic_direction: TrafficDirection::Inbound.into(),
+        ..listener(name, address, [http_filter_chain(&manager)])
     }
 }
 

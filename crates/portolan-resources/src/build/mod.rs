@@ -65,8 +65,8 @@ pub use health::{
 };
 pub use jwt::{JwtProviderExt, jwt_authentication, jwt_provider};
 pub use listener::{
-    FilterChainExt, api_listener, filter_chain, http_filter_chain, http_listener, listener,
-    tcp_listener,
+    FilterChainExt, GRPC_SERVER_LISTENER_TEMPLATE, api_listener, filter_chain,
+    grpc_server_listener, http_filter_chain, http_listener, listener, tcp_listener,
 };
 pub use rate_limit::local_rate_limit;
 pub use rbac::{RbacPolicyExt, authenticated, rbac, rbac_policy, remote_range};

@@ -178,7 +178,7 @@ fn redirect(prefix: impl Into<String>, action: RedirectAction) -> Route {
     route(prefix, Action::Redirect(action))
 }
 
-fn route(prefix: impl Into<String>, action: Action) -> Route {
+pub(super) fn route(prefix: impl Into<String>, action: Action) -> Route {
     Route {
         r#match: Some(prefix_match(prefix)),
         action: Some(action),
