@@ -1,17 +1,12 @@
 //! Gate: gRPC clients lose no calls while their configuration changes.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result};
 
 use crate::ci::Outcome;
 use crate::workspace::{Workspace, succeed};
 use crate::{go, python};
-
-/// Succeeds if the version in `tests/clients/python/requirements.txt` is installed.
-const CHECK: &str = "
-import grpc, pathlib
-pinned = pathlib.Path('tests/clients/python/requirements.txt').read_text()
-assert f'grpcio=={grpc.__version__}\\n' in pinned
-";
 
 pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
     run_with(workspace, &[])
@@ -20,9 +15,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
 /// Runs the clients with additional arguments for the program `grpc`. Without Go or its modules, only the Python client
 /// runs.
 pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<Outcome> {
-    let requirements = ["-r", "tests/clients/python/requirements.txt"];
-    let python =
-        python::with_packages(workspace, "grpcio", &requirements, CHECK).context("no grpcio")?;
+    let python = grpcio(workspace, "grpcio", "requirements.txt")?;
     let run = [
         "run",
         "--quiet",
@@ -43,4 +36,11 @@ pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<Outc
     };
     succeed(program.args(arguments))?;
     Ok(Outcome::Passed(clients))
+}
+
+/// Returns a Python with the version of `grpcio` that a file of `tests/clients/python` requires.
+pub(crate) fn grpcio(workspace: &Workspace, environment: &str, file: &str) -> Result<PathBuf> {
+    let file = format!("tests/clients/python/{file}");
+    let check = format!("import grpc; assert f'grpcio=={{grpc.__version__}}\\n' in open('{file}')");
+    python::with_packages(workspace, environment, &["-r", &file], &check).context("no grpcio")
 }

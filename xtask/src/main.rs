@@ -3,6 +3,7 @@
 mod api;
 mod attack;
 mod ci;
+mod clients;
 mod codegen;
 mod conformance;
 mod dependencies;
@@ -64,6 +65,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["prose", "--lower"] => prose::lower(&workspace),
         ["codegen", "--check"] => ci::run_one(&workspace, "codegen"),
         ["attack", rest @ ..] if !rest.is_empty() => attack::run_with(&workspace, rest),
+        ["clients", rest @ ..] => clients::run(&workspace, rest),
         ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest).map(drop),
         ["traffic", "--steering"] => traffic::steering(&workspace),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
@@ -102,6 +104,10 @@ fn usage() -> String {
         (
             "attack --full",
             "the gate attack with the full numbers of streams and names; --only TEXT selects",
+        ),
+        (
+            "clients",
+            "print the scenarios that each gRPC implementation passes; --only TEXT selects",
         ),
         (
             "grpc --runs N",

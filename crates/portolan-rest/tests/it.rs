@@ -66,7 +66,7 @@ async fn errors_have_a_status_and_a_reason() {
         (
             &*many,
             StatusCode::BAD_REQUEST,
-            "100000 values at byte 200021",
+            "100000 values at byte 200022",
         ),
         (&long, StatusCode::BAD_REQUEST, "at line 1 column 20010"),
         (

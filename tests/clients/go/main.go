@@ -26,6 +26,10 @@ const (
 )
 
 func main() {
+	if os.Args[1] == "--serve" {
+		serve(os.Args[2])
+		return
+	}
 	channel, err := grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		fmt.Println("error", err)

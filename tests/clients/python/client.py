@@ -3,6 +3,7 @@
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 
@@ -34,16 +35,31 @@ def call(method, ended: threading.Event, calls: list[int]) -> None:
 def main() -> None:
     ended = threading.Event()
     calls: list[int] = []
-    with grpc.insecure_channel(sys.argv[1]) as channel:
-        method = channel.unary_unary("/portolan.test.Backend/Name")
-        threads = [threading.Thread(target=call, args=(method, ended, calls)) for _ in range(THREADS)]
-        for thread in threads:
-            thread.start()
-        sys.stdin.read()
-        ended.set()
-        for thread in threads:
-            thread.join()
+    channel = grpc.insecure_channel(sys.argv[1])
+    # Old versions read from the control plane only while a thread waits for the channel, which failing calls do not.
+    channel.subscribe(lambda state: None)
+    method = channel.unary_unary("/portolan.test.Backend/Name")
+    threads = [threading.Thread(target=call, args=(method, ended, calls)) for _ in range(THREADS)]
+    for thread in threads:
+        thread.start()
+    sys.stdin.read()
+    ended.set()
+    for thread in threads:
+        thread.join()
     print(f"end {len(calls)} calls", flush=True)
 
 
-main()
+def serve(address: str) -> None:
+    answer = bytes([0x0A, len(address)]) + address.encode()
+    methods = {"Name": grpc.unary_unary_rpc_method_handler(lambda request, context: answer)}
+    service = grpc.method_handlers_generic_handler("portolan.test.Backend", methods)
+    server = grpc.server(ThreadPoolExecutor(THREADS), [service], xds=True)
+    server.add_insecure_port(address)
+    server.start()
+    sys.stdin.read()
+
+
+if sys.argv[1] == "--serve":
+    serve(sys.argv[2])
+else:
+    main()

@@ -4,6 +4,8 @@ use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use portolan_tests::TestError;
@@ -22,6 +24,7 @@ use tower::Service;
 #[derive(Debug)]
 pub(crate) struct Backend {
     pub(crate) address: SocketAddr,
+    calls: Arc<AtomicU64>,
     task: JoinHandle<()>,
 }
 
@@ -31,11 +34,21 @@ impl Backend {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+        let calls = Arc::default();
         let serve = Server::builder()
-            .add_service(Name(name))
+            .add_service(Name(name, Arc::clone(&calls)))
             .serve_with_incoming(incoming);
         let task = tokio::spawn(async move { drop(serve.await) });
-        Ok(Self { address, task })
+        Ok(Self {
+            address,
+            calls,
+            task,
+        })
+    }
+
+    /// The number of answered calls.
+    pub(crate) fn calls(&self) -> u64 {
+        self.calls.load(Ordering::Relaxed)
     }
 }
 
@@ -45,8 +58,8 @@ impl Drop for Backend {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Name(&'static str);
+#[derive(Clone, Debug)]
+struct Name(&'static str, Arc<AtomicU64>);
 
 impl NamedService for Name {
     const NAME: &'static str = "portolan.test.Backend";
@@ -58,6 +71,7 @@ impl UnaryService<()> for Name {
     type Future = Ready<Result<Response<String>, Status>>;
 
     fn call(&mut self, _: Request<()>) -> Self::Future {
+        self.1.fetch_add(1, Ordering::Relaxed);
         ready(Ok(Response::new(self.0.to_owned())))
     }
 }
@@ -72,7 +86,7 @@ impl Service<http::Request<Body>> for Name {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let name = *self;
+        let name = self.clone();
         Box::pin(async move {
             let codec = ProstCodec::<String, ()>::default();
             Ok(Grpc::new(codec).unary(name, request).await)

@@ -1,10 +1,11 @@
 //! Runs a program of `tests/clients` against a control plane.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use portolan_files::GrpcBootstrap;
+use portolan_files::{GrpcBootstrap, GrpcServer};
 use portolan_tests::TestError;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -13,7 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::TARGET;
 
 /// Longer than any timeout of the control plane, and than a client's pause before it reconnects.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// In grpc-go, calls use a new route some microseconds before the balancer has its cluster (`applyServiceConfigAndBalancer`,
 /// `updateClientConnState`). No control plane can prevent this error, and no other fault causes it.
@@ -24,6 +25,43 @@ const RACE_IN_GRPC_GO: &str = "unknown cluster selected for RPC";
 pub(crate) struct Program {
     pub(crate) name: &'static str,
     pub(crate) command: Vec<PathBuf>,
+}
+
+impl Program {
+    /// The control plane at an address, in the form that this client reads.
+    pub(crate) fn server(&self, address: SocketAddr) -> GrpcServer {
+        match self.name {
+            "tonic-xds" => GrpcServer::new(format!("http://{address}")),
+            _ => GrpcServer::new(address.to_string()),
+        }
+    }
+
+    /// The same program with an environment variable, such as `NAME=value`.
+    pub(crate) fn with_variable(&self, variable: &str) -> Self {
+        let command = [&["env".into(), variable.into()], &self.command[..]].concat();
+        Self { command, ..*self }
+    }
+
+    /// Starts a process that is killed when dropped.
+    pub(crate) fn spawn(
+        &self,
+        arguments: &[&str],
+        bootstrap: &GrpcBootstrap,
+    ) -> Result<Child, TestError> {
+        let (path, first) = self.command.split_first().ok_or("no program")?;
+        Ok(Command::new(path)
+            .args(first)
+            .args(arguments)
+            .env("GRPC_XDS_BOOTSTRAP_CONFIG", bootstrap.to_json()?)
+            .env(
+                "GRPC_VERBOSITY",
+                std::env::var("GRPC_VERBOSITY").as_deref().unwrap_or("NONE"),
+            )
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?)
+    }
 }
 
 /// A call that failed.
@@ -47,15 +85,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn start(program: &Program, bootstrap: &GrpcBootstrap) -> Result<Self, TestError> {
-        let (path, arguments) = program.command.split_first().ok_or("no program")?;
-        let mut process = Command::new(path)
-            .args(arguments)
-            .arg(format!("xds:///{TARGET}"))
-            .env("GRPC_XDS_BOOTSTRAP_CONFIG", bootstrap.to_json()?)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
+        let mut process = program.spawn(&[&format!("xds:///{TARGET}")], bootstrap)?;
         let input = process.stdin.take();
         let output = process.stdout.take().ok_or("no standard output")?;
         Ok(Self {
@@ -69,17 +99,31 @@ impl Client {
     /// Waits until this backend answers a call.
     pub(crate) async fn is_answered_by(&mut self, name: &str) -> Result<(), TestError> {
         let answer = format!("answer {name}");
+        self.wait_for(&answer, |result| result == answer).await
+    }
+
+    /// Waits until a call fails with an error that contains this text.
+    pub(crate) async fn fails_with(&mut self, text: &str) -> Result<(), TestError> {
+        let is_meant = |result: &str| result.starts_with("error ") && result.contains(text);
+        self.wait_for(&format!("error {text}"), is_meant).await
+    }
+
+    async fn wait_for(
+        &mut self,
+        what: &str,
+        is_meant: impl Fn(&str) -> bool,
+    ) -> Result<(), TestError> {
         let read = async {
             loop {
                 let line = self.output.next_line().await?;
-                if self.note(&line.ok_or("the client has ended")?)? == answer {
+                if is_meant(self.note(&line.ok_or("the client has ended")?)?) {
                     return Ok(());
                 }
             }
         };
         match timeout(TIMEOUT, read).await {
             Ok(result) => result,
-            Err(_) => Err(format!("not answered by {name}; failures: {:?}", self.failures).into()),
+            Err(_) => Err(format!("no {what}; failures: {:?}", self.failures).into()),
         }
     }
 
@@ -110,6 +154,14 @@ impl Client {
         let calls = timeout(TIMEOUT, rest).await??;
         self.process.wait().await?;
         Ok((calls, self.failures))
+    }
+
+    /// Stops the client. It is an error if a call failed.
+    pub(crate) async fn end_without_failures(self) -> Result<(), TestError> {
+        match self.end().await? {
+            (_, failures) if failures.is_empty() => Ok(()),
+            (calls, failures) => Err(format!("of {calls} calls some failed: {failures:?}").into()),
+        }
     }
 
     /// Returns the result that a line reports.

@@ -3,11 +3,12 @@
 //! ```text
 //! cargo xtask grpc                # each once, as in CI
 //! cargo xtask grpc --runs 20      # each more often
+//! cargo xtask clients             # the matrix of all implementations
 //! ```
 
 mod backend;
 mod client;
-mod fallback;
+mod matrix;
 mod relay;
 mod scenario;
 
@@ -32,6 +33,21 @@ struct Args {
     /// The program of `tests/clients/go`.
     #[arg(long, value_name = "PATH")]
     go: Option<PathBuf>,
+    /// A Python with the old version of `grpcio`.
+    #[arg(long, value_name = "PATH")]
+    old_python: Option<PathBuf>,
+    /// The directory with the class of `tests/clients/java` and its libraries.
+    #[arg(long, value_name = "PATH")]
+    java: Option<PathBuf>,
+    /// The script of `tests/clients/node`, next to its packages.
+    #[arg(long, value_name = "PATH")]
+    node: Option<PathBuf>,
+    /// The program of `tests/clients/rust`.
+    #[arg(long, value_name = "PATH")]
+    rust: Option<PathBuf>,
+    /// Run only the matrix, and verify that clients still fail the scenarios that they are known to fail.
+    #[arg(long)]
+    matrix: bool,
     /// The number of runs of each scenario.
     #[arg(long, value_name = "N", default_value_t = 1)]
     runs: usize,
@@ -57,15 +73,12 @@ async fn main() -> ExitCode {
     let args = Args::parse();
     let permits = Arc::new(Semaphore::new(AT_ONCE));
     let mut running = JoinSet::new();
-    for (name, program, scenario) in all(&args) {
+    for (name, program, latency, change) in all(&args) {
         let permits = Arc::clone(&permits);
         running.spawn(async move {
             let _permit = permits.acquire_owned().await;
             let started = Instant::now();
-            let result = match scenario {
-                Scenario::Change(latency, change) => scenario::run(&program, latency, change).await,
-                Scenario::Fallback => fallback::run(&program).await,
-            };
+            let result = scenario::run(&program, latency, change).await;
             (name, started.elapsed(), result)
         });
     }
@@ -82,6 +95,9 @@ async fn main() -> ExitCode {
             }
         }
     }
+    let matrix = matrix::Matrix::run(&programs(&args), &args).await;
+    print!("{matrix}");
+    let (ran, failed) = (ran + matrix.runs(), failed + matrix.unexpected());
     println!("{ran} runs, {failed} failed");
     match (ran, failed) {
         (1.., 0) => ExitCode::SUCCESS,
@@ -96,40 +112,49 @@ async fn main() -> ExitCode {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Scenario {
-    /// A change of the configuration, with this latency.
-    Change(Duration, Change),
-    Fallback,
-}
-
 /// All runs, by name.
-fn all(args: &Args) -> Vec<(String, Program, Scenario)> {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python/client.py");
-    let python = args.python.iter().map(|python| Program {
-        name: "grpcio",
-        command: vec![python.clone(), script.into()],
-    });
-    let go = args.go.iter().map(|program| Program {
-        name: "grpc-go",
-        command: vec![program.clone()],
-    });
+fn all(args: &Args) -> Vec<(String, Program, Duration, Change)> {
     let mut all = Vec::new();
-    for program in python.chain(go) {
-        let changes = LATENCIES.into_iter().flat_map(|latency| {
-            Change::ALL.map(|change| {
-                let name = format!("{} ms, {}", latency.as_millis(), change.name());
-                (name, Scenario::Change(latency, change))
-            })
-        });
-        let fallback = (fallback::NAME.to_owned(), Scenario::Fallback);
-        for (name, scenario) in changes.chain([fallback]) {
-            let name = format!("{}, {name}", program.name);
-            if name.contains(&args.only) {
-                let run = (name, program.clone(), scenario);
-                all.extend(std::iter::repeat_n(run, args.runs));
+    for program in programs(args) {
+        for latency in LATENCIES {
+            for change in Change::ALL {
+                let name = format!(
+                    "{}, {} ms, {}",
+                    program.name,
+                    latency.as_millis(),
+                    change.name()
+                );
+                if !args.matrix && name.contains(&args.only) {
+                    let run = (name, program.clone(), latency, change);
+                    all.extend(std::iter::repeat_n(run, args.runs));
+                }
             }
         }
     }
     all
+}
+
+fn programs(args: &Args) -> Vec<Program> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python/client.py");
+    let python = |python| vec![python, script.into()];
+    let java = |directory: PathBuf| {
+        let classes = format!("{0}:{0}/*", directory.display());
+        // The process ends before the optimizing compiler is of use.
+        let command = ["java", "-XX:TieredStopAtLevel=1", "-cp", &classes, "Client"];
+        command.map(PathBuf::from).into()
+    };
+    let commands = [
+        ("grpcio", args.python.clone().map(python)),
+        ("old grpcio", args.old_python.clone().map(python)),
+        ("grpc-go", args.go.clone().map(|program| vec![program])),
+        ("grpc-java", args.java.clone().map(java)),
+        (
+            "grpc-js",
+            args.node.clone().map(|script| vec!["node".into(), script]),
+        ),
+        ("tonic-xds", args.rust.clone().map(|program| vec![program])),
+    ];
+    let program =
+        |(name, command): (_, Option<_>)| command.map(|command| Program { name, command });
+    commands.into_iter().filter_map(program).collect()
 }

@@ -1,0 +1,71 @@
+//! Builds the clients of all gRPC implementations, and prints the scenarios that each one passes.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::Result;
+
+use crate::grpc;
+use crate::workspace::{Workspace, capture, succeed};
+
+/// A client that cannot be built is named and skipped, since few machines have all toolchains.
+pub(crate) fn run(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+    let mut all = vec!["--matrix".to_owned()];
+    let old = grpc::grpcio(workspace, "grpcio-old", "requirements-old.txt");
+    for (name, built) in [
+        ("old-python", old),
+        ("java", java(workspace)),
+        ("node", node(workspace)),
+        ("rust", rust(workspace)),
+    ] {
+        match built {
+            Ok(path) => all.push(format!("--{name}={}", path.display())),
+            Err(error) => eprintln!("skipped the client {name}: {error:#}"),
+        }
+    }
+    let all: Vec<_> = all.iter().map(String::as_str).collect();
+    grpc::run_with(workspace, &[&all, arguments].concat()).map(drop)
+}
+
+/// Returns the directory with the class and its libraries.
+fn java(workspace: &Workspace) -> Result<PathBuf> {
+    let out = workspace.path("target/clients/java");
+    if out.exists() {
+        // The libraries of another version would remain in the class path.
+        fs::remove_dir_all(&out)?;
+    }
+    let mut maven = workspace.command("mvn");
+    maven.args(["--quiet", "--batch-mode", "--file=tests/clients/java"]);
+    maven.arg(format!("-DoutputDirectory={}", out.display()));
+    succeed(maven.arg("dependency:copy-dependencies"))?;
+    let mut javac = workspace.command("javac");
+    javac.arg("-cp").arg(out.join("*")).arg("-d").arg(&out);
+    capture(javac.arg("tests/clients/java/Client.java"))?;
+    Ok(out)
+}
+
+/// Returns a copy of the script, next to its packages.
+fn node(workspace: &Workspace) -> Result<PathBuf> {
+    let (source, out) = (
+        workspace.path("tests/clients/node"),
+        workspace.path("target/clients/node"),
+    );
+    fs::create_dir_all(&out)?;
+    for file in ["client.js", "package.json", "package-lock.json"] {
+        fs::copy(source.join(file), out.join(file))?;
+    }
+    let mut npm = workspace.command("npm");
+    capture(
+        npm.current_dir(&out)
+            .args(["ci", "--ignore-scripts", "--no-audit"]),
+    )?;
+    Ok(out.join("client.js"))
+}
+
+fn rust(workspace: &Workspace) -> Result<PathBuf> {
+    let out = workspace.path("target/clients/rust");
+    let manifest = "--manifest-path=tests/clients/rust/Cargo.toml";
+    let mut cargo = workspace.cargo(["build", "--locked", manifest, "--target-dir"]);
+    capture(cargo.arg(&out))?;
+    Ok(out.join("debug/portolan-grpc-client"))
+}
