@@ -17,7 +17,7 @@ use super::resolutions::{Resolutions, Step, Ticket};
 use crate::contain::contain;
 
 /// Number of steps after which other tasks can run. A client can cause very many steps at once.
-const STEPS_AT_ONCE: usize = 128;
+const STEPS_AT_ONCE: usize = 16;
 
 /// Resolves names.
 ///
@@ -50,10 +50,9 @@ impl<K: GroupKey> Resolutions<K> {
         let mut aborts: BTreeMap<Ticket, AbortHandle> = BTreeMap::new();
         let mut alarm = Alarm::default();
         poll_fn(|cx| {
-            let mut steps = 0;
-            loop {
+            for _ in 0..STEPS_AT_ONCE {
                 self.register(cx.waker().clone());
-                while let Some(step) = self.next(clock.now()) {
+                if let Some(step) = self.next(clock.now()) {
                     match step {
                         Step::Resolve(ticket, requested) => {
                             let (abort, registration) = AbortHandle::new_pair();
@@ -70,11 +69,7 @@ impl<K: GroupKey> Resolutions<K> {
                             contain(|| resolver.released(&requested));
                         }
                     }
-                    steps += 1;
-                    if steps == STEPS_AT_ONCE {
-                        cx.waker().wake_by_ref();
-                        return Poll::Pending;
-                    }
+                    continue;
                 }
                 if let Poll::Ready(Some((ticket, outcome))) = running.poll_next_unpin(cx) {
                     // After an abort, the ticket may already belong to the next resolution.
@@ -91,6 +86,8 @@ impl<K: GroupKey> Resolutions<K> {
                     return Poll::Pending;
                 }
             }
+            cx.waker().wake_by_ref();
+            Poll::Pending
         })
         .await
     }

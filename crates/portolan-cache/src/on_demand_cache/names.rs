@@ -10,6 +10,9 @@ use super::queue::Queue;
 use super::resolution::{Found, Keep, RequestedName, Resolution};
 use super::resolutions::{Step, Ticket};
 
+/// All names of a request have their timers at the same moment. After this many, the deadline is still due.
+const TIMERS_AT_ONCE: usize = 64;
+
 /// A name of a type.
 type Key = (TypeUrl, Name);
 
@@ -250,12 +253,10 @@ impl<K: GroupKey> Names<K> {
             self.set_timer(ticket, Some(deadline));
         }
         let mut changed: BTreeMap<K, Vec<Key>> = BTreeMap::new();
-        while let Some((_, ticket)) = self
-            .timers
-            .first()
-            .copied()
-            .filter(|(at, _)| *at <= self.now)
-        {
+        for _ in 0..TIMERS_AT_ONCE {
+            let Some(&(_, ticket)) = self.timers.first().filter(|(at, _)| *at <= self.now) else {
+                break;
+            };
             let group = self
                 .tickets
                 .get(&ticket)

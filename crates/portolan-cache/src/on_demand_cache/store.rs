@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -19,7 +19,10 @@ use crate::lock::lock;
 
 /// Number of names that are processed before the lock is released for others. A client can subscribe to very many names at
 /// once.
-const LOCKED_NAMES: usize = 256;
+const LOCKED_NAMES: usize = 16;
+
+/// Number of names in one publication. A large one would be repeated for each resolution that ends in the meantime.
+const PUBLISHED_NAMES: usize = 256;
 
 /// The state that the handles of a cache share.
 ///
@@ -31,6 +34,7 @@ pub(super) struct Store<K: GroupKey> {
     /// The base of groups without one of their own.
     fallback: Option<Snapshot>,
     state: Mutex<State<K>>,
+    turnstile: Mutex<()>,
     resolver: Mutex<Option<Waker>>,
 }
 
@@ -59,6 +63,7 @@ impl<K: GroupKey> Store<K> {
                 bases: BTreeMap::new(),
                 views: BTreeMap::new(),
             }),
+            turnstile: Mutex::default(),
             resolver: Mutex::default(),
         }
     }
@@ -72,7 +77,7 @@ impl<K: GroupKey> Store<K> {
     }
 
     pub(super) fn joined(&self, group: &K) {
-        let mut state = lock(&self.state);
+        let mut state = self.state();
         let views = state.views.entry(group.clone()).or_default();
         *views += 1;
         let is_first = *views == 1;
@@ -83,7 +88,7 @@ impl<K: GroupKey> Store<K> {
     }
 
     pub(super) fn left(&self, group: &K) {
-        let mut state = lock(&self.state);
+        let mut state = self.state();
         let views = state.views.get_mut(group);
         let is_last = views.is_some_and(|views| {
             *views -= 1;
@@ -109,24 +114,26 @@ impl<K: GroupKey> Store<K> {
         let of = |name: &Name| RequestedName::new(group.clone(), url.clone(), name.clone());
         let mut changed = Vec::new();
         for names in removed.chunks(LOCKED_NAMES) {
-            let mut state = lock(&self.state);
+            let mut state = self.state();
             for name in names {
                 changed.extend(state.names.unsubscribe(&of(name)));
             }
         }
         for names in added.chunks(LOCKED_NAMES) {
-            let mut state = lock(&self.state);
+            let mut state = self.state();
             for name in names {
                 let in_base = self.is_in_base(&state, group, url, name);
                 changed.extend(state.names.subscribe(of(name), in_base));
             }
         }
-        self.publish(group, changed);
+        for keys in changed.chunks(PUBLISHED_NAMES) {
+            self.publish(group, keys);
+        }
         self.wake();
     }
 
     pub(super) fn base(&self, group: &K) -> Option<Snapshot> {
-        lock(&self.state).bases.get(group).cloned()
+        self.state().bases.get(group).cloned()
     }
 
     pub(super) fn set_base(&self, group: &K, base: Snapshot) -> Published {
@@ -144,9 +151,9 @@ impl<K: GroupKey> Store<K> {
     }
 
     pub(super) fn revise(&self, requested: &RequestedName<K>, resolution: Resolution) -> bool {
-        let changed = lock(&self.state).names.revise(requested, resolution);
+        let changed = self.state().names.revise(requested, resolution);
         let is_requested = changed.is_some();
-        self.publish(&requested.group, changed.unwrap_or_default());
+        self.publish(&requested.group, &changed.unwrap_or_default());
         self.wake();
         is_requested
     }
@@ -156,15 +163,15 @@ impl<K: GroupKey> Store<K> {
     }
 
     pub(super) fn next(&self, now: Duration) -> Option<Step<K>> {
-        let (step, changed) = lock(&self.state).names.next(now);
+        let (step, changed) = self.state().names.next(now);
         for (group, keys) in changed {
-            self.publish(&group, keys);
+            self.publish(&group, &keys);
         }
         step
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
-        lock(&self.state).names.deadline()
+        self.state().names.deadline()
     }
 
     pub(super) fn settle(
@@ -173,13 +180,13 @@ impl<K: GroupKey> Store<K> {
         now: Duration,
         settle: impl FnOnce(&mut Names<K>) -> Vec<(TypeUrl, Name)>,
     ) {
-        let mut state = lock(&self.state);
+        let mut state = self.state();
         state.names.set_now(now);
         let group = state.names.group_of(ticket).cloned();
         let changed = settle(&mut state.names);
         drop(state);
         if let Some(group) = group {
-            self.publish(&group, changed);
+            self.publish(&group, &changed);
         }
         self.wake();
     }
@@ -187,12 +194,19 @@ impl<K: GroupKey> Store<K> {
     /// Whether there are no subscriptions and no published data.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        let state = lock(&self.state);
+        let state = self.state();
         state.bases.is_empty() && state.views.is_empty() && state.names.is_empty()
     }
 
+    /// A mutex is not fair: a thread with many names would lock it again before a waiting thread wakes. So the waiting
+    /// thread holds the turnstile.
+    fn state(&self) -> MutexGuard<'_, State<K>> {
+        let _next = lock(&self.turnstile);
+        lock(&self.state)
+    }
+
     fn replace_base(&self, group: &K, base: Option<Snapshot>) -> Option<Snapshot> {
-        let mut state = lock(&self.state);
+        let mut state = self.state();
         let former = match base {
             Some(base) => state.bases.insert(group.clone(), base),
             None => state.bases.remove(group),
@@ -209,13 +223,13 @@ impl<K: GroupKey> Store<K> {
     }
 
     /// Publishes the current entries for some names of a group, if the group has a publication.
-    fn publish(&self, group: &K, keys: Vec<(TypeUrl, Name)>) {
+    fn publish(&self, group: &K, keys: &[(TypeUrl, Name)]) {
         if keys.is_empty() {
             return;
         }
         let edit = |builder: &mut SnapshotBuilder| {
             for keys in keys.chunks(LOCKED_NAMES) {
-                let state = lock(&self.state);
+                let state = self.state();
                 let base = state.bases.get(group).or(self.fallback.as_ref());
                 for (url, name) in keys {
                     let of_base = base.map(|base| base.lookup(url, name));
@@ -256,7 +270,7 @@ impl<K: GroupKey> Store<K> {
     }
 
     fn merged(&self, group: &K) -> Option<SnapshotBuilder> {
-        let state = lock(&self.state);
+        let state = self.state();
         let base = self.target(&state, group)?;
         let mut builder = base.edit();
         for entry in state.names.all(group) {
@@ -278,7 +292,7 @@ impl<K: GroupKey> Store<K> {
     /// Publishes the base of a group, or deletes its publication if there is none.
     fn reconcile(&self, group: &K) {
         loop {
-            let has_target = || self.target(&lock(&self.state), group).is_some();
+            let has_target = || self.target(&self.state(), group).is_some();
             if has_target() {
                 let _ = self.publish_whole(group);
                 return;
@@ -293,7 +307,7 @@ impl<K: GroupKey> Store<K> {
 
     /// Wakes the resolver if there is a step to take.
     fn wake(&self) {
-        if !lock(&self.state).names.is_ready() {
+        if !self.state().names.is_ready() {
             return;
         }
         let waker = lock(&self.resolver).take();
