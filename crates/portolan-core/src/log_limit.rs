@@ -1,4 +1,6 @@
-use core::time::Duration;
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
 
 /// Limits how often a log line is written, for events that can be arbitrarily frequent: ten lines per second.
 ///
@@ -21,6 +23,8 @@ pub struct LogLimit {
     /// The lines that were written in the current second.
     lines: u32,
     suppressed: u64,
+    /// The current minute, and the hashes of the causes that had a line in it.
+    causes: (u64, BTreeSet<u64>),
 }
 
 impl LogLimit {
@@ -40,5 +44,39 @@ impl LogLimit {
         }
         self.lines += 1;
         Some(core::mem::take(&mut self.suppressed))
+    }
+
+    /// Like [`next_line`](Self::next_line), but allows only one line per minute for each cause. A frequent cause then does
+    /// not hide the others.
+    pub fn next_line_for(&mut self, cause: impl Hash, now: Duration) -> Option<u64> {
+        let minute = now.as_secs() / 60;
+        if self.causes.0 < minute {
+            self.causes = (minute, BTreeSet::new());
+        }
+        let mut hasher = DefaultHasher::new();
+        cause.hash(&mut hasher);
+        let cause = hasher.finish();
+        if self.causes.1.contains(&cause) {
+            self.suppressed += 1;
+            return None;
+        }
+        let suppressed = self.next_line(now)?;
+        self.causes.1.insert(cause);
+        Some(suppressed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frequent_cause_has_one_line_per_minute_and_hides_no_other() {
+        let mut limit = LogLimit::default();
+        let mut line = |cause, second| limit.next_line_for(cause, Duration::from_secs(second));
+        assert_eq!((0..100).filter_map(|_| line("a", 0)).count(), 1);
+        assert_eq!(line("b", 0), Some(99));
+        assert_eq!(line("a", 59), None);
+        assert_eq!(line("a", 60), Some(1));
     }
 }

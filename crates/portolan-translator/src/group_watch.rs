@@ -1,7 +1,8 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use portolan_core::{GroupKey, GroupObserver, Node};
+use portolan_core::{GroupKey, GroupObserver, Node, Peer};
 use tokio::sync::Notify;
 
 /// Reports to a publish loop which groups have nodes. Create it before the cache and the loop, because both need one
@@ -18,7 +19,8 @@ pub struct WatchedGroups<G>(Arc<Shared<G>>);
 /// A change of a group since the loop last read the changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum GroupChange<G> {
-    Added(G),
+    /// The address is that of the first node.
+    Added(G, Option<SocketAddr>),
     Removed(G),
 }
 
@@ -40,6 +42,7 @@ struct Entry {
     /// The number of `first_node` calls minus the number of `last_node_left` calls. These calls come from the tasks of
     /// different streams and can overtake each other, so a flag would not be enough.
     nodes: i64,
+    peer: Option<SocketAddr>,
     registered: bool,
     /// Whether the loop knows that the group exists.
     announced: bool,
@@ -65,8 +68,11 @@ impl<G: GroupKey> GroupWatch<G> {
 }
 
 impl<G: GroupKey> GroupObserver<G> for GroupWatch<G> {
-    fn first_node(&self, group: &G, _: &Node) {
-        self.0.edit(group, |entry| entry.nodes += 1);
+    fn first_node(&self, group: &G, _: &Node, peer: &Peer) {
+        self.0.edit(group, |entry| {
+            entry.nodes += 1;
+            entry.peer = peer.address();
+        });
     }
 
     fn last_node_left(&self, group: &G) {
@@ -102,13 +108,13 @@ impl<G: GroupKey> WatchedGroups<G> {
             let Some(entry) = state.entries.get_mut(&group) else {
                 continue;
             };
-            let (announced, served) = (entry.announced, entry.served());
+            let (announced, served, peer) = (entry.announced, entry.served(), entry.peer);
             entry.announced = served;
             if entry.is_idle() {
                 state.entries.remove(&group);
             }
             match (announced, served) {
-                (_, true) => changes.push(GroupChange::Added(group)),
+                (_, true) => changes.push(GroupChange::Added(group, peer)),
                 (true, false) => changes.push(GroupChange::Removed(group)),
                 (false, false) => {}
             }
@@ -185,8 +191,8 @@ mod tests {
     #[test]
     fn each_change_of_a_group_is_reported_once() {
         let (watch, groups) = GroupWatch::channel();
-        watch.first_node(&"a", &node());
-        assert_eq!(groups.take_changes(), [Added("a")]);
+        watch.first_node(&"a", &node(), &Peer::unknown());
+        assert_eq!(groups.take_changes(), [Added("a", None)]);
         assert_eq!(groups.take_changes(), []);
         watch.last_node_left(&"a");
         assert_eq!(groups.take_changes(), [Removed("a")]);
@@ -195,7 +201,7 @@ mod tests {
     #[test]
     fn a_group_added_and_removed_between_reads_is_not_reported() {
         let (watch, groups) = GroupWatch::channel();
-        watch.first_node(&"a", &node());
+        watch.first_node(&"a", &node(), &Peer::unknown());
         watch.last_node_left(&"a");
         assert_eq!(groups.take_changes(), []);
         assert!(groups.0.lock().entries.is_empty());
@@ -204,22 +210,22 @@ mod tests {
     #[test]
     fn a_group_removed_and_added_between_reads_is_reported_as_added() {
         let (watch, groups) = GroupWatch::channel();
-        watch.first_node(&"a", &node());
+        watch.first_node(&"a", &node(), &Peer::unknown());
         let _ = groups.take_changes();
         watch.last_node_left(&"a");
-        watch.first_node(&"a", &node());
-        assert_eq!(groups.take_changes(), [Added("a")]);
+        watch.first_node(&"a", &node(), &Peer::unknown());
+        assert_eq!(groups.take_changes(), [Added("a", None)]);
     }
 
     #[test]
     fn the_order_of_concurrent_calls_does_not_matter() {
         let (watch, groups) = GroupWatch::channel();
-        watch.first_node(&"a", &node());
-        watch.first_node(&"a", &node());
+        watch.first_node(&"a", &node(), &Peer::unknown());
+        watch.first_node(&"a", &node(), &Peer::unknown());
         watch.last_node_left(&"a");
-        assert_eq!(groups.take_changes(), [Added("a")]);
+        assert_eq!(groups.take_changes(), [Added("a", None)]);
         watch.last_node_left(&"b");
-        watch.first_node(&"b", &node());
+        watch.first_node(&"b", &node(), &Peer::unknown());
         assert_eq!(groups.take_changes(), []);
     }
 
@@ -227,9 +233,9 @@ mod tests {
     fn a_registered_group_needs_no_nodes() {
         let (watch, groups) = GroupWatch::channel();
         groups.registrar().register(&"a", true);
-        watch.first_node(&"a", &node());
+        watch.first_node(&"a", &node(), &Peer::unknown());
         watch.last_node_left(&"a");
-        assert_eq!(groups.take_changes(), [Added("a")]);
+        assert_eq!(groups.take_changes(), [Added("a", None)]);
         groups.registrar().register(&"a", false);
         assert_eq!(groups.take_changes(), [Removed("a")]);
     }
@@ -238,7 +244,7 @@ mod tests {
     fn no_groups_are_kept_after_the_loop_ended() {
         let (watch, groups) = GroupWatch::channel();
         drop(groups);
-        watch.first_node(&"a", &node());
+        watch.first_node(&"a", &node(), &Peer::unknown());
         assert!(watch.0.lock().entries.is_empty());
     }
 }

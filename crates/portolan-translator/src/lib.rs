@@ -55,7 +55,7 @@
 //! #         Arc::new(Self { snapshots: Mutex::default(), observer, sink })
 //! #     }
 //! #     fn node_connects(&self, group: &str, node: &str) {
-//! #         self.observer.first_node(&group.to_owned(), &Node::new(node));
+//! #         self.observer.first_node(&group.to_owned(), &Node::new(node), &Default::default());
 //! #         self.sink.opened(&group.to_owned(), ViewId::new(1), &Node::new(node));
 //! #     }
 //! #     fn node_accepts(&self, group: &str) {

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
 use portolan_core::node_hash::group_name;
-use portolan_core::{Generation, GroupKey, Node, Publication, ResourceSet, TypeUrl, ViewId};
+use portolan_core::{Generation, GroupKey, Node, Peer, Publication, ResourceSet, TypeUrl, ViewId};
 
 use super::Stored;
 use super::lifecycle::{Event, Lifecycle};
@@ -133,7 +133,7 @@ impl<K: GroupKey> Group<K> {
         &self,
         view: ViewId,
         waker: &Arc<Waker>,
-        node: Option<&Arc<Node>>,
+        node: Option<(&Arc<Node>, &Peer)>,
     ) -> Option<Place> {
         let mut state = self.state();
         if state.retired {
@@ -146,8 +146,8 @@ impl<K: GroupKey> Group<K> {
             waker: Arc::clone(waker),
         };
         state.sleepers.insert(place.key(), Arc::clone(waker));
-        if let (1, Some(node)) = (state.streams, node) {
-            state.lifecycle.begin(Arc::clone(node));
+        if let (1, Some((node, peer))) = (state.streams, node) {
+            state.lifecycle.begin(Arc::clone(node), peer.clone());
         }
         Some(place)
     }

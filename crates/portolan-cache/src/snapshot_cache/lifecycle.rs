@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use portolan_core::Node;
+use portolan_core::{Node, Peer};
 
 /// The notifications for the observers of a group.
 ///
@@ -20,21 +20,21 @@ pub(super) struct Lifecycle {
 pub(super) struct Run {
     number: u64,
     /// The node that opened the first stream. Removed after the notification.
-    node: Option<Arc<Node>>,
+    node: Option<Box<(Arc<Node>, Peer)>>,
 }
 
 #[derive(Debug)]
 pub(super) enum Event {
-    FirstNode(Arc<Node>),
+    FirstNode(Arc<Node>, Peer),
     LastNodeLeft,
 }
 
 impl Lifecycle {
-    pub(super) fn begin(&mut self, node: Arc<Node>) {
+    pub(super) fn begin(&mut self, node: Arc<Node>, peer: Peer) {
         self.runs += 1;
         self.run = Some(Run {
             number: self.runs,
-            node: Some(node),
+            node: Some(Box::new((node, peer))),
         });
     }
 
@@ -70,7 +70,8 @@ impl Lifecycle {
         }
         let run = self.run.as_mut()?;
         self.reported = Some(run.number);
-        run.node.take().map(Event::FirstNode)
+        let (node, peer) = *run.node.take()?;
+        Some(Event::FirstNode(node, peer))
     }
 }
 
@@ -84,7 +85,7 @@ mod tests {
 
     fn first(event: Option<Event>) -> String {
         match event {
-            Some(Event::FirstNode(node)) => node.id().to_owned(),
+            Some(Event::FirstNode(node, _)) => node.id().to_owned(),
             other => panic!("{other:?}"),
         }
     }
@@ -92,7 +93,7 @@ mod tests {
     #[test]
     fn only_one_thread_notifies_the_observers() {
         let mut lifecycle = Lifecycle::default();
-        lifecycle.begin(node("a"));
+        lifecycle.begin(node("a"), Peer::unknown());
         assert_eq!(first(lifecycle.claim()), "a");
         lifecycle.end();
         assert!(
@@ -107,11 +108,11 @@ mod tests {
     #[test]
     fn a_run_that_ends_before_its_notification_is_skipped() {
         let mut lifecycle = Lifecycle::default();
-        lifecycle.begin(node("a"));
+        lifecycle.begin(node("a"), Peer::unknown());
         assert_eq!(first(lifecycle.claim()), "a");
         for id in ["b", "c"] {
             lifecycle.end();
-            lifecycle.begin(node(id));
+            lifecycle.begin(node(id), Peer::unknown());
         }
         assert!(matches!(lifecycle.proceed(), Some(Event::LastNodeLeft)));
         assert_eq!(first(lifecycle.proceed()), "c");

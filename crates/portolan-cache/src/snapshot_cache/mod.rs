@@ -31,13 +31,13 @@ pub use self::writer::SnapshotCacheWriter;
 /// use std::sync::Arc;
 ///
 /// use portolan_cache::SnapshotCache;
-/// use portolan_core::{GroupObserver, Node, NodeId};
+/// use portolan_core::{GroupObserver, Node, NodeId, Peer};
 ///
 /// #[derive(Debug)]
 /// struct Fleet;
 ///
 /// impl GroupObserver<String> for Fleet {
-///     fn first_node(&self, group: &String, node: &Node) {
+///     fn first_node(&self, group: &String, node: &Node, _: &Peer) {
 ///         println!("{group} runs {}", node.user_agent_version());
 ///     }
 ///
@@ -56,6 +56,7 @@ pub struct SnapshotCache<H: NodeHash> {
     delivery_sinks: Vec<Arc<dyn DeliverySink<H::Key>>>,
     observers: Vec<Arc<dyn GroupObserver<H::Key>>>,
     stored: Stored,
+    max_groups: Option<usize>,
 }
 
 /// The data of a group besides its current snapshot.
@@ -73,6 +74,7 @@ impl<H: NodeHash> SnapshotCache<H> {
             node_hash,
             delivery_sinks: Vec::new(),
             observers: Vec::new(),
+            max_groups: None,
             stored: Stored {
                 sets: 8,
                 publications: Kept::default(),
@@ -93,6 +95,15 @@ impl<H: NodeHash> SnapshotCache<H> {
     /// call, only the result is reported.
     pub fn with_observer(mut self, observer: Arc<dyn GroupObserver<H::Key>>) -> Self {
         self.observers.push(observer);
+        self
+    }
+
+    /// Limits the groups that clients can create. Default: no limit.
+    ///
+    /// If this many groups have a snapshot or a stream, the stream of a further group gets the status `RESOURCE_EXHAUSTED`.
+    /// Streams that open at the same moment can exceed the limit by one group per thread. Writers are not limited.
+    pub fn with_max_groups(mut self, max: usize) -> Self {
+        self.max_groups = Some(max);
         self
     }
 
@@ -125,6 +136,9 @@ impl<H: NodeHash> SnapshotCache<H> {
     pub fn split(self) -> (SnapshotCacheWriter<H::Key>, SnapshotCacheReader<H>) {
         let store = Arc::new(Store::new(self.delivery_sinks, self.observers, self.stored));
         let writer = SnapshotCacheWriter::new(Arc::clone(&store));
-        (writer, SnapshotCacheReader::new(self.node_hash, store))
+        (
+            writer,
+            SnapshotCacheReader::new(self.node_hash, store, self.max_groups),
+        )
     }
 }

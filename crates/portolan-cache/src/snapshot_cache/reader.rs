@@ -2,7 +2,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::task::Waker;
 
-use portolan_core::{Announced, Node, NodeHash, Peer, Source, StreamError, View};
+use portolan_core::{Announced, Node, NodeHash, Peer, Source, StreamError, StreamErrorKind, View};
 
 use super::store::Store;
 
@@ -11,13 +11,15 @@ use super::store::Store;
 pub struct SnapshotCacheReader<H: NodeHash> {
     node_hash: Arc<H>,
     store: Arc<Store<H::Key>>,
+    max_groups: Option<usize>,
 }
 
 impl<H: NodeHash> SnapshotCacheReader<H> {
-    pub(super) fn new(node_hash: H, store: Arc<Store<H::Key>>) -> Self {
+    pub(super) fn new(node_hash: H, store: Arc<Store<H::Key>>, max_groups: Option<usize>) -> Self {
         Self {
             node_hash: Arc::new(node_hash),
             store,
+            max_groups,
         }
     }
 
@@ -32,7 +34,15 @@ impl<H: NodeHash> SnapshotCacheReader<H> {
         waker: Waker,
     ) -> Result<(H::Key, Box<dyn View>), StreamError> {
         let key = self.node_hash.key(node, peer)?;
-        let view = self.store.open(&key, node, waker);
+        let groups = self.store.groups();
+        if let Some(max) = self.max_groups
+            && groups.get(&key).is_none()
+            && groups.len() >= max
+        {
+            let reason = format!("the server has reached its limit of {max} node groups");
+            return Err(StreamError::new(StreamErrorKind::Exhausted, reason));
+        }
+        let view = self.store.open(&key, node, peer, waker);
         Ok((key, Box::new(view)))
     }
 }
@@ -41,7 +51,7 @@ impl<H: NodeHash> Source for SnapshotCacheReader<H> {
     /// Opens a view of the node's group. A node can have several streams.
     ///
     /// # Errors
-    /// Returns the error of the [`NodeHash`].
+    /// Returns the error of the [`NodeHash`], or one for [too many groups](super::SnapshotCache::with_max_groups).
     fn open(
         &self,
         node: &Arc<Node>,
@@ -66,6 +76,7 @@ impl<H: NodeHash> Clone for SnapshotCacheReader<H> {
         Self {
             node_hash: Arc::clone(&self.node_hash),
             store: Arc::clone(&self.store),
+            max_groups: self.max_groups,
         }
     }
 }

@@ -3,8 +3,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::task::Waker;
 
 use portolan_core::{
-    Announced, DeliverySink, GroupKey, GroupObserver, Node, Published, Snapshot, SnapshotBuilder,
-    ViewId,
+    Announced, DeliverySink, GroupKey, GroupObserver, Node, Peer, Published, Snapshot,
+    SnapshotBuilder, ViewId,
 };
 
 use super::Stored;
@@ -95,10 +95,16 @@ impl<K: GroupKey> Store<K> {
         }
     }
 
-    pub(super) fn open(self: &Arc<Self>, key: &K, node: &Arc<Node>, waker: Waker) -> GroupView<K> {
+    pub(super) fn open(
+        self: &Arc<Self>,
+        key: &K,
+        node: &Arc<Node>,
+        peer: &Peer,
+        waker: Waker,
+    ) -> GroupView<K> {
         let waker = Arc::new(waker);
         let view = ViewId::new(self.opened.fetch_add(1, Ordering::Relaxed));
-        let first_node = (!self.observers.is_empty()).then_some(node);
+        let first_node = (!self.observers.is_empty()).then_some((node, peer));
         loop {
             let group = self.groups.get_or_create(key);
             if let Some(place) = group.join(view, &waker, first_node) {
@@ -159,7 +165,7 @@ impl<K: GroupKey> Store<K> {
     fn notify_observers(&self, key: &K, event: &Event) {
         for observer in &self.observers {
             contain(|| match event {
-                Event::FirstNode(node) => observer.first_node(key, node),
+                Event::FirstNode(node, peer) => observer.first_node(key, node, peer),
                 Event::LastNodeLeft => observer.last_node_left(key),
             });
         }

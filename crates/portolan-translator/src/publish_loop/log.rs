@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use portolan_core::node_hash::group_name;
 use portolan_core::{GroupKey, LogLimit};
 
 use crate::{Outcome, PublishReport};
@@ -10,39 +11,68 @@ pub(super) struct ReportLog {
     published: LogLimit,
     failed: LogLimit,
     repaired: LogLimit,
+    panicked: LogLimit,
 }
 
 impl ReportLog {
     pub(super) fn report<G: GroupKey>(&mut self, now: Duration, group: &G, report: &PublishReport) {
         let (revision, outcome, extent) = (report.revision.get(), &report.outcome, report.extent);
         let times = report.times;
-        if let Some(first) = report.repairs.first()
-            && let Some(suppressed) = self.repaired.next_line(now)
+        let group = || cut(&group_name(group));
+        if let Some(first) = report.repairs.first().map(|first| cut(&first.to_string()))
+            && let Some(suppressed) = self.repaired.next_line_for(&first, now)
         {
             let repairs = report.repairs.len();
-            tracing::warn!(?group, revision, repairs, suppressed, "a gate {first}");
+            tracing::warn!(
+                group = group(),
+                revision,
+                repairs,
+                first,
+                suppressed,
+                "a gate repaired the snapshot"
+            );
         }
         match outcome {
             Outcome::Published { .. } => {
                 if let Some(suppressed) = self.published.next_line(now) {
-                    tracing::info!(?group, revision, ?extent, ?times, suppressed, "{outcome}");
-                }
-            }
-            Outcome::Unchanged { .. } => {
-                tracing::debug!(?group, revision, ?extent, ?times, "{outcome}");
-            }
-            failed => {
-                if let Some(suppressed) = self.failed.next_line(now) {
-                    tracing::warn!(
-                        ?group,
+                    tracing::info!(
+                        group = group(),
                         revision,
                         ?extent,
                         ?times,
                         suppressed,
-                        "not published, the group keeps its last known good snapshot: {failed}"
+                        "{outcome}"
+                    );
+                }
+            }
+            Outcome::Unchanged { .. } => {
+                tracing::debug!(group = group(), revision, ?extent, ?times, "{outcome}");
+            }
+            failed => {
+                let error = cut(&failed.to_string());
+                if let Some(suppressed) = self.failed.next_line_for(&error, now) {
+                    tracing::warn!(
+                        group = group(),
+                        error,
+                        revision,
+                        ?extent,
+                        ?times,
+                        suppressed,
+                        "not published, the group keeps its last known good snapshot"
                     );
                 }
             }
         }
     }
+
+    pub(super) fn panicked(&mut self, now: Duration, code: &'static str, message: &str) {
+        if let Some(suppressed) = self.panicked.next_line_for(message, now) {
+            tracing::error!(panic = cut(message), suppressed, "{code} panicked");
+        }
+    }
+}
+
+/// Clients choose the names of groups, and errors can quote them and the model.
+fn cut(text: &str) -> String {
+    text.chars().take(1024).collect()
 }

@@ -207,7 +207,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let now = self.now();
         for change in self.parts.groups.take_changes() {
             match change {
-                GroupChange::Added(group) => self.schedule.add_group(group, now),
+                GroupChange::Added(group, peer) => self.schedule.add_group(group, peer, now),
                 GroupChange::Removed(group) => {
                     if let Some(forgotten) = self.schedule.remove_group(&group, now) {
                         self.forget(&forgotten);
@@ -355,17 +355,19 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         self.parts.reports.insert(group, Arc::clone(report));
         for observer in &self.parts.observers {
             if let Err(message) = catch_panic(|| observer.reported(group, report)) {
-                tracing::error!(message, "publish observer panicked");
+                self.log
+                    .panicked(self.epoch.elapsed(), "a publish observer", &message);
             }
         }
     }
 
-    fn forget(&self, forgotten: &Forgotten<G>) {
+    fn forget(&mut self, forgotten: &Forgotten<G>) {
         let Forgotten { group, published } = forgotten;
         self.parts.reports.remove(group);
         self.parts.stages.consistency.forget(group);
         if *published && let Err(message) = catch_panic(|| self.parts.stages.writer.clear(group)) {
-            tracing::error!(?group, message, "cache panicked while it cleared a group");
+            self.log
+                .panicked(self.epoch.elapsed(), "the cache", &message);
         }
     }
 

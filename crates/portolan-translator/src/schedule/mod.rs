@@ -19,6 +19,7 @@ mod queue;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use portolan_core::GroupKey;
@@ -142,7 +143,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
     }
 
     /// Adds a group. It is queued at once if it was not translated before.
-    pub(crate) fn add_group(&mut self, name: G, now: Duration) {
+    pub(crate) fn add_group(&mut self, name: G, peer: Option<SocketAddr>, now: Duration) {
         let newest = self.newest;
         let group = self.groups.entry(name.clone());
         let group = group.or_insert_with(|| Group::new(newest));
@@ -154,7 +155,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
         let may_help = group.attempted < newest;
         if has_nothing && may_help && matches!(group.state, State::Settled) {
             group.since = Some(now);
-            group.state = State::Queued(self.queue.push(name, Class::New));
+            group.state = State::Queued(self.queue.push(name, Class::New(peer)));
         }
     }
 

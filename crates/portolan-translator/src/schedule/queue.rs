@@ -1,56 +1,60 @@
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use portolan_core::{PeerQueue, QueuePlace};
 
 /// The queued groups, in two classes: groups without a snapshot, and groups with an outdated one. The classes
-/// alternate, so that neither starves the other. Within a class the order is first in, first out.
+/// alternate, so that neither starves the other. The clients of new groups take turns, because a client can invent any
+/// number of groups. Otherwise the order is first in, first out.
 #[derive(Debug)]
 pub(super) struct Queue<G> {
-    classes: [BTreeMap<u64, G>; 2],
-    next_number: u64,
+    classes: [PeerQueue<G>; 2],
     turn: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Class {
-    New,
+    /// The address is that of the group's first node.
+    New(Option<SocketAddr>),
     Stale,
 }
 
 /// A place in the queue.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
-    class: Class,
-    number: u64,
+    class: usize,
+    within: QueuePlace,
 }
 
 impl<G> Queue<G> {
     pub(super) fn push(&mut self, group: G, class: Class) -> Place {
-        let number = self.next_number;
-        self.next_number += 1;
-        self.classes[class as usize].insert(number, group);
-        Place { class, number }
+        let (class, peer) = match class {
+            Class::New(peer) => (0, peer),
+            Class::Stale => (1, None),
+        };
+        let within = self.classes[class].push(peer, group);
+        Place { class, within }
     }
 
     pub(super) fn remove(&mut self, place: Place) {
-        self.classes[place.class as usize].remove(&place.number);
+        self.classes[place.class].remove(place.within);
     }
 
     pub(super) fn pop(&mut self) -> Option<G> {
         let turn = self.turn;
         self.turn = 1 - turn;
-        let mut pop = |class: usize| self.classes[class].pop_first();
-        pop(turn).or_else(|| pop(1 - turn)).map(|(_, group)| group)
+        let mut pop = |class: usize| self.classes[class].pop();
+        pop(turn).or_else(|| pop(1 - turn))
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.classes.iter().all(BTreeMap::is_empty)
+        self.classes.iter().all(PeerQueue::is_empty)
     }
 }
 
 impl<G> Default for Queue<G> {
     fn default() -> Self {
         Self {
-            classes: [BTreeMap::new(), BTreeMap::new()],
-            next_number: 0,
+            classes: Default::default(),
             turn: 0,
         }
     }
@@ -64,9 +68,9 @@ mod tests {
     fn the_classes_take_turns() {
         let mut queue = Queue::default();
         for (group, class) in [
-            ("new 1", Class::New),
-            ("new 2", Class::New),
-            ("new 3", Class::New),
+            ("new 1", Class::New(None)),
+            ("new 2", Class::New(None)),
+            ("new 3", Class::New(None)),
             ("stale 1", Class::Stale),
             ("stale 2", Class::Stale),
         ] {
@@ -79,8 +83,8 @@ mod tests {
     #[test]
     fn a_removed_group_is_not_returned() {
         let mut queue = Queue::default();
-        let place = queue.push("a", Class::New);
-        queue.push("b", Class::New);
+        let place = queue.push("a", Class::New(None));
+        queue.push("b", Class::New(None));
         queue.remove(place);
         assert_eq!(queue.pop(), Some("b"));
         assert!(queue.is_empty());

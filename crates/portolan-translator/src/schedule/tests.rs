@@ -25,7 +25,7 @@ fn schedule(newest: u64, groups: &[&'static str]) -> TestSchedule {
         update(&mut schedule, newest);
     }
     for group in groups {
-        schedule.add_group(*group, at(0));
+        schedule.add_group(*group, None, at(0));
     }
     schedule
 }
@@ -127,7 +127,7 @@ fn a_failed_group_is_not_retried_with_the_same_model() {
     let mut schedule = schedule(1, &["a"]);
     assert_eq!(run(&mut schedule, Ending::Failed), None);
     assert!(schedule.remove_group(&"a", at(1)).is_none());
-    schedule.add_group("a", at(2));
+    schedule.add_group("a", None, at(2));
     assert!(schedule.is_idle());
     update(&mut schedule, 2);
     assert!(!schedule.is_idle());
@@ -156,7 +156,7 @@ fn a_group_added_again_during_the_linger_time_is_kept() {
     let mut schedule = schedule(1, &["a"]);
     assert_eq!(run(&mut schedule, Ending::Current), None);
     assert_eq!(schedule.remove_group(&"a", at(0)), None);
-    schedule.add_group("a", at(59));
+    schedule.add_group("a", None, at(59));
     assert_eq!(schedule.expire(at(1000)), []);
 }
 
@@ -515,7 +515,7 @@ proptest! {
             let now = at(now as u64);
             match step {
                 Step::Added(group) if here.insert(group) => {
-                    schedule.add_group(group, now);
+                    schedule.add_group(group, None, now);
                     snapshots.expected.entry(group).or_default();
                 }
                 Step::Removed(group) if here.remove(group) => {

@@ -234,7 +234,11 @@ impl Bed {
     }
 
     pub(crate) fn node_connects(&self, group: &str) {
-        self.watch.first_node(&group.to_owned(), &Node::new("node"));
+        self.watch.first_node(
+            &group.to_owned(),
+            &Node::new("node"),
+            &portolan_core::Peer::unknown(),
+        );
     }
 
     pub(crate) fn last_node_leaves(&self, group: &str) {

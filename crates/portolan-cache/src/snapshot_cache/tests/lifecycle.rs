@@ -29,7 +29,7 @@ impl std::fmt::Debug for Recorder {
 }
 
 impl GroupObserver<String> for Recorder {
-    fn first_node(&self, group: &String, node: &Node) {
+    fn first_node(&self, group: &String, node: &Node, _: &Peer) {
         self.note(format!("+{group} {}", node.user_agent_version()));
         if let Some(act) = self.first.get() {
             act();
@@ -189,4 +189,19 @@ fn all_observers_are_notified_even_if_one_panics() {
     for recorder in &recorders {
         assert_eq!(recorder.events(), ["+a 1", "-a"]);
     }
+}
+
+#[test]
+fn at_the_limit_of_groups_only_streams_of_existing_groups_open() {
+    let (_writer, reader) = SnapshotCache::new(NodeId::default())
+        .with_max_groups(1)
+        .split();
+    let streams = [Stream::open(&reader, "a"), Stream::open(&reader, "a")];
+    let denied = reader.open(&node("b"), &Peer::unknown(), Waker::noop().clone());
+    assert_eq!(
+        denied.unwrap_err().kind(),
+        portolan_core::StreamErrorKind::Exhausted
+    );
+    drop(streams);
+    Stream::open(&reader, "b");
 }

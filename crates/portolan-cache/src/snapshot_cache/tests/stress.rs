@@ -88,7 +88,7 @@ impl Alternation {
 }
 
 impl GroupObserver<String> for Alternation {
-    fn first_node(&self, group: &String, _: &Node) {
+    fn first_node(&self, group: &String, _: &Node, _: &Peer) {
         self.record(group, true);
     }
 
