@@ -163,3 +163,44 @@ async fn a_client_ca_requires_client_certificates() {
     };
     assert!(denied);
 }
+
+#[tokio::test]
+async fn neither_debug_output_nor_errors_contain_the_private_key() {
+    let files = Files::new();
+    files.renew(SystemTime::now() + HOUR);
+    let pem = fs::read_to_string(files.path("key")).unwrap();
+    let der = KeyPair::from_pem(&pem).unwrap().serialize_der();
+    let tls = files.names().load().unwrap();
+    let xds = XdsServer::builder(Arc::new(TestSource::default())).build();
+    let bind = || Incoming::bind("127.0.0.1:0").unwrap();
+    let mut shown = format!(
+        "{:?}",
+        (
+            bind().with_tls(tls.clone()),
+            xds.serve(bind()).with_tls(tls)
+        )
+    );
+    for damaged in [
+        pem.replace('\n', " "),
+        pem.replacen("-----\n", "", 2),
+        pem.replace("END", ""),
+    ] {
+        fs::write(files.path("key"), damaged).unwrap();
+        let error = files.names().load().unwrap_err();
+        shown += &format!("{error} {error:?}");
+    }
+    let line = pem.lines().nth(1).unwrap();
+    let hex = der[40..56]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    let numbers = |bytes: &[u8]| format!("{bytes:?}").replace(['[', ']'], "");
+    for form in [
+        line.to_owned(),
+        hex,
+        numbers(line.as_bytes()),
+        numbers(&der[40..56]),
+    ] {
+        assert!(!shown.contains(&form), "{shown}");
+    }
+}

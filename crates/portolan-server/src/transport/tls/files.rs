@@ -30,7 +30,7 @@ enum Problem {
     #[error("no valid {expected} in PEM format: {error}")]
     Malformed {
         expected: &'static str,
-        error: pem::Error,
+        error: &'static str,
     },
     #[error(transparent)]
     Invalid(rustls::Error),
@@ -110,10 +110,8 @@ impl TlsFiles {
 
         let chain = certificates(&self.certificate, &certificate)?;
         let expires = expiry(&self.certificate, &chain)?;
-        let key = PrivateKeyDer::from_pem_slice(&private_key).map_err(|error| {
-            let expected = "private key";
-            TlsError::new(&self.private_key, Problem::Malformed { expected, error })
-        })?;
+        let key = PrivateKeyDer::from_pem_slice(&private_key)
+            .map_err(|error| malformed(&self.private_key, "private key", &error))?;
         let provider = Arc::new(provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
@@ -140,6 +138,17 @@ impl TlsFiles {
     }
 }
 
+/// The parser's errors quote a line of the file, which can be a private key.
+fn malformed(path: &Path, expected: &'static str, error: &pem::Error) -> TlsError {
+    let error = match error {
+        pem::Error::NoItemsFound => "no items found",
+        pem::Error::MissingSectionEnd { .. } => "the END line is missing",
+        pem::Error::IllegalSectionStart { .. } => "the BEGIN line is invalid",
+        _ => "the content is invalid",
+    };
+    TlsError::new(path, Problem::Malformed { expected, error })
+}
+
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     fs::read(path).map_err(|error| TlsError::new(path, Problem::Unreadable(error)))
 }
@@ -150,10 +159,7 @@ fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>,
         Ok(chain) if chain.is_empty() => Err(pem::Error::NoItemsFound),
         result => result,
     }
-    .map_err(|error| {
-        let expected = "certificate";
-        TlsError::new(path, Problem::Malformed { expected, error })
-    })
+    .map_err(|error| malformed(path, "certificate", &error))
 }
 
 fn authorities(path: &Path, pem: &[u8]) -> Result<Arc<RootCertStore>, TlsError> {
