@@ -1,4 +1,4 @@
-use std::fmt::Debug;
+use std::fmt::{self, Debug};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ impl<A: Admission> BoxedAdmission for A {
 }
 
 /// The input of an [`Admission`]: a request, and the stream that it belongs to.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct AdmissionRequest<'a> {
     pub(crate) service: &'static str,
     pub(crate) method: Method,
@@ -117,5 +117,19 @@ impl<'a> AdmissionRequest<'a> {
     #[must_use]
     pub fn request(&self) -> &RequestInfo<'a> {
         &self.request
+    }
+}
+
+/// Omits the values of headers and the metadata of the node, because they can contain tokens.
+impl Debug for AdmissionRequest<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AdmissionRequest")
+            .field("service", &self.service)
+            .field("method", &self.method)
+            .field("peer", self.peer)
+            .field("headers", &self.headers.keys().collect::<Vec<_>>())
+            .field("node", &self.node.id())
+            .field("type_url", &self.request.type_url)
+            .finish_non_exhaustive()
     }
 }

@@ -12,7 +12,7 @@ use portolan_core::{Announced, Source};
 use tokio::task::JoinHandle;
 
 use crate::notice::Notices;
-use crate::panics::contain;
+use crate::panics::Panics;
 
 /// Number of streams to wake before other tasks can run. Waking a stream takes about 0.2 µs.
 const BUDGET: usize = 256;
@@ -51,9 +51,10 @@ impl Drop for Announcer {
 
 /// The waker is registered before announcing, so that a change in between wakes this future again.
 async fn announce(source: Arc<dyn Source>, notices: Arc<Notices>) -> Infallible {
+    let panics = Panics::default();
     poll_fn(|cx| {
         notices.begin_round();
-        let announced = contain("a source that announces", || {
+        let announced = panics.contain("a source that announces", || {
             source.register_announcer(notices.waker(cx.waker()));
             source.announce(BUDGET)
         });

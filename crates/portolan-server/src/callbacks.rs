@@ -1,16 +1,20 @@
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 use portolan_core::{Generation, Node, TypeUrl, Version};
 use portolan_engine::{ErrorDetail, Event, Nonce, Reason, Request, Scope};
+use tokio::time::Instant;
 
-use crate::panics::contain;
+use crate::log::Limited;
+use crate::panics::Panics;
 use crate::wire::Inbound;
 use crate::{CloseReason, StreamInfo, TurnInfo};
 
 /// Observes streams. To deny streams, use [`Admission`](crate::Admission).
 ///
-/// The methods run in the task of the stream, in the order of the events. They must not block. Panics are logged and
+/// The methods run in the task of the stream, in the order of the events. They must not block, because other streams
+/// share the thread. The server logs a warning after a call that took 100 ms or longer. Panics are logged and
 /// have no other effect.
 ///
 /// A `Fetch` call is a stream with one request and one response. Calls that are denied before a stream exists are not
@@ -243,18 +247,34 @@ impl<'a> ResponseInfo<'a> {
     }
 }
 
+/// A callback that takes this long counts as blocking.
+const BLOCKING: Duration = Duration::from_millis(100);
+
 /// All observers of a server.
 #[derive(Debug, Default)]
-pub(crate) struct Observers(Vec<Box<dyn Callbacks>>);
+pub(crate) struct Observers {
+    /// Each with the name of its type.
+    all: Vec<(&'static str, Box<dyn Callbacks>)>,
+    panics: Panics,
+    blocked: Limited,
+}
 
 impl Observers {
-    pub(crate) fn add(&mut self, callbacks: impl Callbacks + 'static) {
-        self.0.push(Box::new(callbacks));
+    pub(crate) fn add<C: Callbacks + 'static>(&mut self, callbacks: C) {
+        self.all
+            .push((std::any::type_name::<C>(), Box::new(callbacks)));
     }
 
     pub(crate) fn notify(&self, call: impl Fn(&dyn Callbacks)) {
-        for callbacks in &self.0 {
-            contain("a callback", || call(&**callbacks));
+        for (name, callbacks) in &self.all {
+            let start = Instant::now();
+            self.panics.contain("a callback", || call(&**callbacks));
+            let time = start.elapsed();
+            if time >= BLOCKING {
+                self.blocked.write(name, |suppressed| {
+                    tracing::warn!(name, ?time, suppressed, "a callback blocked its thread");
+                });
+            }
         }
     }
 }

@@ -28,6 +28,11 @@ pub enum CloseReason {
     NotAdmitted(StreamError),
     /// The source denied the node, for example because it belongs to no node group. The error determines the status.
     SourceDenied(StreamError),
+    /// The program [closed](crate::XdsServer::close_streams) the stream. The error determines the status.
+    Revoked(StreamError),
+    /// The client had not sent its first request when a new stream [needed its place](crate::XdsServerBuilder::with_max_streams).
+    /// Status `UNAVAILABLE`.
+    NoRequest,
     /// Too many streams started at the same time, see
     /// [`with_max_starting_streams`](crate::XdsServerBuilder::with_max_starting_streams). Status `UNAVAILABLE`.
     Overloaded,
@@ -61,6 +66,7 @@ impl CloseReason {
     pub(crate) fn is_denial(&self) -> bool {
         match self {
             Self::NoNode | Self::NotAdmitted(_) | Self::SourceDenied(_) | Self::Protocol(_) => true,
+            Self::Revoked(_) | Self::NoRequest | Self::Overloaded => true,
             // The end of a connection can look like a broken frame.
             Self::Unreadable(error) => !matches!(error, RequestError::Framing(_)),
             _ => false,
@@ -80,6 +86,8 @@ impl CloseReason {
             Self::Protocol(_) => "protocol",
             Self::NotAdmitted(_) => "not_admitted",
             Self::SourceDenied(_) => "source_denied",
+            Self::Revoked(_) => "revoked",
+            Self::NoRequest => "no_request",
             Self::Overloaded => "overloaded",
             Self::Drained { .. } => "drained",
             Self::Expired { .. } => "expired",
@@ -103,6 +111,8 @@ impl fmt::Display for CloseReason {
             Self::Protocol(error) => error.fmt(f),
             Self::NotAdmitted(error) => write!(f, "not admitted: {error}"),
             Self::SourceDenied(error) => write!(f, "denied by the source: {error}"),
+            Self::Revoked(error) => write!(f, "closed by the server: {error}"),
+            Self::NoRequest => f.write_str("the server is full, and the client sent no request"),
             Self::Overloaded => f.write_str("too many clients connect at the same time"),
             Self::Drained { .. } => f.write_str("the server is shutting down"),
             Self::Expired { .. } => f.write_str("the stream has reached its maximum age"),

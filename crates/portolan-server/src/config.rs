@@ -9,6 +9,7 @@ use crate::admission::BoxedAdmission;
 use crate::callbacks::Observers;
 use crate::features::FeaturesOf;
 use crate::peer::PeerExtractor;
+use crate::start_queue::StartLimits;
 use crate::transitions_for::TransitionsFor;
 use crate::{Admission, Callbacks, XdsServer};
 
@@ -28,7 +29,7 @@ pub(crate) struct Config {
     pub(crate) max_unread: usize,
     pub(crate) max_node_size: usize,
     pub(crate) max_streams: usize,
-    pub(crate) max_starting_streams: usize,
+    pub(crate) starts: StartLimits,
     pub(crate) max_stream_age: Option<RangeInclusive<Duration>>,
     pub(crate) stall_after: Duration,
     pub(crate) fetch_hold: Duration,
@@ -51,7 +52,13 @@ impl Default for Config {
             max_unread: 256 << 20,
             max_node_size: 1 << 20,
             max_streams: usize::MAX,
-            max_starting_streams: 64,
+            starts: StartLimits {
+                streams: 64,
+                bytes: std::thread::available_parallelism()
+                    .map_or(1, usize::from)
+                    .saturating_mul(32 << 20),
+                interval: Duration::ZERO,
+            },
             max_stream_age: None,
             stall_after: Duration::from_secs(120),
             fetch_hold: Duration::from_millis(800),
@@ -234,6 +241,10 @@ impl XdsServerBuilder {
     }
 
     /// Limits the number of open streams. Further streams get the status `RESOURCE_EXHAUSTED`. Default: no limit.
+    ///
+    /// At the limit, a new stream replaces one that has sent no request for a second since it opened. Otherwise the first
+    /// request has no deadline, because an Envoy without subscriptions sends none. At most 16,384 streams can wait for their
+    /// first request; a further one replaces the oldest of the address that has the most.
     pub fn with_max_streams(mut self, max: usize) -> Self {
         self.config.max_streams = max;
         self
@@ -243,10 +254,29 @@ impl XdsServerBuilder {
     /// response, for at most a second.
     ///
     /// If all clients reconnect at once, the others wait, so that updates of open streams are not delayed. Clients without
-    /// resources start first, since they serve no requests until then, and addresses take turns. A stream that waits for 10 s is closed with the
+    /// resources start first, since they serve no requests until then. Addresses and their connections take turns, and one
+    /// address can use three quarters of the limit. A stream that waits for 10 s is closed with the
     /// status `UNAVAILABLE`, so that its client tries again, possibly on another replica. `Fetch` calls do not wait.
     pub fn with_max_starting_streams(mut self, max: usize) -> Self {
-        self.config.max_starting_streams = max.max(1);
+        self.config.starts.streams = max.max(1);
+        self
+    }
+
+    /// Limits the bytes in flight of [starting streams](Self::with_max_starting_streams). Default: 32 MiB per core. Further streams
+    /// wait while the first responses of the others have this size together. Open streams never wait.
+    ///
+    /// A lower value shortens the delay of open streams during a storm. A higher one serves clients on slow connections sooner.
+    pub fn with_max_starting_bytes(mut self, bytes: usize) -> Self {
+        self.config.starts.bytes = bytes.max(1);
+        self
+    }
+
+    /// Limits how many streams [start](Self::with_max_starting_streams) per second. Default: no limit.
+    ///
+    /// A stream joins its node group when it starts, so this also limits the rate of new groups. Use it if your translator
+    /// queries a service that cannot answer for the whole fleet at once.
+    pub fn with_max_start_rate(mut self, per_second: u32) -> Self {
+        self.config.starts.interval = Duration::from_secs(1) / per_second.max(1);
         self
     }
 
@@ -259,6 +289,9 @@ impl XdsServerBuilder {
 
     /// Limits the memory for requests that have not arrived completely, in bytes. Default: 256 MiB. One connection can use a
     /// quarter of it, and always one request of the [largest size](Self::with_max_request_size).
+    ///
+    /// First requests can use half of it, so that open streams do not wait for new ones. Each connection also has 1/2048 of
+    /// this size for itself, by default 128 KiB. So a request with Envoy's node does not wait for other clients.
     ///
     /// The server reserves memory for a whole request before it reads on. If there is none, the request waits. The server closes
     /// streams whose requests take a minute to arrive, or, while others wait, less than 256 KiB a second.

@@ -47,7 +47,7 @@
 //! | a limit is exceeded | `RESOURCE_EXHAUSTED` |
 //! | invalid gRPC framing | `INTERNAL` |
 //! | a method that is not served, or a compressed request | `UNIMPLEMENTED` |
-//! | the server is not ready or is shutting down | `UNAVAILABLE` |
+//! | the server is not ready, is overloaded or is shutting down | `UNAVAILABLE` |
 //! | [`Admission`] or the source denied the stream | depends on the [kind](portolan_core::StreamErrorKind) of the error |
 //! | the client stopped reading | none, because the stream is [reset](XdsServerBuilder::with_stall_after) |
 //!
@@ -60,6 +60,7 @@
 //! | | [`serve`](XdsServer::serve) | on a tonic server of your own |
 //! |---|---|---|
 //! | a pause when file descriptors run out, `TCP_NODELAY`, TCP keepalive, limits for connections and handshakes | yes | [`Incoming`](transport::Incoming) with `serve_with_incoming` |
+//! | replacing connections without an admitted stream at the limit | yes | only those with an unfinished handshake |
 //! | HTTP/2 keepalive, window sizes, calls per connection | yes | [`XdsServer::transport`] instead of `Server::builder` |
 //! | closing connections when their streams reach the maximum age | yes | [`XdsServer::transport`], or `max_connection_age` without a grace period |
 //! | closing streams at shutdown | yes | [`XdsServer::drain_after`] as the signal of `serve_with_shutdown` |
@@ -123,6 +124,7 @@ mod stream;
 mod text;
 mod transitions_for;
 pub mod transport;
+mod unadmitted;
 mod unapplied;
 mod unsettled;
 mod wire;
@@ -150,5 +152,6 @@ pub use crate::observe::{
 pub use crate::reflection::reflection;
 pub use crate::server::XdsServer;
 pub use crate::service::{DiscoveryService, Method};
+pub use crate::start_queue::StartStatus;
 pub use crate::stream::StreamInfo;
 pub use crate::wire::RequestError;

@@ -1,15 +1,17 @@
 //! Log lines that every client can cause, and their limits.
 
+use std::hash::Hash;
 use std::sync::{Mutex, PoisonError};
 
-use portolan_core::LogLimit;
+use portolan_core::{LogLimit, Peer};
 use portolan_engine::{Event, RemovalDelayEnd};
 use tokio::time::Instant;
 
 use crate::CloseReason;
 use crate::status::Rejection;
 
-/// Writes one kind of line at most ten times per second. Clients can reconnect as often as they want.
+/// Writes one kind of line at most ten times per second, and once per minute for each cause. Clients can reconnect as
+/// often as they want.
 #[derive(Debug)]
 pub(crate) struct Limited {
     start: Instant,
@@ -17,7 +19,7 @@ pub(crate) struct Limited {
 }
 
 /// The limited lines of a server.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ClientLog {
     connected: Limited,
     denied: Limited,
@@ -28,72 +30,81 @@ pub(crate) struct ClientLog {
 const EVENT_KINDS: usize = 9;
 
 impl ClientLog {
-    pub(crate) fn new() -> Self {
-        Self {
-            connected: Limited::new(),
-            denied: Limited::new(),
-            events: std::array::from_fn(|_| Limited::new()),
-        }
-    }
-
     /// A node has opened its first stream.
-    pub(crate) fn connected(&self) {
-        self.connected
-            .write(|suppressed| tracing::info!(suppressed, "node connected"));
+    pub(crate) fn connected(&self, node: &str) {
+        self.connected.write(node, |suppressed| {
+            tracing::info!(suppressed, "node connected")
+        });
     }
 
     /// The server closed a stream because of its client. Otherwise an operator would see only that a client has no
     /// configuration.
-    pub(crate) fn denied(&self, reason: &CloseReason) {
+    pub(crate) fn denied(&self, peer: &Peer, reason: &CloseReason) {
         let status = reason.status();
         let (reason, code, text) = (reason.name(), status.code(), status.message());
-        self.denied
-            .write(|suppressed| tracing::warn!(reason, ?code, text, suppressed, "client denied"));
+        let address = peer.address().map(|address| address.ip());
+        self.denied.write((address, text), |suppressed| {
+            tracing::warn!(reason, ?code, text, suppressed, "client denied")
+        });
     }
 
     /// Writes the line of a stream's event. Lines of level DEBUG have no limit.
-    pub(crate) fn event(&self, event: &Event, line: impl FnOnce(u64)) {
-        let kind = match event {
-            Event::Nacked { .. } => 0,
-            Event::Resent { .. } => 1,
-            Event::WildcardDropped { .. } => 2,
-            Event::UnsupportedVariant { .. } => 3,
-            Event::Oversized { .. } => 4,
-            Event::UnregisteredType { .. } => 5,
-            Event::EmptyClusters { .. } => 6,
-            Event::UpdateDelayEnded { ready: false, .. } => 7,
-            Event::RemovalDelayEnded {
-                reason: RemovalDelayEnd::TimedOut,
+    pub(crate) fn event(&self, node: &str, event: &Event, line: impl FnOnce(u64)) {
+        let (kind, type_url, detail): (_, _, Option<&str>) = match event {
+            Event::Nacked {
+                type_url, message, ..
+            } => (0, type_url, Some(message)),
+            Event::Resent { type_url, .. } => (1, type_url, None),
+            Event::WildcardDropped { type_url } => (2, type_url, None),
+            Event::UnsupportedVariant { type_url, .. } => (3, type_url, None),
+            Event::Oversized { type_url, .. } => (4, type_url, None),
+            // A client can invent any number of types.
+            Event::UnregisteredType { .. } => return self.events[5].write(node, line),
+            Event::EmptyClusters {
+                type_url, names, ..
+            } => (6, type_url, names.first().map(|name| &**name)),
+            Event::UpdateDelayEnded {
+                type_url,
+                name,
+                ready: false,
                 ..
-            } => 8,
+            } => (7, type_url, Some(name)),
+            Event::RemovalDelayEnded {
+                type_url,
+                names,
+                reason: RemovalDelayEnd::TimedOut,
+            } => (8, type_url, names.first().map(|name| &**name)),
             _ => return line(0),
         };
-        self.events[kind].write(line);
+        self.events[kind].write((node, type_url.as_str(), detail), line);
     }
 
     /// The server did not accept a call.
     pub(crate) fn not_opened(&self, service: &str, rejection: Rejection) {
         self.denied.write(
+            (service, rejection),
             |suppressed| tracing::warn!(service, %rejection, suppressed, "stream not opened"),
         );
     }
 }
 
 impl Limited {
-    pub(crate) fn new() -> Self {
-        Self {
-            start: Instant::now(),
-            limit: Mutex::default(),
-        }
-    }
-
-    pub(crate) fn write(&self, line: impl FnOnce(u64)) {
+    pub(crate) fn write(&self, cause: impl Hash, line: impl FnOnce(u64)) {
         let now = self.start.elapsed();
         let mut limit = self.limit.lock().unwrap_or_else(PoisonError::into_inner);
-        let suppressed = limit.next_line(now);
+        let suppressed = limit.next_line_for(cause, now);
         drop(limit);
         if let Some(suppressed) = suppressed {
             line(suppressed);
+        }
+    }
+}
+
+impl Default for Limited {
+    fn default() -> Self {
+        Self {
+            start: Instant::now(),
+            limit: Mutex::default(),
         }
     }
 }

@@ -4,30 +4,87 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 
+/// The sizes above which work belongs to the next class. Work up to the first one takes a few milliseconds at most.
+const CLASSES: [Size; 4] = [Size(2_000), Size(8_000), Size(32_000), Size(128_000)];
+
 /// Runs work that can take long, so that it delays no other task.
+///
+/// Work waits only for work of a similar size and the same stage. So a proxy with 3,000 clusters waits neither for a client
+/// with 200,000 names nor for a storm of reconnects.
 #[derive(Debug)]
 pub(crate) struct LongTurns {
-    /// One permit per core. Other threads then get at least half of the processor time, and the runtime keeps threads for them.
-    permits: Semaphore,
+    /// One permit per core, for each stage and class.
+    permits: [[Semaphore; CLASSES.len()]; 2],
+}
+
+/// An estimate of work, as a number of names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Size(pub(crate) usize);
+
+/// Separates new streams from those that are served already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Starting,
+    Open,
+}
+
+impl LongTurns {
+    /// Runs large work while another thread takes over the tasks of this one. A runtime with a single thread has no other, so
+    /// there they wait.
+    pub(crate) async fn run<T>(&self, stage: Stage, size: Size, work: impl FnOnce() -> T) -> T {
+        let Some(permits) = self.permits(stage, size) else {
+            return work();
+        };
+        let _permit = permits.acquire().await;
+        match Handle::current().runtime_flavor() {
+            RuntimeFlavor::CurrentThread => work(),
+            _ => block_in_place(work),
+        }
+    }
+
+    fn permits(&self, stage: Stage, size: Size) -> Option<&Semaphore> {
+        let class = CLASSES.iter().rposition(|class| size > *class)?;
+        Some(&self.permits[stage as usize][class])
+    }
 }
 
 impl Default for LongTurns {
     fn default() -> Self {
         let cores = available_parallelism().map_or(1, usize::from);
         Self {
-            permits: Semaphore::new(cores),
+            permits: std::array::from_fn(|_| CLASSES.map(|_| Semaphore::new(cores))),
         }
     }
 }
 
-impl LongTurns {
-    /// Runs `work` while another thread takes over the tasks of this one. A runtime with a single thread has no other, so there
-    /// they wait.
-    pub(crate) async fn run<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _permit = self.permits.acquire().await;
-        match Handle::current().runtime_flavor() {
-            RuntimeFlavor::CurrentThread => work(),
-            _ => block_in_place(work),
-        }
+impl Size {
+    /// The work for a message of this length, which can have few names and still many fields.
+    pub(crate) fn of_bytes(len: usize) -> Self {
+        Self(len / 128)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn work_waits_only_for_work_of_its_size_and_stage() {
+        let turns = LongTurns::default();
+        turns
+            .permits(Stage::Starting, Size(200_000))
+            .unwrap()
+            .forget_permits(usize::MAX);
+        let waits = |stage, names| {
+            let work = pin!(turns.run(stage, Size(names), || ()));
+            work.poll(&mut Context::from_waker(Waker::noop()))
+                .is_pending()
+        };
+        assert!(waits(Stage::Starting, 150_000));
+        assert!(!waits(Stage::Starting, 3_000));
+        assert!(!waits(Stage::Open, 200_000));
     }
 }

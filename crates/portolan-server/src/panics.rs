@@ -2,17 +2,30 @@
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
-/// Runs external code. Logs a panic and returns `None`.
-///
-/// `run` must not leave borrowed data in an invalid state. Callers therefore only pass shared references, or drop the
-/// data afterwards.
-pub(crate) fn contain<T>(what: &'static str, run: impl FnOnce() -> T) -> Option<T> {
-    match catch_unwind(AssertUnwindSafe(run)) {
-        Ok(value) => Some(value),
-        Err(panic) => {
-            tracing::error!(panic = text_of(&*panic), "{what} panicked");
-            None
+use crate::log::Limited;
+use crate::text::cut;
+
+/// Logs panics. A client may be able to cause one with each request. Clones share the limit for the lines.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Panics(Arc<Limited>);
+
+impl Panics {
+    /// Runs external code. Logs a panic and returns `None`.
+    ///
+    /// `run` must not leave borrowed data in an invalid state. Callers therefore only pass shared references, or drop the
+    /// data afterwards.
+    pub(crate) fn contain<T>(&self, what: &'static str, run: impl FnOnce() -> T) -> Option<T> {
+        match catch_unwind(AssertUnwindSafe(run)) {
+            Ok(value) => Some(value),
+            Err(panic) => {
+                let panic = cut(text_of(&*panic), 1024);
+                self.0.write(panic, |suppressed| {
+                    tracing::error!(panic, suppressed, "{what} panicked")
+                });
+                None
+            }
         }
     }
 }

@@ -1,23 +1,28 @@
 //! Reads the address and the TLS identity of a client from the extensions of its call.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::Extensions;
 use portolan_core::Peer;
 use tonic::transport::server::TcpConnectInfo;
 
+use crate::panics::Panics;
+
 /// The function that creates a [`Peer`] from the extensions of a call.
 #[derive(Clone)]
-pub(crate) struct PeerExtractor(Arc<dyn Fn(&Extensions) -> Peer + Send + Sync>);
+pub(crate) struct PeerExtractor(Arc<dyn Fn(&Extensions) -> Peer + Send + Sync>, Panics);
 
 impl PeerExtractor {
     pub(crate) fn new(extract: impl Fn(&Extensions) -> Peer + Send + Sync + 'static) -> Self {
-        Self(Arc::new(extract))
+        Self(Arc::new(extract), Panics::default())
     }
 
-    pub(crate) fn extract(&self, extensions: &Extensions) -> Peer {
-        (self.0)(extensions)
+    /// Returns `None` if the function panics.
+    pub(crate) fn extract(&self, extensions: &Extensions) -> Option<Peer> {
+        self.1
+            .contain("the peer extractor", || (self.0)(extensions))
     }
 }
 
@@ -31,6 +36,16 @@ impl fmt::Debug for PeerExtractor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("PeerExtractor")
     }
+}
+
+/// The remote address of the call's TCP connection. A [`PeerExtractor`] can return another one.
+pub(crate) fn connection_of(extensions: &Extensions) -> Option<SocketAddr> {
+    #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
+    if let Some(info) = extensions.get::<tonic::transport::server::TlsConnectInfo<TcpConnectInfo>>()
+    {
+        return info.get_ref().remote_addr();
+    }
+    extensions.get::<TcpConnectInfo>()?.remote_addr()
 }
 
 /// Reads the extensions that tonic's transport sets.

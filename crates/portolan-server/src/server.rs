@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::{Node, References, Source};
+use portolan_core::{Node, Peer, References, Source, StreamError};
 use portolan_engine::SessionConfig;
 use tokio::sync::watch;
 use tonic::service::Routes;
@@ -20,11 +20,12 @@ use crate::service::{self, Ads, DiscoveryService, ServiceKind};
 use crate::shutdown::Drain;
 use crate::start_queue::StartQueue;
 use crate::status::Rejection;
-use crate::transport::{Incoming, Serve, tuned};
+use crate::stream::OpenStreams;
+use crate::transport::{Incoming, Listeners, Serve, tuned};
 use crate::unapplied::Unapplied;
 use crate::unsettled::UnsettledNodes;
 use crate::wire::UnreadBudget;
-use crate::{StatusRegistry, XdsServerBuilder};
+use crate::{StartStatus, StatusRegistry, StreamInfo, XdsServerBuilder};
 
 /// Serves the discovery services from a [`Source`]. Clones share the server.
 ///
@@ -47,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) unread: Arc<UnreadBudget>,
     pub(crate) long_turns: LongTurns,
     pub(crate) starts: Arc<StartQueue>,
+    pub(crate) open_streams: OpenStreams,
+    pub(crate) listeners: Listeners,
     pub(crate) observatory: Observatory,
     pub(crate) announcer: Announcer,
     pub(crate) log: ClientLog,
@@ -73,7 +76,9 @@ impl XdsServer {
                 config.max_unread,
                 config.max_request_size,
             )),
-            starts: StartQueue::new(config.max_starting_streams),
+            starts: StartQueue::new(config.starts),
+            open_streams: OpenStreams::default(),
+            listeners: Listeners::default(),
             source,
             session,
             config,
@@ -82,7 +87,7 @@ impl XdsServer {
             unsettled: UnsettledNodes::default(),
             long_turns: LongTurns::default(),
             announcer: Announcer::default(),
-            log: ClientLog::new(),
+            log: ClientLog::default(),
             condition: watch::Sender::new(Condition::of(ready)),
             streams: Arc::new(watch::Sender::new(0)),
         }))
@@ -119,6 +124,7 @@ impl XdsServer {
 
     /// Serves on `incoming` with HTTP/2 settings for discovery services and a graceful shutdown. See [`Serve`].
     pub fn serve(&self, incoming: Incoming) -> Serve {
+        self.0.listeners.add(incoming.connections().handshakes());
         Serve::new(self.clone(), incoming)
     }
 
@@ -172,10 +178,10 @@ impl XdsServer {
         crate::LoadReports::new(Arc::clone(&self.0), interval)
     }
 
-    /// Number of open streams that [wait for their start](XdsServerBuilder::with_max_starting_streams).
+    /// The streams that start or [wait for their start](XdsServerBuilder::with_max_starting_streams).
     #[must_use]
-    pub fn waiting_streams(&self) -> usize {
-        self.0.starts.waiting()
+    pub fn starts(&self) -> StartStatus {
+        self.0.starts.status()
     }
 
     /// The status of all connected nodes.
@@ -206,6 +212,42 @@ impl XdsServer {
     /// ```
     pub fn resend_nacked(&self, is_meant: impl Fn(&Node) -> bool) -> usize {
         self.status().resend_nacked(is_meant)
+    }
+
+    /// Closes the streams for which `is_meant` returns `true`, and returns their number. The clients receive `error` as the
+    /// status, after the response that is already on its way. Use it if a certificate was revoked, or if a node has to move
+    /// to another group.
+    ///
+    /// `is_meant` receives each discovery stream, LRS stream and `Fetch` call that has sent its node. A stream that has not started yet
+    /// has no group. Clients reconnect, so change your [`Admission`](crate::Admission) check first to keep them out.
+    ///
+    /// ```
+    /// use portolan_core::StreamError;
+    /// use portolan_server::XdsServer;
+    ///
+    /// fn revoke(xds: &XdsServer, identity: &str) {
+    ///     let error = StreamError::denied("the certificate was revoked");
+    ///     xds.close_streams(&error, |stream| stream.peer().identity() == Some(identity));
+    /// }
+    ///
+    /// fn regroup(xds: &XdsServer, group: &str) {
+    ///     let error = StreamError::unavailable("the group has changed");
+    ///     xds.close_streams(&error, |stream| stream.group() == Some(group));
+    /// }
+    /// ```
+    pub fn close_streams(
+        &self,
+        error: &StreamError,
+        is_meant: impl Fn(&StreamInfo) -> bool,
+    ) -> usize {
+        self.0.open_streams.close(error, is_meant)
+    }
+
+    /// The client of a request to another service on the same transport, from the extensions of the request. Returns `None`
+    /// if the function of [`with_peer`](XdsServerBuilder::with_peer) panics.
+    #[must_use]
+    pub fn peer_of(&self, extensions: &http::Extensions) -> Option<Peer> {
+        self.0.config.peer.extract(extensions)
     }
 
     /// Sets whether the server is ready. Otherwise, new streams get the status `UNAVAILABLE`, so that clients try
@@ -295,7 +337,7 @@ impl Shared {
         }
         let max = self.config.max_streams;
         let taken = self.streams.send_if_modified(|streams| {
-            let free = *streams < max;
+            let free = *streams < max || self.open_streams.make_room();
             *streams += usize::from(free);
             free
         });

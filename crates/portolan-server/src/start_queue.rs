@@ -1,15 +1,17 @@
 //! Limits how many streams start at the same time. If all clients reconnect at once, they would otherwise delay each
 //! other and the streams that are already open.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::net::IpAddr;
-use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use portolan_core::{PeerQueue, QueuePlace};
 use portolan_engine::Request;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
 
 /// How long a stream waits for its start. Envoy waits 15 s for a resource before it continues without it.
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -18,144 +20,191 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 /// processor time.
 const MAX_START: Duration = Duration::from_secs(1);
 
+/// How far the starts may be ahead of their rate. Timers are too coarse to start each stream on time.
+const BURST: Duration = Duration::from_millis(10);
+
+/// The streams that start at this moment, see [`XdsServer::starts`](crate::XdsServer::starts).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StartStatus {
+    /// The number of streams that wait for their start.
+    pub waiting: usize,
+    /// The number of streams that start.
+    pub streams: usize,
+    /// The bytes of their first responses. A response that is not built yet counts with the size of the previous one.
+    pub bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StartLimits {
+    pub(crate) streams: usize,
+    pub(crate) bytes: usize,
+    /// The average time between two starts.
+    pub(crate) interval: Duration,
+}
+
 /// The streams that are starting, and those that wait for it.
 #[derive(Debug)]
 pub(crate) struct StartQueue {
-    max: usize,
+    limits: StartLimits,
     state: Mutex<State>,
     #[cfg(feature = "metrics")]
-    metric: crate::observe::WaitingStreams,
+    gauges: crate::observe::StartGauges,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    starting: usize,
-    /// Clients without resources. They serve no requests until they start.
-    new: Waiting,
-    /// Clients that have resources of an earlier stream.
-    returning: Waiting,
+    /// First the clients without resources, since they serve no requests until they start. Then those with resources.
+    waiting: [PeerQueue<(Key, oneshot::Sender<()>)>; 2],
+    /// The length of the first response of each starting stream.
+    starting: BTreeMap<Key, usize>,
+    bytes: usize,
+    last_len: usize,
+    /// The time of the next start at an even rate.
+    due: Option<Instant>,
+    timer: Option<JoinHandle<()>>,
 }
 
-/// Streams that wait. Each peer has its turn, so that one with many streams does not delay the others.
-#[derive(Debug, Default)]
-struct Waiting {
-    by_peer: BTreeMap<Peer, VecDeque<oneshot::Sender<Start>>>,
-    last: Peer,
-}
+/// The address of a client, if known, and the number of its stream.
+type Key = (Option<IpAddr>, u64);
 
-/// The address of a client, if known.
-type Peer = Option<IpAddr>;
-
-/// A stream that is starting, until this is dropped.
+/// A stream that waits or starts, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Start {
     queue: Arc<StartQueue>,
+    key: Key,
+    class: usize,
+    place: QueuePlace,
     /// The time at which the stream no longer counts as starting.
     pub(crate) until: Instant,
 }
 
 impl StartQueue {
-    pub(crate) fn new(max: usize) -> Arc<Self> {
+    pub(crate) fn new(limits: StartLimits) -> Arc<Self> {
         Arc::new(Self {
-            max,
+            limits,
             state: Mutex::default(),
             #[cfg(feature = "metrics")]
-            metric: Default::default(),
+            gauges: Default::default(),
         })
     }
 
-    /// Waits until the stream of `peer` with this first request can start. Returns nothing if it takes too long.
+    /// Waits until a stream with this first request can start. Returns nothing if it takes too long.
     pub(crate) async fn enter(
         self: &Arc<Self>,
-        peer: Option<IpAddr>,
+        stream: u64,
+        peer: Option<SocketAddr>,
         first: &Request,
     ) -> Option<Start> {
-        #[cfg(feature = "metrics")]
-        self.metric.register();
-        let turn = {
-            let mut state = self.state();
-            if state.starting < self.max {
-                state.starting += 1;
-                return Some(Start::new(self));
-            }
-            let (sender, turn) = oneshot::channel();
-            match has_resources(first) {
-                true => state.returning.push(peer, sender),
-                false => state.new.push(peer, sender),
-            }
-            turn
+        let key = (peer.map(|peer| peer.ip()), stream);
+        let class = usize::from(has_resources(first));
+        let (sender, turn) = oneshot::channel();
+        let mut start = Start {
+            queue: Arc::clone(self),
+            key,
+            class,
+            place: self.change(|state| state.waiting[class].push(peer, (key, sender))),
+            until: Instant::now(),
         };
+        timeout(MAX_WAIT, turn).await.ok()?.ok()?;
+        start.until = Instant::now() + MAX_START;
+        Some(start)
+    }
+
+    pub(crate) fn status(&self) -> StartStatus {
+        self.state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .status()
+    }
+
+    /// Changes the state, and starts as many streams as the limits allow.
+    fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         #[cfg(feature = "metrics")]
-        let _waiting = self.metric.add();
-        timeout(MAX_WAIT, turn).await.ok()?.ok()
-    }
-
-    /// The number of streams that wait.
-    pub(crate) fn waiting(&self) -> usize {
-        let state = self.state();
-        state.new.len() + state.returning.len()
-    }
-
-    /// Passes the place of a stream that has started to the next one.
-    fn pass_on(self: &Arc<Self>) {
-        let mut state = self.state();
-        let next = state.new.pop();
-        match next.or_else(|| state.returning.pop()) {
-            Some(sender) => {
-                drop(state);
-                // If the stream has ended in the meantime, this drops its place, which passes it on again.
-                let _ = sender.send(Start::new(self));
-            }
-            None => state.starting -= 1,
+        let before = state.status();
+        let result = change(&mut state);
+        if let Some(pause) = state.start_streams(self.limits)
+            && state.timer.as_ref().is_none_or(JoinHandle::is_finished)
+            && let Ok(runtime) = Handle::try_current()
+        {
+            state.timer = Some(runtime.spawn(Arc::clone(self).continue_after(pause)));
         }
+        #[cfg(feature = "metrics")]
+        {
+            let after = state.status();
+            drop(state);
+            self.gauges.change(before, after);
+        }
+        result
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    async fn continue_after(self: Arc<Self>, pause: Duration) {
+        sleep(pause).await;
+        self.change(|state| state.timer = None);
     }
 }
 
-impl Waiting {
-    fn push(&mut self, peer: Peer, sender: oneshot::Sender<Start>) {
-        self.by_peer.entry(peer).or_default().push_back(sender);
-    }
-
-    /// The next stream of the next peer. Skips streams that no longer wait.
-    fn pop(&mut self) -> Option<oneshot::Sender<Start>> {
-        loop {
-            let after = (Bound::Excluded(self.last), Bound::Unbounded);
-            let next = self.by_peer.range(after).next();
-            let peer = *next.or_else(|| self.by_peer.first_key_value())?.0;
-            self.last = peer;
-            let streams = self.by_peer.get_mut(&peer)?;
-            let sender = streams.pop_front();
-            if streams.is_empty() {
-                self.by_peer.remove(&peer);
+impl State {
+    /// Returns the time until the next start if the rate prevents it.
+    fn start_streams(&mut self, limits: StartLimits) -> Option<Duration> {
+        while self.status().waiting > 0
+            && self.starting.len() < limits.streams
+            && self.bytes < limits.bytes
+        {
+            let now = Instant::now();
+            let due = self.due.map_or(now, |due| due.max(now));
+            if due > now + BURST {
+                return Some(due - now - BURST);
             }
-            if let Some(sender) = sender.filter(|sender| !sender.is_closed()) {
-                return Some(sender);
-            }
+            // An address leaves a quarter of the limits to the others, even if it reads no response.
+            let has_room = |address: Option<IpAddr>| {
+                let own = self.starting.range((address, 0)..=(address, u64::MAX));
+                let (streams, bytes) = own.fold((0, 0), |(streams, bytes), (_, len)| {
+                    (streams + 1, bytes + len)
+                });
+                let fits = |used: usize, max: usize| used < max - max / 4;
+                address.is_none() || fits(streams, limits.streams) && fits(bytes, limits.bytes)
+            };
+            let (key, turn) = self
+                .waiting
+                .iter_mut()
+                .find_map(|class| class.pop_from(has_room))?;
+            self.starting.insert(key, self.last_len);
+            self.bytes += self.last_len;
+            self.due = Some(due + limits.interval);
+            // A stream that no longer waits is about to drop its `Start`.
+            let _ = turn.send(());
         }
+        None
     }
 
-    fn len(&self) -> usize {
-        let streams = self.by_peer.values().flatten();
-        streams.filter(|sender| !sender.is_closed()).count()
+    fn status(&self) -> StartStatus {
+        StartStatus {
+            waiting: self.waiting.iter().map(PeerQueue::len).sum(),
+            streams: self.starting.len(),
+            bytes: self.bytes,
+        }
     }
 }
 
 impl Start {
-    fn new(queue: &Arc<StartQueue>) -> Self {
-        Self {
-            queue: Arc::clone(queue),
-            until: Instant::now() + MAX_START,
-        }
+    /// Records the length of the response that the stream sends now.
+    pub(crate) fn sends(&self, len: usize) {
+        self.queue.change(|state| {
+            state.bytes -= state.starting.insert(self.key, len).unwrap_or(0);
+            state.bytes += len;
+            state.last_len = len;
+        });
     }
 }
 
 impl Drop for Start {
     fn drop(&mut self) {
-        self.queue.pass_on();
+        self.queue.change(|state| {
+            state.waiting[self.class].remove(self.place);
+            state.bytes -= state.starting.remove(&self.key).unwrap_or(0);
+        });
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{CloseReason, RequestError};
 const MAX_TEXT: usize = 1024;
 
 /// The reason why the server does not open a stream. It answers the call at once, without callbacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub(crate) enum Rejection {
     #[error("this server has no such method")]
     NoSuchMethod,
@@ -31,6 +31,17 @@ pub(crate) enum Rejection {
 }
 
 impl Rejection {
+    #[cfg(feature = "metrics")]
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::NoSuchMethod | Self::VariantDisabled | Self::Compressed => "unimplemented",
+            Self::NotReady => "not_ready",
+            Self::Draining => "draining",
+            Self::TooManyStreams { .. } => "too_many_streams",
+            Self::NoPeer => "panicked",
+        }
+    }
+
     pub(crate) fn status(self) -> Status {
         let code = match self {
             Self::NoSuchMethod | Self::VariantDisabled | Self::Compressed => Code::Unimplemented,
@@ -57,15 +68,16 @@ impl CloseReason {
             | Self::Drained { answered: true }
             | Self::Expired { answered: true } => Status::ok(""),
             Self::Disconnected | Self::Stalled => Status::cancelled(""),
-            Self::NothingPublished | Self::Overloaded | Self::Expired { answered: false } => {
-                Status::unavailable(self.to_string())
-            }
+            Self::NothingPublished
+            | Self::Overloaded
+            | Self::NoRequest
+            | Self::Expired { answered: false } => Status::unavailable(self.to_string()),
             Self::Unreadable(error) => status(code_of_unreadable(error), &error.to_string()),
             Self::NoNode => Status::invalid_argument(
                 "the first request of the stream has no node; set one in the client's bootstrap",
             ),
             Self::Protocol(error) => status(code_of_breach(error), &error.to_string()),
-            Self::NotAdmitted(error) | Self::SourceDenied(error) => {
+            Self::NotAdmitted(error) | Self::SourceDenied(error) | Self::Revoked(error) => {
                 status(code_of_denial(error), error.reason())
             }
             Self::Drained { answered: false } => Status::unavailable("the server is shutting down"),

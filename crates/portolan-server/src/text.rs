@@ -1,4 +1,8 @@
 use std::fmt;
+use std::ops::Deref;
+
+/// Maximum length of a client's text in a log event, in bytes.
+pub(crate) const MAX_LOGGED: usize = 256;
 
 /// Returns the first `max` bytes of a text, or slightly fewer so that no character is split.
 ///
@@ -14,10 +18,11 @@ pub(crate) fn cut(text: &str, max: usize) -> &str {
 /// Writes the first items of a list that can be long, and the number of the others.
 pub(crate) struct Few<'a, T>(pub(crate) &'a [T]);
 
-impl<T: fmt::Debug> fmt::Debug for Few<'_, T> {
+impl<T: Deref<Target = str>> fmt::Debug for Few<'_, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const MAX: usize = 10;
         let (first, others) = self.0.split_at(self.0.len().min(MAX));
+        let first = first.iter().map(|text| cut(text, MAX_LOGGED));
         f.debug_list().entries(first).finish()?;
         match others.len() {
             0 => Ok(()),
@@ -33,8 +38,9 @@ mod tests {
     #[test]
     fn a_long_list_is_cut() {
         assert_eq!(format!("{:?}", Few(&["a", "b"])), r#"["a", "b"]"#);
-        let long = format!("{:?}", Few(&[7; 12]));
-        assert_eq!(long, "[7, 7, 7, 7, 7, 7, 7, 7, 7, 7] and 2 more");
+        let long = format!("{:?}", Few(&[""; 12]));
+        assert_eq!(long, format!("{:?} and 2 more", [""; 10]));
+        assert_eq!(format!("{:?}", Few(&["x".repeat(999)])).len(), 260);
     }
 
     #[test]

@@ -3,7 +3,6 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use http::request::Parts;
-use portolan_core::Peer;
 use portolan_engine::{SotwRequest, Variant};
 use portolan_types::envoy::service::load_stats::v3::LoadStatsResponse;
 use tokio::time::Instant;
@@ -12,11 +11,13 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 
 use super::{LoadReport, LoadService, Shared};
+use crate::peer::connection_of;
 use crate::server::Place;
 use crate::service::accept;
 use crate::status::Rejection;
+use crate::stream::Signal;
 use crate::wire::{Bounds, Requests, load_report, parse_node};
-use crate::{AdmissionRequest, CloseReason, Method, RequestInfo};
+use crate::{AdmissionRequest, CloseReason, Method, RequestInfo, StreamInfo};
 
 /// The maximum size of a report in bytes. It suffices for some thousand clusters.
 const MAX_REPORT: usize = 1 << 20;
@@ -25,7 +26,8 @@ const MAX_REPORT: usize = 1 << 20;
 pub(super) struct LoadStream {
     number: u64,
     shared: Arc<Shared>,
-    peer: Peer,
+    info: StreamInfo,
+    signal: Arc<Signal>,
     head: Parts,
     requests: Requests,
     /// Known after admission.
@@ -42,12 +44,17 @@ impl LoadStream {
         let peer = accept(server, &head)?;
         let size = MAX_REPORT.min(server.config.max_request_size);
         let (bounds, unread) = (Bounds { size, names: 0 }, Arc::clone(&server.unread));
+        let place = server.take_place()?;
+        let info = StreamInfo::new(LoadService::NAME, Method::Stream, peer, Arc::default());
+        let signal = Arc::default();
+        server.open_streams.add(&info, &signal);
         Ok(Self {
-            _place: server.take_place()?,
+            _place: place,
             number: shared.streams.fetch_add(1, Ordering::Relaxed),
-            requests: Requests::new(body, Variant::Sotw, bounds, unread, peer.address()),
+            requests: Requests::new(body, Variant::Sotw, bounds, unread, info.peer().address()),
             shared,
-            peer,
+            info,
+            signal,
             head,
             node: None,
         })
@@ -56,17 +63,19 @@ impl LoadStream {
     /// Returns the next response, or `None` at the end of the stream.
     pub(super) async fn next(&mut self) -> Result<Option<LoadStatsResponse>, Status> {
         let mut drain = self.shared.server.drain.watch(self.number);
+        let signal = Arc::clone(&self.signal);
         let reason = tokio::select! {
             biased;
             () = drain.due() => return Ok(None),
+            reason = signal.closed() => reason,
             result = self.read() => match result {
                 Ok(response) => return Ok(Some(response)),
                 Err(reason) => reason,
             },
         };
         if reason.is_denial() {
-            let span = tracing::info_span!("load_stream", peer = ?self.peer.address());
-            span.in_scope(|| self.shared.server.log.denied(&reason));
+            let span = tracing::info_span!("load_stream", peer = ?self.info.peer().address());
+            span.in_scope(|| self.shared.server.log.denied(self.info.peer(), &reason));
         }
         match reason.status() {
             status if status.code() == Code::Ok => Ok(None),
@@ -77,20 +86,16 @@ impl LoadStream {
     /// Reads reports until a response is due, which is only after the first request.
     async fn read(&mut self) -> Result<LoadStatsResponse, CloseReason> {
         loop {
-            let (message, _memory) = self
-                .requests
-                .next_message()
-                .await?
-                .ok_or(CloseReason::HalfClosed)?;
+            let request = self.requests.next().await?.ok_or(CloseReason::HalfClosed)?;
             let Some(node) = self.node.clone() else {
-                self.admit(message).await?;
+                self.admit(request.message).await?;
                 return Ok(LoadStatsResponse {
                     send_all_clusters: true,
                     load_reporting_interval: self.shared.interval.try_into().ok(),
                     ..LoadStatsResponse::default()
                 });
             };
-            let clusters = load_report::clusters(message)?;
+            let clusters = load_report::clusters(request.message)?;
             let report = Arc::new(LoadReport {
                 node,
                 clusters,
@@ -108,12 +113,17 @@ impl LoadStream {
         let (config, len) = (&self.shared.server.config, first.len());
         let node = load_report::node(first)?.ok_or(CloseReason::NoNode)?;
         let node = parse_node(node, config.max_node_size)?;
+        self.info.set_node(Arc::new(node.clone().without_raw()));
+        self.shared
+            .server
+            .open_streams
+            .update(&self.info, &self.signal);
         if let Some(admission) = &config.admission {
             let request = &SotwRequest::default().into();
             let decision = admission.admit_boxed(AdmissionRequest {
                 service: LoadService::NAME,
                 method: Method::Stream,
-                peer: &self.peer,
+                peer: self.info.peer(),
                 headers: &self.head.headers,
                 extensions: &self.head.extensions,
                 node: &node,
@@ -125,6 +135,9 @@ impl LoadStream {
             });
             decision.await.map_err(CloseReason::NotAdmitted)?;
         }
+        if let Some(connection) = connection_of(&self.head.extensions) {
+            self.shared.server.listeners.admitted(connection);
+        }
         self.node = Some(node.id().into());
         Ok(())
     }
@@ -133,5 +146,6 @@ impl LoadStream {
 impl Drop for LoadStream {
     fn drop(&mut self) {
         self.shared.latest().remove(&self.number);
+        self.shared.server.open_streams.remove(&self.info);
     }
 }

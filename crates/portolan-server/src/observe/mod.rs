@@ -18,7 +18,7 @@ use std::task::Waker;
 use portolan_engine::SessionConfig;
 
 #[cfg(feature = "metrics")]
-pub(crate) use self::metrics::WaitingStreams;
+pub(crate) use self::metrics::StartGauges;
 #[cfg(feature = "metrics")]
 use self::metrics::{Series, StreamMetrics};
 pub(crate) use self::registry::Commands;
@@ -29,7 +29,7 @@ pub use self::registry::{
 };
 pub use self::turn::{TurnInfo, TurnOutcome};
 #[cfg(feature = "metrics")]
-use crate::panics::contain;
+use crate::panics::Panics;
 use crate::{Callbacks, StreamInfo};
 
 /// A server's own observers.
@@ -38,6 +38,8 @@ pub(crate) struct Observatory {
     status: StatusRegistry,
     #[cfg(feature = "metrics")]
     series: Series,
+    #[cfg(feature = "metrics")]
+    panics: Panics,
 }
 
 impl Observatory {
@@ -46,6 +48,8 @@ impl Observatory {
             status: StatusRegistry::new(session.types().clone()),
             #[cfg(feature = "metrics")]
             series: Series::new(session.types()),
+            #[cfg(feature = "metrics")]
+            panics: Panics::default(),
         }
     }
 
@@ -53,12 +57,22 @@ impl Observatory {
         &self.status
     }
 
+    #[cfg(feature = "metrics")]
+    pub(crate) fn not_opened(&self, rejection: crate::status::Rejection) {
+        self.panics
+            .contain(RECORDER, || metrics::not_opened(rejection.name()));
+    }
+
     /// Starts the records of a stream.
     pub(crate) fn record(&self, stream: &StreamInfo, task: Waker) -> StreamRecord {
         StreamRecord {
             status: self.status.entry(stream, task),
             #[cfg(feature = "metrics")]
-            metrics: contain(RECORDER, || StreamMetrics::new(&self.series, stream)),
+            metrics: self
+                .panics
+                .contain(RECORDER, || StreamMetrics::new(&self.series, stream)),
+            #[cfg(feature = "metrics")]
+            panics: self.panics.clone(),
         }
     }
 }
@@ -69,6 +83,8 @@ pub(crate) struct StreamRecord {
     status: Entry,
     #[cfg(feature = "metrics")]
     metrics: Option<StreamMetrics>,
+    #[cfg(feature = "metrics")]
+    panics: Panics,
 }
 
 #[cfg(feature = "metrics")]
@@ -79,7 +95,7 @@ impl StreamRecord {
         call(&self.status);
         #[cfg(feature = "metrics")]
         if let Some(metrics) = &self.metrics {
-            contain(RECORDER, || {
+            self.panics.contain(RECORDER, || {
                 // Before the call, which can be the last one.
                 metrics.set_unsettled(self.status.is_unsettled());
                 call(metrics);
@@ -102,7 +118,8 @@ impl StreamRecord {
         self.status.noticed();
         #[cfg(feature = "metrics")]
         if let Some(metrics) = &self.metrics {
-            contain(RECORDER, || metrics.set_unsettled(true));
+            self.panics
+                .contain(RECORDER, || metrics.set_unsettled(true));
         }
     }
 }

@@ -45,7 +45,6 @@ pub use self::kind::{
     Ads, Cds, Ecds, Eds, Lds, Leds, Method, Rds, Rls, Rtds, Sds, ServiceKind, Srds, Vhds,
 };
 pub(crate) use self::kind::{Description, all};
-use crate::panics::contain;
 use crate::server::Shared;
 use crate::status::Rejection;
 use crate::stream::{Call, spawn};
@@ -111,8 +110,8 @@ pub(crate) fn accept(server: &Shared, head: &Parts) -> Result<Peer, Rejection> {
     if is_compressed(&head.headers) {
         return Err(Rejection::Compressed);
     }
-    let extract = || server.config.peer.extract(&head.extensions);
-    contain("the peer extractor", extract).ok_or(Rejection::NoPeer)
+    let peer = server.config.peer.extract(&head.extensions);
+    peer.ok_or(Rejection::NoPeer)
 }
 
 pub(crate) fn grpc_response(body: Body) -> Response<Body> {
@@ -148,6 +147,8 @@ where
         let opened = open(&self.server, &service, request.map(Body::new));
         ready(Ok(opened.unwrap_or_else(|rejection| {
             self.server.log.not_opened(K::NAME, rejection);
+            #[cfg(feature = "metrics")]
+            self.server.observatory.not_opened(rejection);
             rejection.status().into_http()
         })))
     }

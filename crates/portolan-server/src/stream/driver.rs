@@ -14,27 +14,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::{Delivery, DeliveryOutcome, Node, View as _};
-use portolan_engine::{Scope, Session};
+use portolan_engine::{Event, Scope, Session};
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
 use super::events::notify;
 use super::opening::{Opened, admit};
-use super::signal::Flag;
 use super::watched::WatchedView;
-use super::{Call, LINGER, MAX_LOGGED, OpenStream, reached};
+use super::{Call, LINGER, OpenStream, reached};
+use crate::long_turns::{Size, Stage};
 use crate::observe::Commands;
 use crate::start_queue::Start;
-use crate::text::cut;
+use crate::text::{MAX_LOGGED, cut};
 use crate::wire::{Inbound, NodeWatch, Requests, frame, parse_node};
 use crate::{CloseReason, RequestInfo, ResponseInfo, TurnOutcome};
 
 /// Maximum number of events before the next check of requests and transport. A request or response usually causes only
 /// a few.
 const EVENTS_PER_TURN: usize = 64;
-
-/// The number of names above which a turn may take more than some milliseconds.
-const LARGE: usize = 2_000;
 
 #[derive(Debug)]
 pub(super) struct Driver<'a> {
@@ -55,8 +52,8 @@ pub(super) struct Driver<'a> {
     ending: Option<Ending>,
     answered: bool,
     events_left: bool,
-    /// The client has sent, or is subscribed to, more than [`LARGE`] names.
-    is_large: bool,
+    /// The largest request since the client had ACKed everything. Its names can cause work until then.
+    largest_request: Size,
 }
 
 /// Why a stream is about to end, and its deadline, which applies even if the transport does not request the remaining
@@ -98,16 +95,22 @@ impl<'a> Driver<'a> {
             ending: None,
             answered: false,
             events_left: false,
-            is_large: false,
+            largest_request: Size::default(),
         }
     }
 
     /// Serves the stream until it ends, and returns the reason.
-    pub(super) async fn run(&mut self) -> CloseReason {
+    pub(super) async fn run(mut self: Box<Self>) -> CloseReason {
         let reason = self.serve().await;
-        let unsettled = self.session.unacked();
-        let nodes = &self.stream.server.unsettled;
-        nodes.remember(self.node.id(), unsettled);
+        let (server, size) = (Arc::clone(&self.stream.server), self.size());
+        let end = || {
+            server
+                .unsettled
+                .remember(self.node.id(), self.session.unacked());
+            // The session and the view free each name.
+            drop(self);
+        };
+        server.long_turns.run(Stage::Starting, size, end).await;
         reason
     }
 
@@ -133,13 +136,22 @@ impl<'a> Driver<'a> {
 
     /// Takes a turn. On a stream with many names it can take long, so then other streams do not wait for this thread.
     async fn bounded_turn(&mut self) -> Result<Turn, CloseReason> {
-        let inbound = self.inbound.as_ref().map_or(0, Inbound::names);
-        self.is_large |= inbound.max(self.session.subscribed_names()) > LARGE;
-        if !self.is_large {
-            return self.turn();
+        if let Some(inbound) = &self.inbound {
+            self.largest_request = self.largest_request.max(inbound.size());
         }
+        let stage = match self.start {
+            Some(_) => Stage::Starting,
+            None => Stage::Open,
+        };
         let server = Arc::clone(&self.stream.server);
-        server.long_turns.run(|| self.turn()).await
+        server
+            .long_turns
+            .run(stage, self.size(), || self.turn())
+            .await
+    }
+
+    fn size(&self) -> Size {
+        Size(self.session.subscribed_names()).max(self.largest_request)
     }
 
     /// Steps 2 to 4.
@@ -212,6 +224,15 @@ impl<'a> Driver<'a> {
             let Some(event) = self.session.poll_event() else {
                 return;
             };
+            if matches!(
+                event,
+                Event::Settled {
+                    rejecting: false,
+                    ..
+                }
+            ) {
+                self.largest_request = Size::default();
+            }
             notify(self.stream, &self.node, &mut self.view, &event);
         }
     }
@@ -240,6 +261,11 @@ impl<'a> Driver<'a> {
             reason = ?info.reason(),
             "response sent"
         );
+        // This check follows the load, so a closed stream receives no later publication.
+        self.stream.signal.check_open()?;
+        if let Some(start) = &self.start {
+            start.sends(framed.len);
+        }
         self.stream.outlet.send(framed);
         self.answered = true;
         self.view.delivered(&Delivery::new(
@@ -298,14 +324,13 @@ impl<'a> Driver<'a> {
             () = reached(deadline) => None,
             () = drain.due(), if goes_on => None,
         };
-        if self.stream.signal.is_up(Flag::Disconnected) {
-            return Err(CloseReason::Disconnected);
-        }
+        self.stream.signal.check_open()?;
         if self.stream.is_stalled() {
             return Err(CloseReason::Stalled);
         }
         match request {
-            Some(Some(inbound)) => {
+            Some(Some(request)) => {
+                let inbound = request.decode(&self.stream.server.long_turns).await?;
                 self.admit(&inbound).await?;
                 self.inbound = Some(inbound);
             }

@@ -2,22 +2,23 @@ use portolan_core::{Delivery, DeliveryOutcome, Node, Settlement, SubscriptionCha
 use portolan_engine::{Event, RemovalDelayEnd};
 
 use super::OpenStream;
-use crate::text::Few;
+use crate::text::{Few, MAX_LOGGED, cut};
 
 /// Passes an event to the log, the source and the observers.
 pub(super) fn notify(stream: &OpenStream, node: &Node, view: &mut dyn View, event: &Event) {
     let log_event = |suppressed| log(event, suppressed);
-    stream.server.log.event(event, log_event);
+    stream.server.log.event(node.id(), event, log_event);
     notify_source(stream, node, view, event);
     stream.observe(|callbacks, stream| callbacks.event(stream, event));
 }
 
 /// Passes an event that the server only inferred to the log and the observers. The source must not base decisions on it.
 pub(super) fn notify_inferred(stream: &OpenStream, event: &Event) {
+    let node = stream.info.node().map_or("", |node| node.id());
     stream
         .server
         .log
-        .event(event, |suppressed| log(event, suppressed));
+        .event(node, event, |suppressed| log(event, suppressed));
     stream.observe(|callbacks, stream| callbacks.event(stream, event));
 }
 
@@ -120,7 +121,7 @@ fn log(event: &Event, suppressed: u64) {
     }
 }
 
-/// Logs delayed updates and removals.
+/// Logs transitions that can lose requests.
 fn log_transition(event: &Event, suppressed: u64) {
     match event {
         Event::UpdateDelayEnded {
@@ -129,7 +130,13 @@ fn log_transition(event: &Event, suppressed: u64) {
             waited,
             ready: false,
         } => {
-            tracing::warn!(type_url = type_url.as_str(), %name, ?waited, suppressed, "delayed update sent before its cluster is active");
+            tracing::warn!(
+                type_url = type_url.as_str(),
+                name = cut(name, MAX_LOGGED),
+                ?waited,
+                suppressed,
+                "delayed update sent before its cluster is active"
+            );
         }
         Event::RemovalDelayEnded {
             type_url,
@@ -154,12 +161,24 @@ fn log_transition(event: &Event, suppressed: u64) {
                 suppressed, "cluster has no endpoints"
             );
         }
+        other => log_delay(other, suppressed),
+    }
+}
+
+/// Logs the delays of a transition that proceeds as planned.
+fn log_delay(event: &Event, suppressed: u64) {
+    match event {
         Event::UpdateDelayed {
             type_url,
             name,
             awaits,
         } => {
-            tracing::debug!(type_url = type_url.as_str(), %name, cluster = %awaits, "update delayed until its cluster is active");
+            tracing::debug!(
+                type_url = type_url.as_str(),
+                name = cut(name, MAX_LOGGED),
+                cluster = cut(awaits, MAX_LOGGED),
+                "update delayed until its cluster is active"
+            );
         }
         Event::UpdateDelayEnded {
             type_url,
@@ -167,7 +186,12 @@ fn log_transition(event: &Event, suppressed: u64) {
             waited,
             ..
         } => {
-            tracing::debug!(type_url = type_url.as_str(), %name, ?waited, "delayed update sent");
+            tracing::debug!(
+                type_url = type_url.as_str(),
+                name = cut(name, MAX_LOGGED),
+                ?waited,
+                "delayed update sent"
+            );
         }
         Event::RemovalDelayed {
             type_url,

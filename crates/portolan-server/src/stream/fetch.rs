@@ -1,6 +1,8 @@
 //! A `Fetch` call with one request and one response.
 
-use portolan_core::{Node, Settlement, View};
+use std::sync::Arc;
+
+use portolan_core::{Node, Settlement};
 use portolan_engine::{Event, Fetch, Request, Response, SotwRequest};
 use tokio::time::Instant;
 
@@ -8,48 +10,69 @@ use super::events::notify_inferred;
 use super::opening::Opened;
 use super::signal::Flag;
 use super::{OpenStream, reached};
+use crate::long_turns::Stage;
 use crate::unapplied::ATTEMPTS;
 use crate::wire::frame;
 use crate::{CloseReason, RequestInfo, ResponseInfo};
 
 /// Answers the first request. Further ones are not read.
-pub(super) async fn fetch(stream: &mut OpenStream, opened: Opened) -> CloseReason {
-    match answer(stream, opened).await {
-        Ok(()) => CloseReason::Fetched,
-        Err(reason) => reason,
-    }
+pub(super) async fn fetch(stream: &mut OpenStream, mut opened: Opened) -> CloseReason {
+    let (server, size) = (Arc::clone(&stream.server), opened.first.size());
+    let turns = &server.long_turns;
+    let fetch = turns
+        .run(Stage::Starting, size, || subscribe(stream, &mut opened))
+        .await;
+    let answered = match &fetch {
+        Ok(fetch) => answer(stream, &mut opened, fetch).await,
+        Err(reason) => Err(reason.clone()),
+    };
+    turns
+        .run(Stage::Starting, size, || drop((fetch, opened)))
+        .await;
+    answered.err().unwrap_or(CloseReason::Fetched)
 }
 
-async fn answer(stream: &mut OpenStream, opened: Opened) -> Result<(), CloseReason> {
+fn subscribe(stream: &OpenStream, opened: &mut Opened) -> Result<Fetch, CloseReason> {
     let Opened {
         call,
-        mut view,
+        view,
         node,
         first,
         ..
     } = opened;
-    let info = RequestInfo::of(&call.scope, &first);
+    let info = RequestInfo::of(&call.scope, first);
     stream.observe(|callbacks, stream| callbacks.request(stream, &info));
     let Request::Sotw(request) = &first.request else {
         // The decoder only returns requests of the method's variant.
         return Err(CloseReason::Panicked);
     };
-    let features = stream.server.config.features.node(&node);
+    let features = stream.server.config.features.node(node);
     let fetch = Fetch::new(request, &call.scope, &stream.server.session)?.with_features(features);
     view.requested(info.type_url, first.request.has_versions());
     // Subscribe before loading, so that a change wakes the call, and names are looked up.
     view.subscription_changed(&fetch.subscription());
-    let response = newest(stream, view, &fetch).await?;
+    Ok(fetch)
+}
+
+async fn answer(
+    stream: &mut OpenStream,
+    opened: &mut Opened,
+    fetch: &Fetch,
+) -> Result<(), CloseReason> {
+    let response = newest(stream, opened, fetch).await?;
     let framed = frame(&response, &stream.server.config.control_plane)?;
     let info = ResponseInfo {
         response: &response,
         len: framed.len,
     };
+    stream.signal.check_open()?;
     stream.outlet.send(framed);
     stream.observe(|callbacks, stream| callbacks.response(stream, &info));
     // Other callers, such as scripts, need not repeat the version that they received.
-    if node.user_agent_name() == "envoy" {
-        infer_nack(stream, &node, request, &response);
+    if opened.node.user_agent_name() == "envoy"
+        && let Request::Sotw(request) = &opened.first.request
+    {
+        infer_nack(stream, &opened.node, request, &response);
     }
     Ok(())
 }
@@ -82,16 +105,21 @@ fn infer_nack(stream: &OpenStream, node: &Node, request: &SotwRequest, response:
 /// resources afterwards, even if they have not changed.
 async fn newest(
     stream: &mut OpenStream,
-    mut view: Box<dyn View>,
+    opened: &mut Opened,
     fetch: &Fetch,
 ) -> Result<Response, CloseReason> {
     let deadline = Instant::now().checked_add(stream.server.config.fetch_hold);
+    let (view, size) = (&mut opened.view, opened.first.size());
     loop {
         // Reset the flag before loading, so that a change in between is not missed.
         stream.signal.take(Flag::Changed);
         let published = view.load();
-        let waits = published.as_ref().is_some_and(|p| fetch.waits(p));
-        let answer = published.and_then(|published| fetch.answer(&published));
+        let look_up = || published.map_or((false, None), |p| (fetch.waits(&p), fetch.answer(&p)));
+        let (waits, answer) = stream
+            .server
+            .long_turns
+            .run(Stage::Starting, size, look_up)
+            .await;
         let due = deadline.is_some_and(|deadline| deadline <= Instant::now());
         if let Some(held) = answer.as_ref().filter(|answer| fetch.has(answer)) {
             // The version in the request is the client's ACK.
@@ -109,8 +137,6 @@ async fn newest(
             () = drain.due() => return Err(CloseReason::Drained { answered: false }),
             () = reached(deadline) => {}
         }
-        if stream.signal.is_up(Flag::Disconnected) {
-            return Err(CloseReason::Disconnected);
-        }
+        stream.signal.check_open()?;
     }
 }

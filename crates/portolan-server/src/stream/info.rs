@@ -46,10 +46,6 @@ impl StreamInfo {
         self.node = Some(node);
     }
 
-    pub(crate) fn group_name(&self) -> Option<Arc<str>> {
-        self.group.clone()
-    }
-
     pub(super) fn set_group(&mut self, group: Option<Arc<str>>) {
         self.group = group;
     }

@@ -9,6 +9,7 @@
 //! | `driver` | the main loop |
 //! | `fetch` | the replacement of the main loop for unary calls |
 //! | `events` | passes protocol events to the log, the source and the observers |
+//! | `open_streams` | closes streams from outside of their tasks |
 //! | `watched` | the view with its turns |
 
 mod body;
@@ -17,6 +18,7 @@ mod events;
 mod fetch;
 mod info;
 mod meter;
+mod open_streams;
 mod opening;
 mod signal;
 mod watched;
@@ -37,8 +39,10 @@ use self::body::{Outlet, ResponseBody};
 use self::driver::Driver;
 use self::fetch::fetch;
 pub use self::info::StreamInfo;
+pub(crate) use self::open_streams::OpenStreams;
 use self::opening::open;
-use self::signal::{Flag, Signal};
+use self::signal::Flag;
+pub(crate) use self::signal::Signal;
 use crate::observe::StreamRecord;
 use crate::server::Shared;
 use crate::shutdown::DrainWatch;
@@ -49,9 +53,6 @@ use crate::{Callbacks, CloseReason, Method, RequestError, server};
 /// How long a closing stream waits for a client that does not read. This only affects when the stream counts as closed
 /// and the reported reason. The transport still sends its queued frames.
 const LINGER: Duration = Duration::from_secs(5);
-
-/// Maximum length of a client's text in a log event, in bytes.
-const MAX_LOGGED: usize = 256;
 
 /// The call that opened the stream. It is boxed, because most open streams do not need it anymore.
 #[derive(Debug)]
@@ -87,8 +88,12 @@ pub(crate) fn spawn(
 async fn serve(mut stream: OpenStream, call: Box<Call>, mut requests: Requests) {
     let method = call.method;
     let reason = match open(&mut stream, call, &mut requests).await {
-        Ok(opened) if method == Method::Fetch => fetch(&mut stream, opened).await,
-        Ok(opened) => Driver::new(&mut stream, &mut requests, opened).run().await,
+        Ok(opened) if method == Method::Fetch => Box::pin(fetch(&mut stream, opened)).await,
+        Ok(opened) => {
+            Box::new(Driver::new(&mut stream, &mut requests, opened))
+                .run()
+                .await
+        }
         Err(reason) => reason,
     };
     drop(requests);
@@ -116,6 +121,7 @@ impl OpenStream {
         let meter = Arc::default();
         let (outlet, body) = body::response(&signal, &meter);
         let info = StreamInfo::new(call.service, call.method, call.peer.clone(), meter);
+        server.open_streams.add(&info, &signal);
         let stream = Self {
             drain: server.drain.watch(info.id()),
             expires: expiry(&server, info.id()),
@@ -144,7 +150,7 @@ impl OpenStream {
     async fn interrupted(&mut self) -> CloseReason {
         tokio::select! {
             biased;
-            () = self.signal.until(Flag::Disconnected) => CloseReason::Disconnected,
+            reason = self.signal.closed() => reason,
             () = self.drain.due() => CloseReason::Drained { answered: false },
             () = reached(self.expires) => CloseReason::Expired { answered: false },
         }
@@ -219,8 +225,9 @@ impl OpenStream {
 
     fn report(&mut self, reason: &CloseReason) {
         self.reported = true;
+        self.server.open_streams.remove(&self.info);
         if reason.is_denial() {
-            self.server.log.denied(reason);
+            self.server.log.denied(self.info.peer(), reason);
         }
         let status = reason.status();
         let (code, text) = (status.code(), status.message());

@@ -6,9 +6,10 @@ use std::task::Waker;
 use bytes::Bytes;
 use portolan_core::{Node, View};
 
-use super::{Call, MAX_LOGGED, OpenStream};
+use super::{Call, OpenStream};
+use crate::peer::connection_of;
 use crate::start_queue::Start;
-use crate::text::cut;
+use crate::text::{MAX_LOGGED, cut};
 use crate::wire::{Inbound, NodeWatch, Requests, parse_node};
 use crate::{AdmissionRequest, CloseReason, Method, RequestInfo};
 
@@ -36,12 +37,17 @@ pub(super) async fn open(
         reason = stream.interrupted() => return Err(reason),
         first = requests.next() => first?.ok_or(CloseReason::HalfClosed)?,
     };
+    let first = first.decode(&stream.server.long_turns).await?;
     let mut nodes = NodeWatch::default();
     let node = first_node(stream, &mut nodes, first.node.clone())?;
     // From here on, observers and the log know the node, even if the stream is denied.
     let known = Arc::new(node.clone().without_raw());
     tracing::Span::current().record("node", cut(known.id(), MAX_LOGGED));
     stream.info.set_node(Arc::clone(&known));
+    stream
+        .server
+        .open_streams
+        .update(&stream.info, &stream.signal);
     admit(stream, &call, &node, RequestInfo::of(&call.scope, &first)).await?;
     let start = match call.method {
         Method::Fetch => None,
@@ -55,9 +61,16 @@ pub(super) async fn open(
         .open(&node, stream.info.peer(), waker)
         .map_err(CloseReason::SourceDenied)?;
     stream.info.set_group(view.group());
+    stream
+        .server
+        .open_streams
+        .update(&stream.info, &stream.signal);
+    if let Some(connection) = connection_of(&call.head.extensions) {
+        stream.server.listeners.admitted(connection);
+    }
     stream.observe(|callbacks, stream| callbacks.stream_admitted(stream));
     if stream.record.is_first_of_node() {
-        stream.server.log.connected();
+        stream.server.log.connected(known.id());
     }
     Ok(Opened {
         call,
@@ -72,11 +85,11 @@ pub(super) async fn open(
 /// Waits while too many other streams start.
 async fn wait_for_start(stream: &mut OpenStream, first: &Inbound) -> Result<Start, CloseReason> {
     let server = Arc::clone(&stream.server);
-    let peer = stream.info.peer().address().map(|address| address.ip());
+    let (id, peer) = (stream.info.id(), stream.info.peer().address());
     tokio::select! {
         biased;
         reason = stream.interrupted() => Err(reason),
-        start = server.starts.enter(peer, &first.request) => start.ok_or(CloseReason::Overloaded),
+        start = server.starts.enter(id, peer, &first.request) => start.ok_or(CloseReason::Overloaded),
     }
 }
 

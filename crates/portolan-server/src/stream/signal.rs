@@ -1,21 +1,23 @@
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::Wake;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::CloseReason;
 use crate::notice::Notices;
 
 /// Notifications for the task of a stream. Setting a flag that is already set does not wake the task, so several
 /// changes of the source result in only one turn.
 #[derive(Debug, Default)]
-pub(super) struct Signal {
+pub(crate) struct Signal {
     raised: AtomicU8,
     notify: Notify,
     notices: Arc<Notices>,
     /// The time of the notification for which [`Flag::Changed`] is set.
     noticed: Mutex<Option<Instant>>,
+    closed: OnceLock<Box<CloseReason>>,
 }
 
 /// A kind of notification.
@@ -74,10 +76,29 @@ impl Signal {
         self.notify.notified().await;
     }
 
-    /// Waits until this flag is set. Only one task can use this.
-    pub(super) async fn until(&self, flag: Flag) {
-        while !self.is_up(flag) {
-            self.raised().await;
+    /// Makes the task close the stream. Returns whether this is the first reason.
+    pub(super) fn close(&self, reason: CloseReason) -> bool {
+        let is_first = self.closed.set(Box::new(reason)).is_ok();
+        self.notify.notify_one();
+        is_first
+    }
+
+    /// Fails if the client has disconnected, or if the stream has to [close](Self::close).
+    pub(super) fn check_open(&self) -> Result<(), CloseReason> {
+        match self.closed.get() {
+            Some(reason) => Err(CloseReason::clone(reason)),
+            None if self.is_up(Flag::Disconnected) => Err(CloseReason::Disconnected),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until [`check_open`](Self::check_open) fails. Only one task can use this.
+    pub(crate) async fn closed(&self) -> CloseReason {
+        loop {
+            match self.check_open() {
+                Ok(()) => self.raised().await,
+                Err(reason) => return reason,
+            }
         }
     }
 }

@@ -6,11 +6,17 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep, sleep_until};
+
+use crate::log::Limited;
 
 /// The pause after the first error. It doubles with each successive error.
 const SHORTEST: Duration = Duration::from_millis(10);
 const LONGEST: Duration = Duration::from_secs(1);
+
+/// The acceptor takes four connections per core in this time, and the others wait in the kernel. Otherwise, open streams would
+/// wait behind the handshakes of a whole fleet.
+const BATCH_TIME: Duration = Duration::from_millis(2);
 
 /// A source of connections.
 pub(super) trait Accept {
@@ -34,6 +40,10 @@ pub(super) struct Acceptor<A> {
     accept: A,
     pause: Option<Pin<Box<Sleep>>>,
     next_pause: Duration,
+    batch: usize,
+    accepted: usize,
+    batch_end: Instant,
+    log: Limited,
 }
 
 impl<A: Accept> Acceptor<A> {
@@ -42,6 +52,10 @@ impl<A: Accept> Acceptor<A> {
             accept,
             pause: None,
             next_pause: SHORTEST,
+            batch: 4 * std::thread::available_parallelism().map_or(1, usize::from),
+            accepted: 0,
+            batch_end: Instant::now(),
+            log: Limited::default(),
         }
     }
 
@@ -58,6 +72,7 @@ impl<A: Accept> Acceptor<A> {
             match ready!(self.accept.poll_accept(cx)) {
                 Ok(io) => {
                     self.next_pause = SHORTEST;
+                    self.count();
                     return Poll::Ready(io);
                 }
                 Err(error) if is_of_one_connection(&error) => {
@@ -65,11 +80,23 @@ impl<A: Accept> Acceptor<A> {
                 }
                 Err(error) => {
                     let pause = self.next_pause;
-                    tracing::warn!(%error, ?pause, "cannot accept connections");
+                    self.log.write(error.raw_os_error(), |suppressed| {
+                        tracing::warn!(%error, ?pause, suppressed, "cannot accept connections");
+                    });
                     self.pause = Some(Box::pin(sleep(pause)));
                     self.next_pause = (pause * 2).min(LONGEST);
                 }
             }
+        }
+    }
+
+    fn count(&mut self) {
+        if self.accepted == 0 {
+            self.batch_end = Instant::now() + BATCH_TIME;
+        }
+        self.accepted = (self.accepted + 1) % self.batch;
+        if self.accepted == 0 {
+            self.pause = Some(Box::pin(sleep_until(self.batch_end)));
         }
     }
 }
@@ -88,8 +115,6 @@ fn is_of_one_connection(error: &io::Error) -> bool {
 mod tests {
     use std::collections::VecDeque;
     use std::future::poll_fn;
-
-    use tokio::time::Instant;
 
     use super::*;
 
@@ -117,6 +142,15 @@ mod tests {
         let begin = Instant::now();
         let io = poll_fn(|cx| acceptor.poll_accept(cx)).await;
         (io, begin.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_connections_are_accepted_in_batches() {
+        let mut acceptor = acceptor((0..5).map(Ok));
+        acceptor.batch = 2;
+        for pauses in [0, 0, 1, 0, 1] {
+            assert_eq!(accept(&mut acceptor).await.1, BATCH_TIME * pauses);
+        }
     }
 
     #[tokio::test(start_paused = true)]

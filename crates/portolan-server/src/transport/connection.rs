@@ -45,7 +45,7 @@ impl Connections {
         self.0.closed.send_replace(true);
     }
 
-    /// Admits a connection. If there are `max`, it replaces the one with the oldest unfinished handshake, or is closed if there
+    /// Admits a connection. If there are `max`, it replaces one with an unfinished handshake, or is closed if there
     /// is none.
     pub(super) fn admit(
         &self,
@@ -55,16 +55,21 @@ impl Connections {
         layers: Layers,
     ) -> Option<Connection> {
         let shared = &self.0;
-        if self.open() >= max && !shared.handshakes.cancel_oldest() {
+        if self.open() >= max && !shared.handshakes.cancel_one() {
             return None;
         }
         shared.open.send_modify(|open| *open += 1);
+        let peer = stream.peer_addr().ok();
         Some(Connection {
             stream,
             closed: self.closed(),
-            handshake: Some(shared.handshakes.start(handshake_timeout, layers)),
+            handshake: Some(shared.handshakes.start(peer, handshake_timeout, layers)),
             _open: Open(self.clone()),
         })
+    }
+
+    pub(crate) fn handshakes(&self) -> &Arc<Handshakes> {
+        &self.0.handshakes
     }
 
     fn closed(&self) -> Closed {
@@ -109,9 +114,10 @@ impl Connection {
         if *self._open.0.0.closed.borrow() || self.closed.as_mut().poll(cx).is_ready() {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        let handshake = self.handshake.as_mut();
-        if handshake.is_some_and(|handshake| handshake.poll_failed(cx).is_ready()) {
-            return Err(io::ErrorKind::TimedOut.into());
+        if let Some(handshake) = &mut self.handshake
+            && handshake.poll_end(cx)?.is_ready()
+        {
+            self.handshake = None;
         }
         Ok(Pin::new(&mut self.stream))
     }

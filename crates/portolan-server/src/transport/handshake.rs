@@ -1,38 +1,83 @@
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 
+use crate::unadmitted::Unadmitted;
+
 /// The length of the HTTP/2 client preface. A client that sends less has not begun to speak HTTP/2. A TLS client answers the
 /// server's SETTINGS with a record that is longer.
 const PREFACE: usize = 24;
 
-/// The unfinished handshakes of a listener, oldest first.
+/// The listeners of a server. Their handshakes last until the server admits a stream, but have no deadline after the preface.
 #[derive(Debug, Default)]
-pub(super) struct Handshakes(Mutex<Pending>);
+pub(crate) struct Listeners(Mutex<Vec<Weak<Handshakes>>>);
+
+impl Listeners {
+    pub(crate) fn add(&self, handshakes: &Arc<Handshakes>) {
+        handshakes.until_admission.store(true, Ordering::Relaxed);
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|listener| listener.strong_count() > 0);
+        all.push(Arc::downgrade(handshakes));
+    }
+
+    /// Ends the handshake of the connection from this address.
+    pub(crate) fn admitted(&self, peer: SocketAddr) {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for handshakes in all.iter().filter_map(Weak::upgrade) {
+            let mut pending = handshakes.pending();
+            while let Some(&(peer, id)) = pending
+                .peers
+                .range((Some(peer), 0)..=(Some(peer), u64::MAX))
+                .next()
+            {
+                pending.remove(peer, id);
+            }
+        }
+    }
+}
+
+/// The unfinished handshakes of a listener.
+#[derive(Debug, Default)]
+pub(crate) struct Handshakes {
+    pending: Mutex<Pending>,
+    until_admission: AtomicBool,
+}
 
 #[derive(Debug, Default)]
 struct Pending {
     last: u64,
-    cancel: BTreeMap<u64, oneshot::Sender<()>>,
+    cancel: Unadmitted<oneshot::Sender<()>>,
+    peers: BTreeSet<(Option<SocketAddr>, u64)>,
 }
 
 impl Handshakes {
     /// Starts the handshake of a connection.
-    pub(super) fn start(self: &Arc<Self>, timeout: Duration, layers: Layers) -> Handshake {
+    pub(super) fn start(
+        self: &Arc<Self>,
+        peer: Option<SocketAddr>,
+        timeout: Duration,
+        layers: Layers,
+    ) -> Handshake {
         let (cancel, cancelled) = oneshot::channel();
         let mut pending = self.pending();
         pending.last += 1;
         let id = pending.last;
-        pending.cancel.insert(id, cancel);
+        pending
+            .cancel
+            .insert(peer.map(|peer| peer.ip()), id, cancel);
+        pending.peers.insert((peer, id));
         Handshake {
             all: Arc::clone(self),
             id,
+            peer,
             timeout: Box::pin(sleep(timeout)),
             cancelled,
             secured: AtomicBool::new(layers == Layers::Http),
@@ -40,14 +85,21 @@ impl Handshakes {
         }
     }
 
-    /// Closes the connection with the oldest unfinished handshake. Returns whether there was one.
-    pub(super) fn cancel_oldest(&self) -> bool {
-        let oldest = self.pending().cancel.pop_first();
-        oldest.is_some_and(|(_, cancel)| cancel.send(()).is_ok())
+    /// Closes a connection with an unfinished handshake. Returns whether there was one.
+    pub(super) fn cancel_one(&self) -> bool {
+        let cancel = self.pending().cancel.evict_if(|_| true);
+        cancel.is_some_and(|cancel| cancel.send(()).is_ok())
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Pending {
+    fn remove(&mut self, peer: Option<SocketAddr>, id: u64) {
+        self.peers.remove(&(peer, id));
+        self.cancel.remove(peer.map(|peer| peer.ip()), id);
     }
 }
 
@@ -65,6 +117,7 @@ pub(super) enum Layers {
 pub(super) struct Handshake {
     all: Arc<Handshakes>,
     id: u64,
+    peer: Option<SocketAddr>,
     timeout: Pin<Box<Sleep>>,
     cancelled: oneshot::Receiver<()>,
     secured: AtomicBool,
@@ -80,22 +133,27 @@ impl Handshake {
     /// Notes received bytes. Returns whether the handshake is complete.
     pub(super) fn received(&mut self, len: usize) -> bool {
         if self.secured.load(Ordering::Relaxed) {
-            self.received += len;
+            self.received = self.received.saturating_add(len);
         }
-        self.received >= PREFACE
+        self.received >= PREFACE && !self.all.until_admission.load(Ordering::Relaxed)
     }
 
-    /// Waits until the connection must be closed.
-    pub(super) fn poll_failed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.timeout.as_mut().poll(cx).is_ready() {
-            return Poll::Ready(());
-        }
-        Pin::new(&mut self.cancelled).poll(cx).map(drop)
+    /// Waits for the admission of a stream. After an error, the connection must be closed.
+    pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let is_late = self.received < PREFACE && self.timeout.as_mut().poll(cx).is_ready();
+        // The admission drops the sender.
+        let failed = is_late
+            || self.cancelled.is_terminated()
+            || ready!(Pin::new(&mut self.cancelled).poll(cx)).is_ok();
+        Poll::Ready(match failed {
+            true => Err(io::ErrorKind::TimedOut.into()),
+            false => Ok(()),
+        })
     }
 }
 
 impl Drop for Handshake {
     fn drop(&mut self) {
-        self.all.pending().cancel.remove(&self.id);
+        self.all.pending().remove(self.peer, self.id);
     }
 }

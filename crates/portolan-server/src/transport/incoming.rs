@@ -16,8 +16,9 @@ use super::handshake::Layers;
 use super::{Connection, Connections};
 use crate::log::Limited;
 
-/// Maximum number of connections that wait in the kernel. Many proxies can reconnect at once.
-const BACKLOG: i32 = 1024;
+/// Maximum number of connections that wait in the kernel. Many proxies can reconnect at once. The kernel may have a
+/// lower limit (`net.core.somaxconn`).
+const BACKLOG: i32 = 16_384;
 
 /// Interval between TCP keepalive probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
@@ -106,7 +107,9 @@ impl Incoming {
     /// Limits the number of connections. Default: seven eighths of the file descriptors that the process may open, so that
     /// some are left for everything else. Raise the soft limit of the process (`ulimit -n`) for more.
     ///
-    /// At the limit, a new connection replaces the one with the oldest unfinished handshake. If there is none, the server
+    /// At the limit, a new connection replaces one with an unfinished handshake: the oldest of the address that has the most.
+    /// With [`XdsServer::serve`](crate::XdsServer::serve), this includes each connection that never had an admitted discovery
+    /// or LRS stream, even if it uses other services. If there is none, the server
     /// closes the new connection at once, so that its client tries another replica.
     pub fn with_max_connections(mut self, max: usize) -> Self {
         self.max_connections = max;
@@ -166,7 +169,7 @@ impl Incoming {
                 .admit(stream, self.max_connections, self.handshake_timeout, layers);
         if connection.is_none() {
             let max = self.max_connections;
-            self.refused.write(|suppressed| {
+            self.refused.write((), |suppressed| {
                 tracing::warn!(max, suppressed, "connection closed: too many connections")
             });
         }
@@ -199,7 +202,7 @@ impl From<TcpListener> for Incoming {
             keepalive: Some(Duration::from_secs(60)),
             max_connections: max_connections(),
             handshake_timeout: Duration::from_secs(20),
-            refused: Limited::new(),
+            refused: Limited::default(),
         }
     }
 }

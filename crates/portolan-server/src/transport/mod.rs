@@ -18,6 +18,7 @@ mod signal;
 mod tls;
 
 pub use self::connection::{Connection, Connections};
+pub(crate) use self::handshake::Listeners;
 pub use self::incoming::Incoming;
 pub use self::serve::Serve;
 pub(crate) use self::serve::tuned;

@@ -7,6 +7,7 @@ use portolan_engine::{DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
 
 use super::fields::{Fields, NotProtobuf, Value};
 use super::unread::Reservation;
+use crate::long_turns::Size;
 
 /// The client sent an invalid request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -107,13 +108,19 @@ pub(crate) struct Inbound {
 }
 
 impl Inbound {
-    /// The number of names, those of all lists together.
-    pub(crate) fn names(&self) -> usize {
+    /// The work that the request can cause.
+    pub(crate) fn size(&self) -> Size {
+        Size(self.names()).max(Size::of_bytes(self.len))
+    }
+
+    /// The number of names, those of all lists together. A changed subscription counts eightfold, because the source may look up
+    /// and publish the name.
+    fn names(&self) -> usize {
         match &self.request {
             Request::Sotw(request) => request.names.len(),
             Request::Delta(request) => {
                 let names = request.subscribe.len() + request.unsubscribe.len();
-                names + request.initial_versions.len()
+                8 * names + request.initial_versions.len()
             }
             _ => 0,
         }

@@ -17,6 +17,7 @@ use tonic::body::Body;
 
 use super::request::{Bounds, Inbound, read};
 use super::unread::{Arriving, Reservation, UnreadBudget};
+use crate::long_turns::{LongTurns, Size, Stage};
 use crate::{CloseReason, RequestError};
 
 /// Length of the header of a gRPC message.
@@ -34,6 +35,28 @@ pub(crate) struct Requests {
     peer: Option<SocketAddr>,
     /// The message in the buffer, as long as it is incomplete.
     arriving: Option<Box<Arriving>>,
+    stage: Stage,
+}
+
+/// A complete request that is not decoded yet.
+#[derive(Debug)]
+pub(crate) struct Encoded {
+    pub(crate) message: Bytes,
+    memory: Option<Reservation>,
+    variant: Variant,
+    bounds: Bounds,
+    stage: Stage,
+}
+
+impl Encoded {
+    pub(crate) async fn decode(self, turns: &LongTurns) -> Result<Inbound, RequestError> {
+        let size = Size::of_bytes(self.message.len());
+        turns.run(self.stage, size, || self.read()).await
+    }
+
+    fn read(self) -> Result<Inbound, RequestError> {
+        Ok(read(self.variant, self.message, self.bounds)?.with_memory(self.memory))
+    }
 }
 
 impl Requests {
@@ -52,22 +75,12 @@ impl Requests {
             budget,
             peer,
             arriving: None,
+            stage: Stage::Starting,
         }
     }
 
     /// Returns the next request, or `None` if the client has closed its side. Dropping the future loses no data.
-    pub(crate) async fn next(&mut self) -> Result<Option<Inbound>, CloseReason> {
-        let Some((message, memory)) = self.next_message().await? else {
-            return Ok(None);
-        };
-        let request = read(self.variant, message, self.bounds)?;
-        Ok(Some(request.with_memory(memory)))
-    }
-
-    /// Like [`next`](Self::next), but returns the encoded message and its share of the memory.
-    pub(crate) async fn next_message(
-        &mut self,
-    ) -> Result<Option<(Bytes, Option<Reservation>)>, CloseReason> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Encoded>, CloseReason> {
         loop {
             if let Some(message) = self.take_message()? {
                 let arriving = self.arriving.take();
@@ -76,7 +89,13 @@ impl Requests {
                     // Copy the remaining bytes, because they would keep the memory of the message alive.
                     self.buffer = BytesMut::from(&self.buffer[..]);
                 }
-                return Ok(Some((message, memory)));
+                return Ok(Some(Encoded {
+                    message,
+                    memory,
+                    variant: self.variant,
+                    bounds: self.bounds,
+                    stage: std::mem::replace(&mut self.stage, Stage::Open),
+                }));
             }
             self.reserve().await?;
             match self.frame().await? {
@@ -94,7 +113,7 @@ impl Requests {
         if self.buffer.is_empty() {
             return Ok(());
         }
-        let new = || Box::new(Arriving::new(&self.budget));
+        let new = || Box::new(Arriving::new(&self.budget, self.stage));
         let arriving = self.arriving.get_or_insert_with(new);
         let Some((&[_, ref len @ ..], rest)) = self.buffer.split_first_chunk::<GRPC_HEADER>()
         else {
@@ -116,9 +135,9 @@ impl Requests {
             return Ok(frame.await);
         };
         loop {
-            match timeout_at(arriving.next_check(), &mut frame).await {
-                Ok(frame) => return Ok(frame),
-                Err(_) => arriving.check(self.buffer.len())?,
+            arriving.check(self.buffer.len())?;
+            if let Ok(frame) = timeout_at(arriving.next_check(), &mut frame).await {
+                return Ok(frame);
             }
         }
     }
@@ -195,7 +214,7 @@ mod tests {
         let Poll::Ready(next) = next.poll(&mut Context::from_waker(Waker::noop())) else {
             panic!("pending");
         };
-        let type_url = |inbound: Inbound| match inbound.request {
+        let type_url = |encoded: Encoded| match encoded.read().unwrap().request {
             Request::Sotw(request) => request.type_url,
             other => panic!("{other:?}"),
         };
@@ -247,6 +266,26 @@ mod tests {
             let error = requests.next().await.unwrap_err();
             assert_eq!(error, RequestError::TooSlow { after }.into());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_arrives_byte_by_byte_does_not_keep_its_memory_from_others() {
+        let pieces = std::iter::once(&b"\0\0\0\0\x10"[..]).chain(std::iter::repeat(&b"x"[..]));
+        let frames = tokio_stream::iter(pieces.map(Bytes::from_static)).then(|piece| async move {
+            tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+            Ok::<_, Infallible>(Frame::data(piece))
+        });
+        let mut slow = of_body(Body::new(StreamBody::new(frames)));
+        let mut other = Arriving::new(&slow.budget, Stage::Open);
+        tokio::spawn(async move {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            other.reserve(None, 1).await
+        });
+        let after = std::time::Duration::from_millis(2_500);
+        assert_eq!(
+            slow.next().await.unwrap_err(),
+            RequestError::TooSlow { after }.into()
+        );
     }
 
     #[tokio::test]

@@ -12,6 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::RequestError;
+use crate::long_turns::Stage;
 
 /// How long a request may take to arrive after its memory was reserved.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,7 +35,11 @@ const MAX_WAITING: usize = 64;
 #[derive(Debug)]
 pub(crate) struct UnreadBudget {
     all: Arc<Semaphore>,
+    /// The part of `all` that first requests can use.
+    starting: Arc<Semaphore>,
     per_connection: usize,
+    /// The bytes that each connection has besides `all`.
+    own: usize,
     /// Requests that wait for other connections.
     waiting: AtomicUsize,
     connections: Mutex<HashMap<Option<SocketAddr>, Usage>>,
@@ -55,6 +60,8 @@ impl UnreadBudget {
         let bytes = bytes.max(max_request).min(Semaphore::MAX_PERMITS);
         Self {
             all: Arc::new(Semaphore::new(bytes)),
+            starting: Arc::new(Semaphore::new(max_request.max(bytes / 2))),
+            own: bytes / 2048,
             per_connection: max_request.max(bytes / 4),
             waiting: AtomicUsize::new(0),
             connections: Mutex::default(),
@@ -67,22 +74,30 @@ impl UnreadBudget {
     /// Returns an error if this connection uses too much.
     async fn reserve(
         self: Arc<Self>,
+        stage: Stage,
         peer: Option<SocketAddr>,
         len: usize,
     ) -> Result<Reservation, RequestError> {
         let part = Part::new(&self, peer, len)?;
         let count = u32::try_from(len).unwrap_or(u32::MAX);
-        let all = Arc::clone(&self.all);
-        let permit = match Arc::clone(&all).try_acquire_many_owned(count) {
-            Ok(permit) => permit,
-            Err(_) => {
-                let _waiting = Waiting::new(&part)?;
-                let permit = all.acquire_many_owned(count).await;
-                permit.expect("the semaphore is never closed")
-            }
+        let pools: &[_] = match stage {
+            _ if part.fits_own => &[],
+            Stage::Starting => &[&self.starting, &self.all],
+            Stage::Open => &[&self.all],
         };
+        let mut permits = Vec::new();
+        for &pool in pools {
+            permits.push(match Arc::clone(pool).try_acquire_many_owned(count) {
+                Ok(permit) => permit,
+                Err(_) => {
+                    let _waiting = Waiting::new(&part)?;
+                    let permit = Arc::clone(pool).acquire_many_owned(count).await;
+                    permit.expect("the semaphore is never closed")
+                }
+            });
+        }
         Ok(Reservation {
-            _permit: permit,
+            permits,
             _part: part,
         })
     }
@@ -102,7 +117,8 @@ impl UnreadBudget {
 /// The memory of one request.
 #[derive(Debug)]
 pub(crate) struct Reservation {
-    _permit: OwnedSemaphorePermit,
+    /// Empty if the request fits into the connection's own memory.
+    permits: Vec<OwnedSemaphorePermit>,
     _part: Part,
 }
 
@@ -112,6 +128,7 @@ struct Part {
     budget: Arc<UnreadBudget>,
     peer: Option<SocketAddr>,
     len: usize,
+    fits_own: bool,
 }
 
 impl Part {
@@ -127,11 +144,13 @@ impl Part {
             return Err(RequestError::TooMuchUnread);
         }
         usage.bytes += len;
+        let fits_own = usage.bytes <= budget.own;
         drop(connections);
         Ok(Self {
             budget: Arc::clone(budget),
             peer,
             len,
+            fits_own,
         })
     }
 }
@@ -178,6 +197,7 @@ impl Drop for Waiting<'_> {
 #[derive(Debug)]
 pub(super) struct Arriving {
     budget: Arc<UnreadBudget>,
+    stage: Stage,
     memory: Memory,
     since: Instant,
 }
@@ -190,9 +210,10 @@ enum Memory {
 }
 
 impl Arriving {
-    pub(super) fn new(budget: &Arc<UnreadBudget>) -> Self {
+    pub(super) fn new(budget: &Arc<UnreadBudget>, stage: Stage) -> Self {
         Self {
             budget: Arc::clone(budget),
+            stage,
             memory: Memory::Unknown,
             since: Instant::now(),
         }
@@ -206,7 +227,7 @@ impl Arriving {
         len: usize,
     ) -> Result<bool, RequestError> {
         if let Memory::Unknown = self.memory {
-            let reservation = Arc::clone(&self.budget).reserve(peer, len);
+            let reservation = Arc::clone(&self.budget).reserve(self.stage, peer, len);
             self.memory = Memory::Waiting(Box::pin(reservation));
         }
         let Memory::Waiting(reservation) = &mut self.memory else {
@@ -234,7 +255,9 @@ impl Arriving {
     pub(super) fn check(&self, received: usize) -> Result<(), RequestError> {
         let elapsed = self.since.elapsed();
         let expected = elapsed.saturating_sub(GRACE).as_secs_f64() * MIN_RATE;
-        let others_wait = self.budget.waiting.load(Ordering::Relaxed) > 0;
+        let is_shared =
+            matches!(&self.memory, Memory::Reserved(memory) if !memory.permits.is_empty());
+        let others_wait = is_shared && self.budget.waiting.load(Ordering::Relaxed) > 0;
         match elapsed >= TIMEOUT || others_wait && (received as f64) < expected {
             true => Err(RequestError::TooSlow { after: elapsed }),
             false => Ok(()),
@@ -267,7 +290,7 @@ mod tests {
     }
 
     async fn reserved(budget: &Arc<UnreadBudget>, port: u16, len: usize) -> Arriving {
-        let mut arriving = Arriving::new(budget);
+        let mut arriving = Arriving::new(budget, Stage::Open);
         assert_eq!(arriving.reserve(peer(port), len).await, Ok(true));
         assert_eq!(arriving.reserve(peer(port), len).await, Ok(false));
         arriving
@@ -286,7 +309,9 @@ mod tests {
     async fn one_connection_can_use_a_quarter_of_the_memory() {
         let budget = budget();
         let first = reserved(&budget, 1, 200).await;
-        let too_much = Arriving::new(&budget).reserve(peer(1), 51).await;
+        let too_much = Arriving::new(&budget, Stage::Open)
+            .reserve(peer(1), 51)
+            .await;
         assert_eq!(too_much, Err(RequestError::TooMuchUnread));
         reserved(&budget, 2, 250).await;
         drop(first);
@@ -302,7 +327,10 @@ mod tests {
         for port in 0..4 {
             held.push(reserved(&budget, port, 250).await);
         }
-        let (mut first, mut second) = (Arriving::new(&budget), Arriving::new(&budget));
+        let (mut first, mut second) = (
+            Arriving::new(&budget, Stage::Open),
+            Arriving::new(&budget, Stage::Open),
+        );
         assert!(!is_free(&mut first, 8, 250).await);
         assert!(!is_free(&mut second, 9, 10).await);
         held.pop();
@@ -314,19 +342,39 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn large_first_requests_delay_neither_open_streams_nor_small_requests() {
+        let budget = Arc::new(UnreadBudget::new(4 << 20, 1 << 20));
+        let mut requests = Vec::new();
+        for (port, stage, len, expected) in [
+            (1, Stage::Starting, 1 << 20, true),
+            (2, Stage::Starting, 1 << 20, true),
+            (3, Stage::Starting, 1 << 20, false),
+            (4, Stage::Open, 1 << 20, true),
+            (5, Stage::Starting, 2048, true),
+            (5, Stage::Starting, 1, false),
+        ] {
+            let mut request = Arriving::new(&budget, stage);
+            assert_eq!(is_free(&mut request, port, len).await, expected, "{port}");
+            requests.push(request);
+        }
+    }
+
+    #[tokio::test]
     async fn one_connection_has_a_limit_on_requests_that_wait() {
         let budget = Arc::new(UnreadBudget::new(1000, 1000));
         let _all = reserved(&budget, 1, 1000).await;
         let mut waiting = Vec::new();
         for _ in 0..MAX_WAITING {
-            let mut arriving = Arriving::new(&budget);
+            let mut arriving = Arriving::new(&budget, Stage::Open);
             assert!(!is_free(&mut arriving, 2, 1).await);
             waiting.push(arriving);
         }
-        let too_much = Arriving::new(&budget).reserve(peer(2), 1).await;
+        let too_much = Arriving::new(&budget, Stage::Open)
+            .reserve(peer(2), 1)
+            .await;
         assert_eq!(too_much, Err(RequestError::TooMuchUnread));
         waiting.pop();
-        assert!(!is_free(&mut Arriving::new(&budget), 2, 1).await);
+        assert!(!is_free(&mut Arriving::new(&budget, Stage::Open), 2, 1).await);
     }
 
     #[tokio::test(start_paused = true)]
@@ -341,7 +389,7 @@ mod tests {
             reserved(&budget, 3, 250).await,
             reserved(&budget, 4, 250).await,
         ];
-        let mut waiting = Arriving::new(&budget);
+        let mut waiting = Arriving::new(&budget, Stage::Open);
         assert!(!is_free(&mut waiting, 5, 250).await);
         assert_eq!(
             slow.check(0),

@@ -98,6 +98,9 @@ struct Panics;
 
 impl Callbacks for Panics {
     fn stream_opened(&self, _: &StreamInfo) {
+        // The first poll moves the paused clock, as if the callback had blocked.
+        let blocked = std::pin::pin!(tokio::time::advance(Duration::from_millis(100)));
+        let _ = blocked.poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
         panic!("opened");
     }
 }
@@ -274,8 +277,8 @@ async fn a_client_cannot_cause_any_number_of_log_lines() {
         response.nonce = "1".into();
     }
     client.assert_quiet().await;
-    // One for the node, and at most ten of each kind.
-    assert!(lines.0.lock().unwrap().important <= 21);
+    // One for the node, one for its types, and one for its NACKs.
+    assert_eq!(lines.0.lock().unwrap().important, 3);
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,6 +8,7 @@
 
 mod admission;
 mod client;
+mod closing;
 mod faults;
 mod fetch;
 mod health;

@@ -51,7 +51,7 @@ async fn clients_without_resources_start_before_returning_ones() {
     let _new = Client::of_clusters(&xds, "new").await;
     sleep(MOMENT).await;
     assert_eq!(started(&journal), ["first"]);
-    assert_eq!(xds.waiting_streams(), 3);
+    assert_eq!(xds.starts().waiting, 3);
 
     let begin = Instant::now();
     first.response().await;
@@ -63,7 +63,7 @@ async fn clients_without_resources_start_before_returning_ones() {
     sleep(Duration::from_secs(2)).await;
     let order = ["first", "new", "returning-sotw", "returning-delta"];
     assert_eq!(started(&journal), order);
-    assert_eq!(xds.waiting_streams(), 0);
+    assert_eq!(xds.starts().waiting, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -110,5 +110,69 @@ async fn a_stream_that_waits_too_long_is_closed_and_does_not_keep_its_place() {
     clients.clear();
     let begin = Instant::now();
     Client::of_clusters(&xds, "next").await.response().await;
+    assert_eq!(begin.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn b82_new_streams_wait_for_the_bytes_in_flight_but_open_streams_do_not() {
+    let source = TestSource::with_clusters(&[("a", &[1; 1000])]);
+    let xds = XdsServer::builder(Arc::new(source.clone()))
+        .with_max_starting_bytes(2000)
+        .build();
+    let mut open = Client::of_clusters(&xds, "open").await;
+    let response = open.response().await;
+    open.ack(&response);
+    open.pass(MOMENT).await;
+    let mut clients = Vec::new();
+    for _ in 0..5 {
+        clients.push(Client::of_clusters(&xds, "n").await);
+    }
+    sleep(MOMENT).await;
+    let (starts, len) = (xds.starts(), prost::Message::encoded_len(&response));
+    assert_eq!(
+        (starts.streams, starts.bytes, starts.waiting),
+        (2, 2 * len, 3)
+    );
+
+    let begin = Instant::now();
+    source.publish(&[("a", &[2; 1000])]);
+    open.response().await;
+    assert_eq!(begin.elapsed(), Duration::ZERO);
+    drop(clients);
+    sleep(MOMENT).await;
+    assert_eq!(xds.starts(), portolan_server::StartStatus::default());
+}
+
+#[tokio::test(start_paused = true)]
+async fn b82_streams_join_their_groups_at_the_configured_rate() {
+    let source = TestSource::with_clusters(&[("a", b"1")]);
+    let xds = XdsServer::builder(Arc::new(source.clone()))
+        .with_max_start_rate(2)
+        .build();
+    let mut clients = Vec::new();
+    for _ in 0..30 {
+        clients.push(Client::of_clusters(&xds, "n").await);
+    }
+    sleep(Duration::from_millis(2_200)).await;
+    assert_eq!(source.views(), 5);
+    assert_eq!(clients[29].ended().await.code, Code::Unavailable);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_address_that_reads_no_response_leaves_room_for_others() {
+    let xds = XdsServer::builder(Arc::new(TestSource::with_clusters(&[("a", b"1")])))
+        .with_peer(|extensions| extensions.get::<Peer>().unwrap().clone())
+        .build();
+    let mut clients = Vec::new();
+    for host in [1; 100].into_iter().chain([2]) {
+        let peer = Peer::unknown().with_address(([10, 0, 0, host], 1).into());
+        let client = Client::open_with(&xds, SOTW, |call| call.extension(peer)).await;
+        client.send(&clusters("n"));
+        clients.push(client);
+    }
+    sleep(MOMENT).await;
+    assert_eq!(xds.starts().streams, 48 + 1);
+    let begin = Instant::now();
+    clients[100].response().await;
     assert_eq!(begin.elapsed(), Duration::ZERO);
 }

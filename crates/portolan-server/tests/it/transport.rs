@@ -38,7 +38,10 @@ struct Running {
 
 impl Running {
     fn start(xds: &XdsServer, grace: Duration) -> Self {
-        let incoming = incoming();
+        Self::start_on(incoming(), xds, grace)
+    }
+
+    fn start_on(incoming: Incoming, xds: &XdsServer, grace: Duration) -> Self {
         let address = incoming.local_addr().unwrap();
         let connections = incoming.connections();
         let (stop, stopped) = oneshot::channel();
@@ -180,6 +183,26 @@ async fn at_the_limit_a_new_connection_replaces_one_with_an_unfinished_handshake
     assert_eq!(error.kind(), ErrorKind::TimedOut);
     open.write_all(b"x").await.unwrap();
     assert_eq!(served.read_u8().await.unwrap(), b'x');
+}
+
+#[tokio::test]
+async fn at_the_limit_a_new_connection_replaces_one_without_an_admitted_stream() {
+    let xds = XdsServer::builder(Arc::new(TestSource::with_clusters(&[("a", b"1")]))).build();
+    let running = Running::start_on(incoming().with_max_connections(2), &xds, TOO_LONG);
+    let served = async |client: &mut Client| {
+        let mut stream = Stream::open(client).await.unwrap();
+        stream.next().await.unwrap().unwrap();
+        stream
+    };
+    let mut first = served(&mut running.connect().await).await;
+    let mut idle = running.connect().await;
+    let silent = idle.stream_aggregated_resources(tokio_stream::pending());
+    let mut silent = silent.await.unwrap().into_inner();
+
+    served(&mut running.connect().await).await;
+    assert!(timeout(TOO_LONG, silent.message()).await.unwrap().is_err());
+    xds.drain();
+    assert_eq!(first.next().await, Ok(None));
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,10 +4,15 @@
 //! neither search the recorder nor allocate memory.
 
 mod series;
+mod starts;
 mod stream;
 mod table;
-mod waiting;
 
 pub(super) use self::series::Series;
+pub(crate) use self::starts::StartGauges;
 pub(super) use self::stream::StreamMetrics;
-pub(crate) use self::waiting::WaitingStreams;
+
+/// Counts a call that did not become a stream.
+pub(super) fn not_opened(reason: &str) {
+    table::NOT_OPENED.counter_of(&[reason]).increment(1);
+}

@@ -20,6 +20,21 @@ pub(super) const WAITING: Metric = Metric::gauge(
     &[],
     "open streams that wait, because too many others start at the same time",
 );
+pub(super) const STARTING: Metric = Metric::gauge(
+    "portolan_starting_streams",
+    &[],
+    "streams whose first response is being built or sent",
+);
+pub(super) const STARTING_BYTES: Metric = Metric::gauge(
+    "portolan_starting_bytes",
+    &[],
+    "bytes of the first responses of starting streams",
+);
+pub(super) const NOT_OPENED: Metric = Metric::counter(
+    "portolan_streams_not_opened_total",
+    &[REASON],
+    "calls that the server denied at once, for example with the reason `too_many_streams`",
+);
 pub(super) const OPENED: Metric = Metric::counter(
     "portolan_streams_opened_total",
     &[SERVICE, METHOD],
@@ -136,9 +151,12 @@ pub(super) const NOTICE_TO_SETTLED: Metric = Metric::histogram(
     "from the notice of a publication until the last ACK or NACK on a stream: the client `accepted` everything, or is `rejecting` a part",
 );
 
-pub(super) const ALL: [&Metric; 25] = [
+pub(super) const ALL: [&Metric; 28] = [
     &STREAMS,
     &WAITING,
+    &STARTING,
+    &STARTING_BYTES,
+    &NOT_OPENED,
     &OPENED,
     &CLOSED,
     &REJECTING,
@@ -223,7 +241,7 @@ impl Metric {
     /// Registers the metric's unit and help text.
     pub(super) fn describe(&self) {
         let unit = match self.name {
-            name if name.ends_with("_bytes_total") => Unit::Bytes,
+            name if name.contains("_bytes") => Unit::Bytes,
             name if name.ends_with("_seconds") => Unit::Seconds,
             _ => Unit::Count,
         };

@@ -35,7 +35,7 @@ impl EndedStream {
         Self {
             id: stream.id(),
             node: cut(node, MAX_TEXT).into(),
-            group: stream.group_name(),
+            group: stream.group().map(|group| cut(group, MAX_TEXT).into()),
             opened,
             ended: SystemTime::now(),
             code: reason.status().code(),
@@ -55,7 +55,7 @@ impl EndedStream {
         &self.node
     }
 
-    /// The node group, see [`StreamInfo::group`].
+    /// The node group, see [`StreamInfo::group`]. At most 512 bytes.
     #[must_use]
     pub fn group(&self) -> Option<&str> {
         self.group.as_deref()

@@ -68,7 +68,9 @@ async fn streams_that_wait_for_their_start_are_counted() {
     let mut second = Client::of_clusters(&xds, "second").await;
     sleep(Duration::from_millis(1)).await;
     assert_eq!(recorder.gauge("portolan_waiting_streams{}"), 1.0);
-    second.response().await;
+    assert_eq!(recorder.gauge("portolan_starting_streams{}"), 1.0);
+    let len = prost::Message::encoded_len(&second.response().await);
+    assert_eq!(recorder.gauge("portolan_starting_bytes{}"), len as f64);
     assert_eq!(recorder.gauge("portolan_waiting_streams{}"), 0.0);
 }
 
@@ -314,6 +316,12 @@ async fn the_recorded_metrics_are_exactly_the_documented_ones() {
     client.assert_quiet().await;
     drop(client);
     xds.drained().await;
+    xds.drain();
+    Client::open(&xds, DELTA).await;
+    assert_eq!(
+        recorder.counter("portolan_streams_not_opened_total{reason=draining}"),
+        1
+    );
 
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
     let text = std::fs::read_to_string(path).unwrap();

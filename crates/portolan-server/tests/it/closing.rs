@@ -1,0 +1,105 @@
+//! Streams that the program closes, and streams that lose their place before their first request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portolan_core::{Peer, StreamError};
+use portolan_server::{StreamInfo, XdsServer};
+use portolan_types::envoy::service::load_stats::v3::LoadStatsRequest;
+use tokio::time::sleep;
+use tonic::Code;
+
+use crate::client::{Client, SOTW, bodies, clusters, node};
+use crate::source::TestSource;
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_stream_receives_the_error_and_no_later_publication() {
+    let source = TestSource::with_clusters(&[("a", b"1")]);
+    let xds = XdsServer::builder(Arc::new(source.clone()))
+        .with_peer(|extensions| extensions.get::<Peer>().unwrap().clone())
+        .build();
+    let mut clients = Vec::new();
+    for (node, identity) in [("a", "x"), ("b", "y"), ("c", "z")] {
+        let peer = Peer::unknown().with_identity(identity);
+        let mut client = Client::open_with(&xds, SOTW, |call| call.extension(peer)).await;
+        client.send(&clusters(node));
+        let response = client.response().await;
+        client.ack(&response);
+        client.assert_quiet().await;
+        clients.push(client);
+    }
+    let error = StreamError::denied("revoked");
+    let by_node = |stream: &StreamInfo| stream.node().unwrap().id() == "a";
+    assert_eq!(xds.close_streams(&error, by_node), 1);
+    assert_eq!(xds.close_streams(&error, by_node), 0);
+    assert_eq!(
+        xds.close_streams(&error, |s| s.peer().identity() == Some("y")),
+        1
+    );
+    source.publish(&[("a", b"2")]);
+    for client in &mut clients[..2] {
+        let ended = client.ended().await;
+        assert_eq!(
+            (ended.code, &*ended.message, ended.unread),
+            (Code::PermissionDenied, "revoked", 0)
+        );
+    }
+    assert_eq!(bodies(&clients[2].response().await), [b"2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn admitted_streams_and_fetch_calls_are_closed_while_they_wait() {
+    let xds = XdsServer::builder(Arc::new(TestSource::default()))
+        .with_max_starting_streams(1)
+        .build();
+    let fetch = "/envoy.service.cluster.v3.ClusterDiscoveryService/FetchClusters";
+    let mut clients = Vec::new();
+    for path in [SOTW, SOTW, fetch] {
+        let client = Client::open(&xds, path).await;
+        client.send(&clusters("n"));
+        clients.push(client);
+    }
+    let path = "/envoy.service.load_stats.v3.LoadReportingService/StreamLoadStats";
+    let mut load = Client::open_on(xds.load_reports(Duration::from_secs(1)).service(), path).await;
+    load.send(&LoadStatsRequest {
+        node: Some(node("n")),
+        ..LoadStatsRequest::default()
+    });
+    load.frame().await;
+    clients.push(load);
+    sleep(Duration::from_millis(1)).await;
+    assert_eq!(xds.starts().waiting, 1);
+    assert_eq!(xds.close_streams(&StreamError::denied("no"), |_| true), 4);
+    for client in &mut clients {
+        assert_eq!(client.ended().await.code, Code::PermissionDenied);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_request_has_a_deadline_only_at_the_limit_of_streams() {
+    let source = TestSource::with_clusters(&[("a", b"1")]);
+    let xds = XdsServer::builder(Arc::new(source))
+        .with_max_streams(1)
+        .build();
+    let denied = async || Client::open(&xds, SOTW).await.ended().await.code;
+    let mut silent = Client::open(&xds, SOTW).await;
+    assert_eq!(denied().await, Code::ResourceExhausted);
+    silent.pass(Duration::from_secs(3600)).await;
+
+    let mut next = Client::of_clusters(&xds, "n").await;
+    next.response().await;
+    assert_eq!(silent.ended().await.code, Code::Unavailable);
+    next.assert_quiet().await;
+    assert_eq!(denied().await, Code::ResourceExhausted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_without_a_request_have_a_limit_by_default() {
+    let xds = XdsServer::builder(Arc::new(TestSource::default())).build();
+    let mut clients = Vec::new();
+    for _ in 0..=16_384 {
+        clients.push(Client::open(&xds, SOTW).await);
+    }
+    assert_eq!(clients[0].ended().await.code, Code::Unavailable);
+    clients[1].assert_quiet().await;
+}
