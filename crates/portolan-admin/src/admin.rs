@@ -9,12 +9,13 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::header;
 use portolan_cache::SnapshotCacheWriter;
-use portolan_core::GroupKey;
+use portolan_core::{GroupKey, Peer};
 use portolan_server::XdsServer;
 use portolan_steering::Steering;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
+use crate::access::Operators;
 use crate::fleet::{self, Fleet};
 use crate::groups::{self, GroupStore, Groups};
 use crate::replica::{Replica, Replicas};
@@ -25,7 +26,7 @@ use crate::{client_status, compare, config_dump, node, page};
 ///
 /// The responses contain names of nodes and resources, error messages and addresses, and there is no authentication.
 /// [`serve_locally`](Self::serve_locally) accepts only connections from the same machine. To serve other clients, add the
-/// [routes](Self::routes) to an axum or tonic server that authenticates them.
+/// [routes](Self::routes) to an axum or tonic server that authenticates them, see [`with_operators`](Self::with_operators).
 ///
 /// ```no_run
 /// use portolan_admin::Admin;
@@ -40,6 +41,7 @@ use crate::{client_status, compare, config_dump, node, page};
 #[must_use]
 pub struct Admin {
     xds: XdsServer,
+    operators: Operators,
     replica: Option<Arc<str>>,
     replicas: Replicas,
     groups: Option<Arc<dyn GroupStore>>,
@@ -51,6 +53,7 @@ impl Admin {
     pub fn new(xds: &XdsServer) -> Self {
         Self {
             xds: xds.clone(),
+            operators: Operators::default(),
             replica: None,
             replicas: Replicas(Arc::new(Vec::new)),
             groups: None,
@@ -70,6 +73,26 @@ impl Admin {
     /// Adds the rollbacks, rollouts and quarantines of the groups. Default: none.
     pub fn with_steering(mut self, steering: &Steering) -> Self {
         self.steering = Some(steering.clone());
+        self
+    }
+
+    /// Sets which clients may use the [routes](Self::routes). Others get the status 403, in gRPC `PERMISSION_DENIED`.
+    ///
+    /// Default: only clients without a certificate and an identity, see [`XdsServer::peer_of`]. So on a port with mutual TLS,
+    /// no proxy can read the resources of another.
+    ///
+    /// ```
+    /// use portolan_admin::Admin;
+    ///
+    /// fn restrict(admin: Admin) -> Admin {
+    ///     admin.with_operators(|peer| peer.identity() == Some("spiffe://example.org/operator"))
+    /// }
+    /// ```
+    pub fn with_operators(
+        mut self,
+        is_operator: impl Fn(&Peer) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.operators = Operators(Arc::new(is_operator));
         self
     }
 
@@ -117,6 +140,10 @@ impl Admin {
     /// }
     /// ```
     pub fn routes(&self) -> Router {
+        self.operators.guard(&self.xds, self.unguarded_routes())
+    }
+
+    fn unguarded_routes(&self) -> Router {
         let (name, replicas) = (self.replica.clone(), self.replicas.clone());
         let fleet = Arc::new(Fleet::new(self.xds.clone(), name, replicas));
         let list = Router::new()
@@ -166,7 +193,7 @@ impl Admin {
     /// Returns the error of the operating system if the listener has no address.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
         // A server of the user can have its own reflection service, so `routes` has none.
-        let mut routes = self.routes().merge(client_status::reflection());
+        let mut routes = self.unguarded_routes().merge(client_status::reflection());
         if listener.local_addr()?.ip().is_loopback() {
             routes = routes.layer(from_fn(only_local));
         }

@@ -70,6 +70,7 @@
 //! The response has the number of `equal` resources, and for each other one what was `sent` and what the node `has`. It leaves
 //! out resources that the node has not ACKed, and compares endpoints by their addresses.
 
+mod access;
 mod admin;
 mod client_status;
 mod compare;
