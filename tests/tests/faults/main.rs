@@ -1,7 +1,9 @@
 //! Faults of other control planes whose tests need several crates. `docs/known-faults.md` lists all faults.
 
 mod disconnects;
+mod groups;
 mod observing;
 mod plane;
 mod publishing;
 mod stalling;
+mod tenants;

@@ -33,6 +33,7 @@ fn clients_converge_after_network_faults_and_no_state_remains_of_them() {
         hook(panic);
     }));
     let (mut streams, mut rejections) = (0, 0);
+    let mut waited = std::time::Duration::ZERO;
     for seed in seeds() {
         let mut world = World::new(seed);
         let end = world.play();
@@ -44,10 +45,14 @@ fn clients_converge_after_network_faults_and_no_state_remains_of_them() {
         let (opened, rejected) = world.counts();
         streams += opened;
         rejections += rejected;
+        waited += world.waited;
     }
-    println!("{streams} streams, {rejections} rejections");
+    println!("{streams} streams, {rejections} rejections, streams waited during {waited:?}");
     // A single seed may cause no faults, but ten do.
     let seeds = seeds().count() as u64;
-    let eventful = streams > seeds * world::CLIENTS && rejections > 0;
-    assert!(eventful || seeds < 10, "nothing was lost or rejected");
+    let eventful = streams > seeds * world::CLIENTS && rejections > 0 && !waited.is_zero();
+    assert!(
+        eventful || seeds < 10,
+        "nothing was lost, rejected or delayed"
+    );
 }

@@ -1,18 +1,36 @@
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use portolan::cache::{SnapshotCache, SnapshotCacheWriter};
-use portolan::core::Snapshot;
 use portolan::core::node_hash::NodeCluster;
-use portolan::server::XdsServer;
+use portolan::core::{Snapshot, StreamError};
+use portolan::server::{Admission, AdmissionRequest, StartStatus, XdsServer};
 
 use crate::link;
 use crate::model::Model;
+use crate::world::CLIENTS;
 
 pub(crate) const GROUP: &str = "fleet";
 
 /// The published resources, and the servers that serve them, one after the other, each like a new process.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Servers(Arc<Mutex<State>>);
+pub(crate) struct Servers(Arc<Mutex<State>>, Arc<SlowAdmission>);
+
+/// An admission check that takes time, and fails for every fifth stream.
+#[derive(Debug, Default)]
+struct SlowAdmission(AtomicU64);
+
+impl Admission for SlowAdmission {
+    async fn admit(&self, _: AdmissionRequest<'_>) -> Result<(), StreamError> {
+        let number = self.0.fetch_add(1, Ordering::Relaxed);
+        tokio::time::sleep(Duration::from_millis(number % 3 * 100)).await;
+        match number % 5 {
+            4 => Err(StreamError::unavailable("try again")),
+            _ => Ok(()),
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -61,14 +79,23 @@ impl Servers {
             .map_or(0, |started| started.xds.streams())
     }
 
+    /// Whether a stream waits for its start.
+    pub(crate) fn has_waiting_streams(&self) -> bool {
+        self.lock()
+            .started
+            .last()
+            .is_some_and(|started| started.xds.starts().waiting > 0)
+    }
+
     /// Asserts that no server has any state except for the published resources.
     pub(crate) fn check_idle(&self) -> Result<(), String> {
         for (number, Started { xds, writer }) in self.lock().started.iter().enumerate() {
             let (streams, views) = (xds.streams(), writer.total_streams());
             let nodes = xds.status().nodes().count();
-            if (streams, views, nodes) != (0, 0, 0) {
+            let starts = xds.starts();
+            if (streams, views, nodes, starts) != (0, 0, 0, StartStatus::default()) {
                 return Err(format!(
-                    "server {number} has {streams} streams, {views} views and {nodes} nodes"
+                    "server {number} has {streams} streams, {views} views, {nodes} nodes and {starts:?}"
                 ));
             }
         }
@@ -78,7 +105,14 @@ impl Servers {
     /// The program of the server's host.
     pub(crate) async fn serve(self) -> turmoil::Result {
         let (writer, reader) = SnapshotCache::new(NodeCluster::default()).split();
-        let xds = XdsServer::builder(Arc::new(reader)).build();
+        // The limits are so low that the few clients reach them.
+        let xds = XdsServer::builder(Arc::new(reader))
+            .with_admission(self.1.clone())
+            .with_max_streams(CLIENTS as usize + 1)
+            .with_max_starting_streams(2)
+            .with_max_starting_bytes(16 << 10)
+            .with_max_start_rate(2)
+            .build();
         {
             let mut state = self.lock();
             let _ = writer.set(&GROUP.to_owned(), state.model.snapshot());

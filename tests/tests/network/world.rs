@@ -28,6 +28,8 @@ pub(crate) struct World {
     clients: Vec<Handle>,
     /// The events so far.
     pub(crate) log: Vec<String>,
+    /// The time during which streams waited for their start.
+    pub(crate) waited: Duration,
 }
 
 impl World {
@@ -57,6 +59,7 @@ impl World {
             servers,
             clients,
             log: Vec::new(),
+            waited: Duration::ZERO,
         }
     }
 
@@ -96,6 +99,7 @@ impl World {
         while self.sim.elapsed() < end {
             let step = self.sim.step();
             step.map_err(|error| format!("a host failed: {error}"))?;
+            self.waited += TICK * u32::from(self.servers.has_waiting_streams());
         }
         Ok(())
     }
