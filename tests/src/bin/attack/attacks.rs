@@ -1,12 +1,12 @@
 //! Hostile and broken clients.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use http_body_util::StreamBody;
+use bytes::{BufMut, Bytes};
+use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use portolan::core::TypeUrl;
 use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, VIRTUAL_HOST};
@@ -16,7 +16,9 @@ use portolan::types::envoy::service::discovery::v3::{
 };
 use portolan::types::google::rpc::Status;
 use portolan_tests::{Delta, Sotw, TestError};
-use tokio::net::TcpStream;
+use prost::Message;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::StreamExt;
@@ -25,7 +27,16 @@ use tonic::codegen::http::Request;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
-use crate::server::FILES;
+use crate::server::{FILES, Source};
+
+/// The address of the attackers.
+const FROM: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
+
+const ADS: &str =
+    "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
+const FETCH: &str = "/envoy.service.endpoint.v3.EndpointDiscoveryService/FetchEndpoints";
+
+const MIB: usize = 1 << 20;
 
 type Outcome = Result<(), TestError>;
 
@@ -35,6 +46,7 @@ pub(crate) struct Attack {
     pub(crate) about: &'static str,
     /// The most memory that the server may need for the full attack, in MiB.
     pub(crate) memory: u64,
+    pub(crate) source: Source,
     pub(crate) run: fn(Target) -> Pin<Box<dyn Future<Output = Outcome> + Send>>,
 }
 
@@ -65,8 +77,11 @@ pub(crate) const ALL: &[Attack] = &[
         "idle",
         "more connections than the server has files",
         200,
-        |t| Box::pin(idle(t)),
+        |t| Box::pin(idle(t, b"")),
     ),
+    attack("prefaces", "the same with finished handshakes", 200, |t| {
+        Box::pin(idle(t, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"))
+    }),
     attack("nacks", "NACKs with 4,000 bytes of text", 200, |t| {
         Box::pin(nacks(t))
     }),
@@ -80,8 +95,34 @@ pub(crate) const ALL: &[Attack] = &[
         "on-demand",
         "subscriptions to ever new virtual hosts",
         500,
-        |t| Box::pin(on_demand(t)),
+        |t| Box::pin(on_demand(t, 20, 1_000)),
+    )
+    .on_demand(),
+    attack(
+        "hosts",
+        "the same with 90,000 virtual hosts per request",
+        900,
+        |t| Box::pin(on_demand(t, 2, 90_000)),
+    )
+    .on_demand(),
+    attack(
+        "fetches",
+        "10 `Fetch` calls for 200,000 names each",
+        1_500,
+        |t| Box::pin(fetches(t)),
     ),
+    attack(
+        "padding",
+        "requests with 16 million unknown fields",
+        500,
+        |t| Box::pin(padding(t)),
+    ),
+    attack("unread", "1,000 streams that read no response", 300, |t| {
+        Box::pin(unread(t))
+    }),
+    attack("silent", "30,000 streams without a request", 700, |t| {
+        Box::pin(silent(t))
+    }),
     attack("resets", "streams that are reset at once", 200, |t| {
         Box::pin(resets(t))
     }),
@@ -103,7 +144,15 @@ const fn attack(
         name,
         about,
         memory,
+        source: Source::Translator,
         run,
+    }
+}
+
+impl Attack {
+    const fn on_demand(mut self) -> Self {
+        self.source = Source::OnDemand;
+        self
     }
 }
 
@@ -133,8 +182,12 @@ impl Target {
     }
 
     async fn connect(self) -> Result<Channel, TestError> {
+        Ok(self.endpoint()?.connect().await?)
+    }
+
+    fn endpoint(self) -> Result<Endpoint, TestError> {
         let endpoint = Endpoint::try_from(format!("http://{}", self.address))?;
-        Ok(endpoint.connect().await?)
+        Ok(endpoint.local_address(Some(FROM)))
     }
 }
 
@@ -174,7 +227,7 @@ async fn versions(target: Target) -> Outcome {
     target.hold(streams).await
 }
 
-async fn names(target: Target) -> Outcome {
+fn many_names(target: Target) -> Bytes {
     let unknown = (1..target.scaled(200_000)).map(|number| text(number, 100));
     let names = unknown.chain(["service-0".to_owned()]);
     let request = DiscoveryRequest {
@@ -183,48 +236,104 @@ async fn names(target: Target) -> Outcome {
         resource_names: names.collect(),
         ..DiscoveryRequest::default()
     };
-    let channel = target.connect().await?;
-    let mut streams = Vec::new();
+    framed(&request.encode_to_vec())
+}
+
+/// A message with its gRPC header.
+fn framed(message: &[u8]) -> Bytes {
+    let mut framed = vec![0];
+    framed.put_u32(message.len() as u32);
+    framed.extend(message);
+    framed.into()
+}
+
+/// Starts a call that sends these bytes and stays open.
+async fn call(channel: Channel, path: &str, bytes: Option<Bytes>) -> Result<Body, TestError> {
+    let parts = tokio_stream::iter(bytes).chain(tokio_stream::pending());
+    let parts = parts.map(|part| Ok::<_, Infallible>(Frame::data(part)));
+    let request = Request::post(path).body(Body::new(StreamBody::new(parts)))?;
+    Ok(channel.oneshot(request).await?.into_body())
+}
+
+/// Sends a request on 10 connections at once. The server must answer each one.
+async fn answered(target: Target, path: &str, request: Bytes) -> Outcome {
+    let mut calls = Vec::new();
     for _ in 0..10 {
-        let stream = Sotw::open(channel.clone(), "", &[]).await?;
-        stream.requests.send(request.clone())?;
-        streams.push(stream);
+        calls.push(call(target.connect().await?, path, Some(request.clone())).await?);
     }
-    for stream in &mut streams {
-        stream.next().await?;
+    for call in &mut calls {
+        let frame = call.frame().await.ok_or("no response")??;
+        frame.into_data().map_err(|status| format!("{status:?}"))?;
+    }
+    target.hold(calls).await
+}
+
+async fn names(target: Target) -> Outcome {
+    answered(target, ADS, many_names(target)).await
+}
+
+async fn fetches(target: Target) -> Outcome {
+    // A `Fetch` call waits only briefly for the translation of its group.
+    let mut stream = Sotw::open(target.connect().await?, "attacker", &[LISTENER]).await?;
+    stream.next().await?;
+    answered(target, FETCH, many_names(target)).await
+}
+
+async fn padding(target: Target) -> Outcome {
+    // Field 15 with the value 0.
+    let mut message = b"\x78\0".repeat(target.scaled(16_000_000));
+    let request = DiscoveryRequest {
+        node: node("attacker"),
+        type_url: LISTENER.to_string(),
+        ..DiscoveryRequest::default()
+    };
+    request.encode(&mut message)?;
+    answered(target, ADS, framed(&message)).await
+}
+
+async fn unfinished(target: Target) -> Outcome {
+    let begin = framed(&vec![0; 32 * MIB]).slice(..target.scaled(31 * MIB));
+    let mut calls = Vec::new();
+    for _ in 0..40 {
+        calls.push(call(target.connect().await?, ADS, Some(begin.clone())).await?);
+    }
+    target.hold(calls).await
+}
+
+async fn unread(target: Target) -> Outcome {
+    let mut first = Sotw::open(target.connect().await?, "attacker", &[CLUSTER]).await?;
+    first.next().await?;
+    let endpoint = target.endpoint()?.initial_stream_window_size(0);
+    let channel = endpoint.connect().await?;
+    let mut streams = Vec::new();
+    for _ in 0..target.scaled(1_000) {
+        streams.push(Sotw::open(channel.clone(), "attacker", &[CLUSTER]).await?);
     }
     target.hold(streams).await
 }
 
-async fn unfinished(target: Target) -> Outcome {
-    const MIB: usize = 1 << 20;
-    let mut header = BytesMut::new();
-    header.put_u8(0);
-    header.put_u32(32 * MIB as u32);
-    let part = Bytes::from(vec![0; MIB]);
-    let channel = target.connect().await?;
+async fn silent(target: Target) -> Outcome {
     let mut calls = Vec::new();
-    for _ in 0..40 {
-        let parts = std::iter::once(header.clone().freeze());
-        let parts = parts.chain(std::iter::repeat_n(part.clone(), 31));
-        let parts = tokio_stream::iter(parts).chain(tokio_stream::pending());
-        let parts = parts.map(|part| Ok::<_, Infallible>(Frame::data(part)));
-        let path =
-            "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
-        let request = Request::post(path).body(Body::new(StreamBody::new(parts)))?;
-        calls.push(channel.clone().oneshot(request).await?);
+    for _ in 0..10 {
+        let channel = target.connect().await?;
+        for _ in 0..target.scaled(3_000) {
+            calls.push(call(channel.clone(), ADS, None).await?);
+        }
     }
     target.hold(calls).await
 }
 
 async fn nodes(target: Target) -> Outcome {
-    let mut streams = Vec::new();
+    let mut streams = JoinSet::new();
     for connection in 0..4 {
         let ids = 0..target.scaled(1_000);
-        let ids = ids.map(|stream| format!("attacker-{connection}-{stream}"));
-        streams.extend(open_all(&target.connect().await?, ids).await?);
+        let ids = ids.map(move |stream| format!("small-{connection}-{stream}"));
+        // From the address of the well-behaved clients.
+        let channel = crate::bystander::connect(target.address).await?;
+        streams.spawn(async move { open_all(&channel, ids).await });
     }
-    target.hold(streams).await
+    let streams: Result<Vec<_>, _> = streams.join_all().await.into_iter().collect();
+    target.hold(streams?).await
 }
 
 /// Opens streams with these node ids at once, and reads their first responses.
@@ -260,10 +369,15 @@ async fn ids(target: Target) -> Outcome {
     Ok(())
 }
 
-async fn idle(target: Target) -> Outcome {
+async fn idle(target: Target, preface: &[u8]) -> Outcome {
     let mut connections = Vec::new();
     for _ in 0..2 * FILES {
-        connections.push(TcpStream::connect(target.address).await?);
+        let socket = TcpSocket::new_v4()?;
+        socket.bind((FROM, 0).into())?;
+        let mut connection = socket.connect(target.address).await?;
+        // The server may have closed the connection.
+        let _ = connection.write_all(preface).await;
+        connections.push(connection);
     }
     target.hold(connections).await
 }
@@ -306,14 +420,15 @@ async fn types(target: Target) -> Outcome {
     Ok(())
 }
 
-async fn on_demand(target: Target) -> Outcome {
+async fn on_demand(target: Target, streams: usize, hosts: usize) -> Outcome {
     let channel = target.connect().await?;
     let mut nodes = JoinSet::new();
-    for node in 0..20 {
+    for node in 0..streams {
         nodes.spawn(change_hosts(
             target,
             channel.clone(),
             format!("attacker-{node}"),
+            target.scaled(hosts),
         ));
     }
     while let Some(ended) = nodes.join_next().await {
@@ -323,12 +438,12 @@ async fn on_demand(target: Target) -> Outcome {
 }
 
 /// Replaces all subscribed virtual hosts by new ones after each response.
-async fn change_hosts(target: Target, channel: Channel, node: String) -> Outcome {
+async fn change_hosts(target: Target, channel: Channel, node: String, count: usize) -> Outcome {
     let mut stream = Delta::open(channel, &node, &[CLUSTER]).await?;
     let (mut number, mut former) = (0, Vec::new());
     while !target.is_over() {
         stream.next().await?;
-        let hosts = number..number + target.scaled(1_000);
+        let hosts = number..number + count;
         number = hosts.end;
         let hosts: Vec<_> = hosts.map(|at| format!("r/{}", text(at, 100))).collect();
         stream.requests.send(DeltaDiscoveryRequest {

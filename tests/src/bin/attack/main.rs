@@ -5,11 +5,13 @@
 //! cargo xtask attack                        # the short form, as in CI
 //! cargo xtask attack --full                 # with the full numbers of streams and names, optimized
 //! cargo xtask attack --full --only names    # attacks with this text in their name
+//! cargo xtask attack --soak 20              # all at once beside 5,000 streams, for 20 minutes
 //! ```
 
 mod attacks;
 mod bystander;
 mod server;
+mod soak;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -19,7 +21,7 @@ use portolan_tests::TestError;
 use tokio::time::{Instant, sleep};
 
 use crate::attacks::{Attack, Target};
-use crate::bystander::Answers;
+use crate::bystander::{Bystanders, summary};
 use crate::server::Server;
 
 /// Attacks a server, and checks that it continues to serve others.
@@ -31,6 +33,9 @@ struct Args {
     /// Run only attacks with this text in their name.
     #[arg(long, value_name = "TEXT", default_value = "")]
     only: String,
+    /// Run all attacks once per minute beside 5,000 streams, and check that the memory does not grow.
+    #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u32).range(4..))]
+    soak: Option<u32>,
     /// Be the attacked server.
     #[arg(long, hide = true)]
     serve: bool,
@@ -42,14 +47,22 @@ const BASE_MEMORY: u64 = 100;
 /// The most that a server may log during an attack, in KiB.
 const MAX_LOG: u64 = 512;
 
-#[tokio::main]
-async fn main() -> Result<ExitCode, TestError> {
+fn main() -> Result<ExitCode, TestError> {
     let args = Args::parse();
-    if args.serve {
-        server::serve().await?;
-        return Ok(ExitCode::SUCCESS);
+    match args.serve {
+        true => server::serve().map(|()| ExitCode::SUCCESS),
+        false => attack(&args),
     }
-    println!("            others: answered   median  slowest   memory: peak  after      log");
+}
+
+/// The attackers have one thread, so that they leave processors to the server.
+#[tokio::main(flavor = "current_thread")]
+async fn attack(args: &Args) -> Result<ExitCode, TestError> {
+    if let Some(minutes) = args.soak {
+        return soak::run(minutes).await.map(|()| ExitCode::SUCCESS);
+    }
+    println!("                       new node        open stream             memory");
+    println!("                median  slowest    median  slowest      peak    after      log");
     let mut failed = 0;
     for attack in attacks::ALL.iter().filter(|a| a.name.contains(&args.only)) {
         let result = run(attack, args.full).await;
@@ -65,35 +78,28 @@ async fn main() -> Result<ExitCode, TestError> {
 async fn run(attack: &Attack, full: bool) -> Result<(), TestError> {
     let (percent, time) = match full {
         true => (100, Duration::from_secs(8)),
-        false => (10, Duration::from_secs(2)),
+        false => (10, Duration::from_millis(1_500)),
     };
     let server = Server::start().await?;
+    let others = Bystanders::start(&server, attack.source, Duration::from_millis(50)).await?;
     let target = Target {
-        address: server.address,
+        address: server.address(attack.source),
         percent,
         until: Instant::now() + time,
     };
-    let attacker = tokio::spawn((attack.run)(target));
-    let others = Answers::collect(server.address, || !attacker.is_finished()).await;
-    let outcome = attacker.await?;
+    let outcome = (attack.run)(target).await;
+    // The end of the streams is work for the server too.
     sleep(time / 4).await;
-    let ((left, peak), log) = (server.memory()?, server.logged() / 1024);
+    let others = others.finish().await?;
+    let ((left, peak), log) = (server.memory()?, server.logged()?);
     println!(
-        "  {:<12} {:>15} {:>5} ms {:>5} ms {:>10} MiB {:>3} MiB {:>4} KiB  {}",
+        "  {:<12} {}   {} {peak:>5} MiB {left:>4} MiB {log:>4} KiB  {}",
         attack.name,
-        others.times.len(),
-        others.within(50).as_millis(),
-        others.within(100).as_millis(),
-        peak,
-        left,
-        log,
+        summary(&others.new_nodes),
+        summary(&others.open_stream),
         attack.about,
     );
     outcome?;
-    if let Some(error) = others.errors.first() {
-        let count = others.errors.len();
-        return Err(format!("{count} other connections failed: {error}").into());
-    }
     let memory = BASE_MEMORY + attack.memory * percent as u64 / 100;
     if peak > memory || log > MAX_LOG {
         return Err(format!("the limits are {memory} MiB and {MAX_LOG} KiB").into());
