@@ -94,6 +94,7 @@ const LEAVES: &[&str] = &[
     "portolan-cli",
     "portolan-examples",
     "portolan-fuzz-targets",
+    "portolan-load",
     "portolan-tests",
 ];
 

@@ -27,6 +27,7 @@ mod python;
 mod quick;
 mod sizes;
 mod status;
+mod storm;
 mod test;
 mod traffic;
 mod validate_diff;
@@ -68,6 +69,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["clients", rest @ ..] => clients::run(&workspace, rest),
         ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest).map(drop),
         ["traffic", "--steering"] => traffic::steering(&workspace),
+        ["storm", rest @ ..] => storm::run(&workspace, rest),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
         ["validate-diff", rest @ ..] => validate_diff::run(&workspace, rest),
         [gate] if ci::is_gate(gate) => ci::run_one(&workspace, gate),
@@ -104,6 +106,14 @@ fn usage() -> String {
         (
             "attack --full",
             "the gate attack with the full numbers of streams and names; --only TEXT selects",
+        ),
+        (
+            "attack --soak 20",
+            "all attacks beside 5,000 streams with publications and reconnects, for 20 minutes",
+        ),
+        (
+            "storm",
+            "measure 5,000 clients that connect at once, also with go-control-plane if Go is available",
         ),
         (
             "clients",

@@ -1,0 +1,25 @@
+//! Measures a control plane in another process, with thousands of clients on the loopback interface. It needs Linux.
+//!
+//! The clients share the machine with the server, so they must be cheap. They implement only the necessary part of HTTP/2,
+//! and they neither store nor decode resources.
+
+mod ads;
+mod fleet;
+mod http2;
+mod proxy;
+mod response;
+mod server;
+
+pub use fleet::{Fleet, Progress};
+pub use proxy::{Proxy, ProxyStream};
+pub use response::Response;
+pub use server::Server;
+
+/// The error of a measurement.
+pub type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The name of a cluster and of its endpoints.
+#[must_use]
+pub fn resource_name(index: usize) -> String {
+    format!("outbound|8080||service-{index:06}.production.svc.cluster.local")
+}

@@ -1,0 +1,114 @@
+use std::fs::{self, File};
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+use tokio::sync::Mutex;
+
+use crate::Error;
+
+/// The unit of the times in `/proc`.
+const TICK: Duration = Duration::from_millis(10);
+
+/// The process of a control plane, until it is dropped: `load-server`, or its twin in `benches/peers/go/load`.
+///
+/// The program listens on the address in its argument, and prints the address. Then it reads commands, one per line,
+/// and answers `ok`:
+///
+/// | command | effect |
+/// |---|---|
+/// | `load G N` | publishes N clusters for each of G groups `g0`, `g1`, … |
+/// | `cluster R` | changes one cluster of each of these groups to revision R |
+/// | `bystander R` | publishes revision R of the only cluster of the group `bystander`; does not wait for other commands, and has no answer |
+/// | `drain` | closes the streams within 5 s, and stops listening; only `load-server` |
+#[derive(Debug)]
+pub struct Server {
+    process: Child,
+    input: Arc<File>,
+    answers: Mutex<Lines<BufReader<ChildStdout>>>,
+    address: SocketAddr,
+}
+
+impl Server {
+    /// Starts a program on a port of the loopback address. Port 0 chooses a free port.
+    ///
+    /// # Errors
+    /// The program does not start.
+    pub async fn start(program: &Path, port: u16) -> Result<Self, Error> {
+        let mut process = Command::new(program)
+            .arg(format!("127.0.0.1:{port}"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(|error| format!("{}: {error}", program.display()))?;
+        let input = process.stdin.take().ok_or("no input")?.into_owned_fd()?;
+        let mut answers = BufReader::new(process.stdout.take().ok_or("no output")?).lines();
+        let address = answers.next_line().await?;
+        Ok(Self {
+            process,
+            input: Arc::new(input.into()),
+            answers: Mutex::new(answers),
+            address: address.ok_or("the server did not start")?.parse()?,
+        })
+    }
+
+    /// The address of the discovery service.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The standard input, for commands without an answer.
+    #[must_use]
+    pub fn input(&self) -> Arc<File> {
+        Arc::clone(&self.input)
+    }
+
+    /// Sends a command, and waits for its answer.
+    ///
+    /// # Errors
+    /// The server has ended.
+    pub async fn command(&self, command: &str) -> Result<(), Error> {
+        let mut answers = self.answers.lock().await;
+        self.input().write_all(format!("{command}\n").as_bytes())?;
+        match answers.next_line().await?.as_deref() {
+            Some("ok") => Ok(()),
+            answer => Err(format!("the server failed at `{command}`: {answer:?}").into()),
+        }
+    }
+
+    /// The processor time of all threads so far.
+    ///
+    /// # Errors
+    /// The server has ended.
+    pub fn cpu(&self) -> Result<Duration, Error> {
+        let stat = self.read("stat")?;
+        let (_name, fields) = stat.rsplit_once(')').ok_or("no name in stat")?;
+        let user_and_system = fields.split_whitespace().skip(11).take(2);
+        let ticks: Result<u32, _> = user_and_system.map(str::parse::<u32>).sum();
+        Ok(TICK * ticks?)
+    }
+
+    /// The largest resident memory so far, in MiB.
+    ///
+    /// # Errors
+    /// The server has ended.
+    pub fn peak_memory(&self) -> Result<u64, Error> {
+        let status = self.read("status")?;
+        let mut words = status
+            .split_whitespace()
+            .skip_while(|word| *word != "VmHWM:");
+        Ok(words.nth(1).ok_or("the server has ended")?.parse::<u64>()? / 1024)
+    }
+
+    fn read(&self, file: &str) -> Result<String, Error> {
+        let id = self.process.id().ok_or("the server has ended")?;
+        Ok(fs::read_to_string(format!("/proc/{id}/{file}"))?)
+    }
+}

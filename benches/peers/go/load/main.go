@@ -1,0 +1,87 @@
+// go-control-plane with its default settings, for the measurements in benches/load. The commands are described in
+// benches/load/src/server.rs.
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"log"
+	"net"
+	"os"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	"github.com/envoyproxy/go-control-plane/pkg/cache/types"
+	"github.com/envoyproxy/go-control-plane/pkg/cache/v3"
+	"github.com/envoyproxy/go-control-plane/pkg/server/v3"
+	"google.golang.org/grpc"
+)
+
+func main() {
+	listener, err := net.Listen("tcp", os.Args[1])
+	if err != nil {
+		log.Fatal(err)
+	}
+	p := &plane{cache: cache.NewSnapshotCache(true, byCluster{}, nil)}
+	transport := grpc.NewServer()
+	discovery.RegisterAggregatedDiscoveryServiceServer(transport, server.NewServer(context.Background(), p.cache, nil))
+	go func() { log.Fatal(transport.Serve(listener)) }()
+	fmt.Println(listener.Addr())
+
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		var command string
+		var first, second int
+		// Only `load` has a second number.
+		_, _ = fmt.Sscan(lines.Text(), &command, &first, &second)
+		switch command {
+		case "load":
+			p.load(first, second)
+		case "cluster":
+			go p.change(first)
+		case "bystander":
+			p.publish("bystander", first, []types.Resource{makeCluster(0, first)})
+		default:
+			log.Fatal("unknown command: ", command)
+		}
+	}
+}
+
+// byCluster puts nodes into the group of their cluster.
+type byCluster struct{}
+
+func (byCluster) ID(node *core.Node) string { return node.GetCluster() }
+
+type plane struct {
+	cache cache.SnapshotCache
+	// The clusters of each group.
+	groups [][]types.Resource
+}
+
+func (p *plane) load(groups, size int) {
+	p.groups = make([][]types.Resource, groups)
+	for g := range groups {
+		for i := range size {
+			p.groups[g] = append(p.groups[g], makeCluster(i, 0))
+		}
+		p.publish(fmt.Sprint("g", g), 0, p.groups[g])
+	}
+	fmt.Println("ok")
+}
+
+func (p *plane) change(revision int) {
+	for g, clusters := range p.groups {
+		at := revision * 7919 % len(clusters)
+		clusters[at] = makeCluster(at, revision)
+		p.publish(fmt.Sprint("g", g), revision, clusters)
+	}
+	fmt.Println("ok")
+}
+
+func (p *plane) publish(group string, revision int, clusters []types.Resource) {
+	var snapshot cache.Snapshot
+	snapshot.Resources[types.Cluster] = cache.NewResources(fmt.Sprint(revision), clusters)
+	if err := p.cache.SetSnapshot(context.Background(), group, &snapshot); err != nil {
+		log.Fatal(err)
+	}
+}
