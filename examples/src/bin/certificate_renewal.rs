@@ -10,7 +10,6 @@
 
 use std::error::Error;
 use std::fs;
-use std::future::pending;
 use std::path::Path;
 use std::time::Duration;
 
@@ -52,7 +51,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let server = format!("https://{}", incoming.local_addr()?);
     let serve = plane.serve(incoming).with_tls(tls.clone());
-    tokio::spawn(serve.until(pending::<()>()));
+    tokio::spawn(serve.until(shutdown_signal()));
 
     let client_tls = ClientTlsConfig::new()
         .domain_name("localhost")

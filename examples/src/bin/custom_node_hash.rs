@@ -9,7 +9,6 @@
 //! the server denies it with an error that names the missing field.
 
 use std::error::Error;
-use std::future::pending;
 use std::net::SocketAddr;
 
 use portolan::core::NodeHash;
@@ -56,7 +55,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(plane.serve(incoming).until(pending::<()>()));
+    tokio::spawn(plane.serve(incoming).until(shutdown_signal()));
 
     for node in [
         node("n1", "", "eu", Some("ingress")),

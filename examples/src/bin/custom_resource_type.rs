@@ -8,7 +8,6 @@
 //! flags, then the one that changed, then the name of the one that was removed.
 
 use std::error::Error;
-use std::future::pending;
 use std::net::SocketAddr;
 
 use portolan::core::node_hash::Constant;
@@ -58,7 +57,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(plane.serve(incoming).until(pending::<()>()));
+    tokio::spawn(plane.serve(incoming).until(shutdown_signal()));
 
     follow(address, &plane).await
 }

@@ -10,7 +10,6 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::future::pending;
 use std::net::SocketAddr;
 
 use portolan::core::well_known::CLUSTER;
@@ -76,7 +75,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(plane.serve(incoming).until(pending::<()>()));
+    tokio::spawn(plane.serve(incoming).until(shutdown_signal()));
     let mut client = DemoClient::connect(address, node("proxy-1")).await?;
     client.subscribe(&CLUSTER, &["*"]).await;
 

@@ -8,7 +8,6 @@
 //! as gRPC clients do. Each receives only its own endpoints, and a batch of changes is one response.
 
 use std::error::Error;
-use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -33,7 +32,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let xds = XdsServer::builder(Arc::new(reader)).build();
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(xds.serve(incoming).until(pending::<()>()));
+    tokio::spawn(xds.serve(incoming).until(shutdown_signal()));
     let mut cart = Proxy::connect(address, "cart", &["blue-7", "green-7"]).await?;
     let mut search = Proxy::connect(address, "search", &["blue-42"]).await?;
 

@@ -10,7 +10,6 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -78,7 +77,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let server = incoming.local_addr()?;
     let serve = plane.serve(incoming).with_routes(routes);
-    tokio::spawn(serve.until(pending::<()>()));
+    tokio::spawn(serve.until(shutdown_signal()));
     tokio::select! {
         () = balance(&plane, &loads, weights.into()) => Ok(()),
         result = be_a_client(server) => result,

@@ -9,7 +9,6 @@
 //! third has no certificate, so the server closes its connection.
 
 use std::error::Error;
-use std::future::pending;
 use std::time::Duration;
 
 use portolan::core::StreamError;
@@ -63,7 +62,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let server = format!("https://{}", incoming.local_addr()?);
     let serve = plane.serve(incoming).with_transport(transport);
-    tokio::spawn(serve.until(pending::<()>()));
+    tokio::spawn(serve.until(shutdown_signal()));
 
     for identity in [Some("edge-1"), Some("edge-2"), None] {
         let mut tls = ClientTlsConfig::new()

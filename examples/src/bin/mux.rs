@@ -10,7 +10,6 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
@@ -47,7 +46,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let xds = XdsServer::builder(Arc::new(mux.build())).build();
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(xds.serve(incoming).until(pending::<()>()));
+    tokio::spawn(xds.serve(incoming).until(shutdown_signal()));
 
     let _ = endpoints.replace_all((0..CLUSTERS).map(|number| assignment(number, 8080)))?;
     // Endpoints are served once all of their sources have published, so publish an empty set of overrides.

@@ -11,7 +11,6 @@
 //! exist, so that their requests fail immediately.
 
 use std::error::Error;
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,7 +74,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let xds = XdsServer::builder(Arc::new(reader)).build();
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(xds.serve(incoming).until(pending::<()>()));
+    tokio::spawn(xds.serve(incoming).until(shutdown_signal()));
     let proxy = Node {
         cluster: "eu".to_owned(),
         ..node("proxy-1")

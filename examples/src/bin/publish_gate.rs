@@ -12,7 +12,6 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::future::pending;
 use std::net::SocketAddr;
 
 use portolan::consistency::{Checks, Finding, FindingKind, Policy, Report};
@@ -64,7 +63,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .start();
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(plane.serve(incoming).until(pending::<()>()));
+    tokio::spawn(plane.serve(incoming).until(shutdown_signal()));
 
     let mut eu = Region {
         services: [

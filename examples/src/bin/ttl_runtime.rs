@@ -72,6 +72,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
     let (stop, stopped) = oneshot::channel::<()>();
+    let stopped = async {
+        tokio::select! {
+            _ = stopped => {}
+            () = shutdown_signal() => {}
+        }
+    };
     let serving = tokio::spawn(plane.serve(incoming).until(stopped));
 
     let incident = |limit| Limits {

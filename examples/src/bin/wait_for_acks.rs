@@ -8,7 +8,6 @@
 //! answer. A wait for the first two ends when both have answered. A wait for all three ends with its timeout.
 
 use std::error::Error;
-use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -41,7 +40,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(plane.serve(incoming).until(pending::<()>()));
+    tokio::spawn(plane.serve(incoming).until(shutdown_signal()));
     for id in ["accepting", "rejecting", "silent"] {
         let proxy = with_first_configuration(address, id).await?;
         tokio::spawn(answer_as(id, proxy));

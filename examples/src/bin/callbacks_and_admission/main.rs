@@ -12,7 +12,6 @@ mod observers;
 
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::future::pending;
 use std::sync::Arc;
 
 use portolan::core::StreamError;
@@ -64,7 +63,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     plane.publish(vec!["cart"]).await?;
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(plane.serve(incoming).until(pending::<()>()));
+    tokio::spawn(plane.serve(incoming).until(shutdown_signal()));
 
     let mut stranger = DemoClient::connect(address, node("edge-2")).await?;
     stranger.subscribe(&CLUSTER, &["*"]).await;

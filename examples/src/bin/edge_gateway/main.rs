@@ -13,7 +13,6 @@ mod services;
 mod translate;
 
 use std::error::Error;
-use std::future::pending;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -76,7 +75,7 @@ async fn run(args: Args) -> Result<(), Box<dyn Error>> {
     };
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
-    tokio::spawn(plane.serve(incoming).until(pending::<()>()));
+    tokio::spawn(plane.serve(incoming).until(shutdown_signal()));
     for zone in ZONES {
         plane.publisher().serve_group(&Locality::new("", zone, ""));
     }
