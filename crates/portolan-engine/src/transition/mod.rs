@@ -14,6 +14,7 @@ mod delayed_removals;
 mod delayed_updates;
 mod draining;
 mod empty_clusters;
+mod other_replica;
 mod plan;
 mod planner;
 mod resume;

@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 
 use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit};
 
-use super::context::Context;
+use super::context::{Context, is_cluster};
+use super::other_replica::with_delayed_removals;
 use super::{Claim, ClientState, History};
 use crate::response::version;
 
@@ -46,6 +47,10 @@ pub(super) fn reconstruct(
         (Claim::Nothing | Claim::Versions, _) => had.add_claimed(&earlier),
         (Claim::Version(text), true) => had.add_subscribed(&of_version(text).unwrap_or_default()),
         (Claim::Unknown, true) => had.add_subscribed(&ResourceSet::empty()),
+        (Claim::Version(text), false) if is_cluster(client.resource_type()) => {
+            return of_version(text)
+                .or_else(|| with_delayed_removals(known(), version::of_set(text)));
+        }
         (Claim::Version(text), false) => return of_version(text),
         (Claim::Unknown, false) => return None,
     }

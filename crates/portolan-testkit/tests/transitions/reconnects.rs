@@ -146,6 +146,28 @@ fn b30_a_transition_continues_after_a_reconnect() {
     }
 }
 
+/// The second replica has the same publications, but no stream that built the client's set of clusters.
+#[test]
+fn a_transition_continues_on_another_replica() {
+    for kind in EnvoyMux::ALL {
+        let (first, mut pair) = serving(kind, routed_to("a"));
+        for cluster in ["b", "c"] {
+            publish(&first, routed_to(cluster));
+            pair.drive();
+        }
+        let second = TestSource::new();
+        for cluster in ["a", "b", "c", "d"] {
+            publish(&second, routed_to(cluster));
+        }
+        pair.connect_to(&second);
+        pair.advance(Duration::from_millis(100));
+        assert_eq!(clusters(&pair), ["a", "b", "c", "d"], "{kind:?}");
+        pair.advance(secs(20));
+        assert_eq!(clusters(&pair), ["d"], "{kind:?}");
+        expect_no_faults(&pair);
+    }
+}
+
 /// If a cluster is warming, Envoy requests endpoints first after a reconnect, and clusters last.
 #[test]
 fn b28_routes_wait_after_a_reconnect_until_envoy_has_requested_clusters() {
