@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use dashmap::DashMap;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::handshake::{Handshake, Handshakes, Layers};
@@ -21,6 +22,8 @@ pub struct Connections(Arc<Shared>);
 struct Shared {
     open: watch::Sender<usize>,
     closed: watch::Sender<bool>,
+    /// Closes the connection from an address.
+    peers: DashMap<SocketAddr, Arc<Notify>>,
     handshakes: Arc<Handshakes>,
 }
 
@@ -29,6 +32,7 @@ impl Connections {
         Self(Arc::new(Shared {
             open: watch::Sender::new(0),
             closed: watch::Sender::new(false),
+            peers: DashMap::new(),
             handshakes: Arc::default(),
         }))
     }
@@ -45,6 +49,14 @@ impl Connections {
         self.0.closed.send_replace(true);
     }
 
+    /// Closes the connection from this address and port, if there is one. Its calls end without a status. Unlike after the
+    /// end of a stream, the client can then reach another replica behind a load balancer.
+    pub fn close_peer(&self, peer: SocketAddr) {
+        if let Some((_, close)) = self.0.peers.remove(&peer) {
+            close.notify_one();
+        }
+    }
+
     /// Admits a connection. If there are `max`, it replaces one with an unfinished handshake, or is closed if there
     /// is none.
     pub(super) fn admit(
@@ -59,12 +71,15 @@ impl Connections {
             return None;
         }
         shared.open.send_modify(|open| *open += 1);
-        let peer = stream.peer_addr().ok();
+        let (peer, close) = (stream.peer_addr().ok(), Arc::default());
+        if let Some(peer) = peer {
+            shared.peers.insert(peer, Arc::clone(&close));
+        }
         Some(Connection {
             stream,
-            closed: self.closed(),
+            closed: self.closed(close),
             handshake: Some(shared.handshakes.start(peer, handshake_timeout, layers)),
-            _open: Open(self.clone()),
+            _open: Open(self.clone(), peer),
         })
     }
 
@@ -72,10 +87,16 @@ impl Connections {
         &self.0.handshakes
     }
 
-    fn closed(&self) -> Closed {
+    fn closed(&self, close: Arc<Notify>) -> Closed {
         let mut closed = self.0.closed.subscribe();
-        // This cannot fail, because the connection contains the sender.
-        Box::pin(async move { drop(closed.wait_for(|closed| *closed).await) })
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                // This cannot fail, because the connection contains the sender.
+                _ = closed.wait_for(|closed| *closed) => {}
+                () = close.notified() => {}
+            }
+        })
     }
 }
 
@@ -83,10 +104,13 @@ type Closed = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Counts a connection until it is dropped.
 #[derive(Debug)]
-struct Open(Connections);
+struct Open(Connections, Option<SocketAddr>);
 
 impl Drop for Open {
     fn drop(&mut self) {
+        if let Some(peer) = &self.1 {
+            self.0.0.peers.remove(peer);
+        }
         self.0.0.open.send_modify(|open| *open -= 1);
     }
 }
@@ -112,6 +136,8 @@ impl Connection {
     /// Returns the TCP stream, unless the connection was closed. Closing it wakes the waiting task.
     fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         if *self._open.0.0.closed.borrow() || self.closed.as_mut().poll(cx).is_ready() {
+            // A completed future must not be polled again.
+            self.closed = Box::pin(std::future::ready(()));
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         if let Some(handshake) = &mut self.handshake

@@ -221,6 +221,24 @@ async fn an_unfinished_handshake_closes_the_connection() {
 }
 
 #[tokio::test]
+async fn closing_a_peer_does_not_affect_other_connections() {
+    let mut incoming = incoming();
+    let address = incoming.local_addr().unwrap();
+    let first = TcpStream::connect(address).await.unwrap();
+    let mut closed = incoming.accept().await;
+    let _second = TcpStream::connect(address).await.unwrap();
+    let mut open = incoming.accept().await;
+    incoming
+        .connections()
+        .close_peer(first.local_addr().unwrap());
+    for _ in 0..2 {
+        let error = closed.write_u8(0).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::ConnectionAborted);
+    }
+    open.write_u8(0).await.unwrap();
+}
+
+#[tokio::test]
 async fn closing_a_connection_wakes_its_waiting_tasks() {
     let mut incoming = incoming();
     let connections = incoming.connections();
