@@ -31,3 +31,8 @@ groups:
     labels: { severity: warning }
     annotations:
       summary: "Clients open {{ $value }} streams within ten minutes, which is more than twice the number of open ones"
+  - alert: PortolanSourceLags
+    expr: portolan_source_lag_seconds > 60
+    labels: { severity: warning }
+    annotations:
+      summary: "The model from {{ $labels.source }} was last confirmed {{ $value | humanizeDuration }} ago"

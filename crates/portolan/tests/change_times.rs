@@ -1,18 +1,19 @@
-//! The time from a change of the model to the ACK, as a metric.
+//! The time from a change of the model to the ACK, and the lag of a source, as metrics.
 
 #![cfg(feature = "metrics")]
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
-use portolan::translator::WaitScope;
+use portolan::translator::{BoxError, Feed, ModelSource, WaitScope};
 use portolan::types::envoy::config::core::v3::Node;
 use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
 use portolan::types::envoy::service::discovery::v3::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
 use tokio::sync::mpsc;
-use tokio::time::{advance, timeout};
+use tokio::time::{advance, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 fn translate(
@@ -87,4 +88,26 @@ async fn a_change_is_measured_until_its_ack_and_a_reconnect_is_not() {
     let name = "portolan_change_to_settled_seconds";
     assert_eq!(value(&format!("{name}_count{{outcome=\"accepted\"}}")), 2.0);
     assert!(value(&format!("{name}_sum{{outcome=\"accepted\"}}")) >= 14.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lag_of_a_source_that_hangs_is_recorded() {
+    struct Hangs;
+
+    impl ModelSource for Hangs {
+        type Model = Vec<&'static str>;
+
+        async fn watch(&mut self, _: &mut Feed<Self::Model>) -> Result<Infallible, BoxError> {
+            std::future::pending().await
+        }
+    }
+
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    let plane = ControlPlane::builder(NodeId::default(), translate).start();
+    let _follower = plane.publisher().follow("hangs", Hangs);
+    sleep(Duration::from_millis(90_500)).await;
+    let metrics = recorder.handle().render();
+    let expected = "portolan_source_lag_seconds{source=\"hangs\"} 90\n";
+    assert!(metrics.contains(expected), "{metrics}");
 }

@@ -1,0 +1,107 @@
+use std::error::Error;
+use std::sync::Arc;
+use std::{fmt, iter};
+
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+
+use super::{SourceState, SourceStatus};
+use crate::BoxError;
+
+/// Receives the models of a [`ModelSource`](crate::ModelSource).
+pub struct Feed<M> {
+    reporter: Reporter,
+    sink: Box<dyn FnMut(M) + Send>,
+    /// The result of the last update, which applies again if the source is unchanged after an outage.
+    content: SourceState,
+}
+
+impl<M: Send + 'static> Feed<M> {
+    pub(super) fn new(reporter: Reporter, sink: impl FnMut(M) + Send + 'static) -> Self {
+        Self {
+            reporter,
+            sink: Box::new(sink),
+            content: SourceState::Loading,
+        }
+    }
+
+    /// Builds a model on Tokio's blocking pool and publishes it. If `build` fails or panics, the source is
+    /// [invalid](SourceState::Invalid) until the next update, and the previous model remains.
+    pub async fn update<E: Into<BoxError>>(
+        &mut self,
+        build: impl FnOnce() -> Result<M, E> + Send + 'static,
+    ) {
+        let built = spawn_blocking(|| build().map_err(Into::into)).await;
+        self.content = match built.unwrap_or_else(|panic| Err(panic.into())) {
+            Ok(model) => {
+                (self.sink)(model);
+                SourceState::Current
+            }
+            Err(error) => SourceState::Invalid(with_causes(&*error)),
+        };
+        self.confirm();
+    }
+
+    /// Records that the source is reachable and has not changed since the last update.
+    pub fn confirm(&self) {
+        self.reporter.set(self.content.clone());
+    }
+}
+
+impl<M> fmt::Debug for Feed<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Feed")
+            .field("source", &self.reporter.name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Updates the status of a source, and logs its changes.
+#[derive(Clone, Debug)]
+pub(super) struct Reporter {
+    pub(super) name: Arc<str>,
+    pub(super) status: watch::Sender<SourceStatus>,
+}
+
+impl Reporter {
+    pub(super) fn unavailable(&self, error: &(dyn Error + 'static)) {
+        self.set(SourceState::Unavailable(with_causes(error)));
+    }
+
+    fn set(&self, state: SourceState) {
+        let mut status = self.status.borrow().clone();
+        let (source, lag) = (&*self.name, status.lag());
+        match (&status.state, &state) {
+            (before, after) if before == after => {}
+            // Each attempt can have another error, for example from another server.
+            (SourceState::Unavailable(_), SourceState::Unavailable(_))
+            | (_, SourceState::Loading) => {}
+            (_, SourceState::Current) => tracing::info!(source, ?lag, "source is current"),
+            (_, SourceState::Invalid(error)) => {
+                tracing::warn!(source, "source is invalid: {error}");
+            }
+            (_, SourceState::Unavailable(error)) => {
+                tracing::warn!(source, "source is unavailable: {error}");
+            }
+        }
+        if state == SourceState::Current {
+            status.has_model = true;
+            status.confirmed = Instant::now();
+        }
+        status.state = state;
+        self.status.send_replace(status);
+    }
+}
+
+/// The message of an error, with the causes that it does not contain already.
+fn with_causes(error: &(dyn Error + 'static)) -> Arc<str> {
+    let mut text = error.to_string();
+    for cause in iter::successors(error.source(), |&cause| cause.source()) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text.into()
+}

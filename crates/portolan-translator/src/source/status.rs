@@ -1,0 +1,61 @@
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Whether the served model is that of its [source](crate::ModelSource).
+#[derive(Clone, Debug)]
+pub struct SourceStatus {
+    pub(super) state: SourceState,
+    pub(super) has_model: bool,
+    /// When the served model was last known to be current. Without a model: the start.
+    pub(super) confirmed: Instant,
+}
+
+/// The last result of a [source](crate::ModelSource). After an error, the control plane serves the last valid model.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SourceState {
+    /// The first attempt to read the source has no result yet.
+    Loading,
+    /// The source is reachable, and its content is valid.
+    Current,
+    /// The source is reachable, but its content has this error.
+    Invalid(Arc<str>),
+    /// The source cannot be read because of this error.
+    Unavailable(Arc<str>),
+}
+
+impl SourceStatus {
+    /// The last result.
+    #[must_use]
+    pub fn state(&self) -> &SourceState {
+        &self.state
+    }
+
+    /// Whether the source has ever had a valid model.
+    #[must_use]
+    pub fn has_model(&self) -> bool {
+        self.has_model
+    }
+
+    /// The time since the source last confirmed the model, or since the start if there is no model. Changes within this
+    /// time can be missing. The lag grows while the source is unavailable, invalid or silent.
+    #[must_use]
+    pub fn lag(&self) -> Duration {
+        self.confirmed.elapsed()
+    }
+}
+
+impl fmt::Display for SourceStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lag = self.lag().as_secs();
+        match &self.state {
+            SourceState::Loading => write!(f, "loading for {lag} s"),
+            SourceState::Current => write!(f, "current, lag {lag} s"),
+            SourceState::Invalid(error) => write!(f, "invalid, lag {lag} s: {error}"),
+            SourceState::Unavailable(error) => write!(f, "unavailable, lag {lag} s: {error}"),
+        }
+    }
+}
