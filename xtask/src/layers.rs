@@ -35,6 +35,16 @@ const LAYERS: &[(&str, &[&str])] = &[
         "portolan-rest",
         &["portolan-files", "portolan-server", "portolan-types"],
     ),
+    ("portolan-directory", &["portolan-translator"]),
+    (
+        "portolan-replicas",
+        &[
+            "portolan-core",
+            "portolan-resources",
+            "portolan-server",
+            "portolan-types",
+        ],
+    ),
     (
         "portolan-translator",
         &["portolan-consistency", "portolan-core"],
