@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use portolan::resources::build::{self, setters::*};
 use portolan_files::{GrpcBootstrap, GrpcServer, to_yaml};
+use portolan_replicas::{Replica, bootstrap_cluster, rank};
 
 use crate::print::say;
 
@@ -20,6 +21,10 @@ pub(crate) struct Args {
     /// The port of the control plane.
     #[arg(long, default_value_t = 18000)]
     port: u16,
+    /// A replica of the control plane; repeat it for each one. The client prefers the replica that owns its --cluster,
+    /// and fails over to the others. With --ca, Envoy expects --host in the certificate of each replica.
+    #[arg(long, value_name = "HOST:PORT[=WEIGHT]", value_parser = replica, conflicts_with = "port")]
+    replica: Vec<Replica>,
     /// The id of the client, unique in the fleet.
     #[arg(long)]
     id: String,
@@ -65,6 +70,9 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
     let mut server = match args.host.parse() {
+        _ if !args.replica.is_empty() => {
+            bootstrap_cluster("control_plane", &args.replica, &args.cluster)
+        }
         Ok(ip) => build::static_cluster("control_plane", [SocketAddr::new(ip, args.port)]),
         Err(_) => build::strict_dns_cluster("control_plane", &args.host, args.port),
     };
@@ -86,13 +94,36 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
 }
 
 fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
-    let mut server = GrpcServer::new(format!("{}:{}", args.host, args.port));
-    if let Some(ca) = args.ca {
-        server = server.with_ca_file(ca);
-    }
-    if let Some((certificate, key)) = args.cert.zip(args.key) {
-        server = server.with_client_certificate_files(certificate, key);
-    }
-    let node = build::node(args.id, args.cluster);
-    Ok(GrpcBootstrap::new(node, server).to_json()?)
+    let server = |replica: &Replica| {
+        let mut server = GrpcServer::new(replica.authority());
+        if let Some(ca) = &args.ca {
+            server = server.with_ca_file(ca);
+        }
+        match args.cert.as_ref().zip(args.key.as_ref()) {
+            Some((certificate, key)) => server.with_client_certificate_files(certificate, key),
+            None => server,
+        }
+    };
+    let single = Replica::new(&args.host, args.port);
+    let mut ranked = rank(&args.replica, &args.cluster).into_iter();
+    let first = server(ranked.next().unwrap_or(&single));
+    let bootstrap = GrpcBootstrap::new(build::node(&args.id, &args.cluster), first);
+    let bootstrap = ranked
+        .map(server)
+        .fold(bootstrap, GrpcBootstrap::with_fallback);
+    Ok(bootstrap.to_json()?)
+}
+
+/// Parses `HOST:PORT` or `HOST:PORT=WEIGHT`.
+fn replica(text: &str) -> Result<Replica, &'static str> {
+    let (authority, weight) = text.split_once('=').unwrap_or((text, "1"));
+    let parts = authority
+        .rsplit_once(':')
+        .filter(|(host, _)| !host.is_empty());
+    let (host, port) = parts.ok_or("expected HOST:PORT")?;
+    let port = port.parse().map_err(|_| "the port is not valid")?;
+    let weight = weight
+        .parse()
+        .map_err(|_| "the weight must be 1 to 65535")?;
+    Ok(Replica::new(host.trim_matches(['[', ']']), port).with_weight(weight))
 }

@@ -1,6 +1,6 @@
 //! The options for reading files, and the errors of files that cannot be read.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use portolan::core::{ResourceTypes, TypeUrl};
 use portolan_files::{Content, ReadError, Reader};
@@ -44,15 +44,14 @@ impl FileOptions {
     }
 }
 
-/// Reads all files, or returns the errors of all files that cannot be read.
-pub(crate) fn read<P: AsRef<Path>>(
-    reader: &Reader,
-    files: impl IntoIterator<Item = P>,
+/// Returns the content of all files, or the errors of all files that cannot be read.
+pub(crate) fn collect(
+    files: impl Iterator<Item = Result<Content, ReadError>>,
 ) -> Result<Vec<Content>, Vec<String>> {
     let mut contents = Vec::new();
     let mut errors = Vec::new();
     for file in files {
-        match reader.read_file(file) {
+        match file {
             Ok(content) => contents.push(content),
             Err(ReadError::Invalid(problems)) => {
                 errors.extend(problems.iter().map(ToString::to_string))

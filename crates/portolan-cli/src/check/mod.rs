@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use portolan::consistency::Severity;
-use portolan_files::{Content, merge};
+use portolan_files::{Content, Reader, merge};
 
 use crate::files::{self, FileOptions};
 use crate::findings;
@@ -37,7 +37,9 @@ const UNREADABLE: u8 = 2;
 
 pub(crate) fn run(args: Args) -> ExitCode {
     let reader = args.options.reader().map_err(|error| vec![error]);
-    let contents = match reader.and_then(|reader| files::read(&reader, &args.files)) {
+    let read =
+        |reader: Reader| files::collect(args.files.iter().map(|file| reader.read_file(file)));
+    let contents = match reader.and_then(read) {
         Ok(contents) => contents,
         Err(errors) => {
             errors.iter().for_each(|error| eprintln!("{error}"));

@@ -6,21 +6,17 @@ use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use portolan::core::{Node, NodeHash, Peer, StreamError};
 use portolan::prelude::*;
 use portolan::server::transport::TlsFiles;
+use portolan::translator::{Change, Follower, SourceState};
+use portolan_directory::{DirectorySource, Files};
 use tokio::net::TcpListener;
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 
-use self::directory::{Directory, Errors, Listing, Resources};
+use self::directory::{Directory, Resources};
 use crate::files::FileOptions;
 use crate::print::say;
-
-/// How often the directory is listed.
-const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Serves the resources in a directory to Envoy proxies and gRPC clients, and follows changes of its files.
 ///
@@ -51,6 +47,12 @@ pub(crate) struct Args {
     /// Require client certificates of the authorities in this file.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     client_ca: Option<PathBuf>,
+    /// Also serve the REST variant of the protocol, and accept HTTP/1.1.
+    #[arg(long)]
+    rest: bool,
+    /// Also publish changes that delete the last listener or cluster, or most resources of a type.
+    #[arg(long)]
+    allow_mass_deletion: bool,
     #[command(flatten)]
     options: FileOptions,
 }
@@ -109,94 +111,70 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         .load()
     });
     let tls = tls.transpose()?;
-    let listed = directory.list();
-    let read = listed.and_then(|listing| Ok((read(&directory, &listing)?, listing)));
-    let (resources, listing) = read.map_err(|errors| {
-        errors.iter().for_each(|error| eprintln!("{error}"));
-        format!("cannot serve {}", directory.path.display())
-    })?;
+    let plane = ControlPlane::builder(args.group_by, Resources::translate).start();
+    let change = match args.allow_mass_deletion {
+        true => Change::config().allow_mass_deletion(),
+        false => Change::config(),
+    };
+    let _follower = follow(directory, &plane, change).await?;
 
     let incoming = Incoming::bind(args.listen)?;
     let address = incoming.local_addr()?;
-    let plane = ControlPlane::builder(args.group_by, Resources::translate).start();
-    plane.publish(resources).await?;
     say(format_args!("serving xDS on {address}"));
 
     if let Some(port) = args.admin {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+        let listener = listener.map_err(|error| format!("--admin {port}: {error}"))?;
         say(format_args!(
             "the fleet is at http://{}",
             listener.local_addr()?
         ));
         tokio::spawn(plane.admin().serve(listener));
     }
-    let mut serve = plane.serve(incoming);
+    let xds = plane.xds();
+    let mut routes = xds.routes().add_service(xds.health()).into_axum_router();
+    if args.rest {
+        routes = routes.merge(portolan_rest::routes(xds));
+    }
+    let mut serve = plane
+        .serve(incoming)
+        .with_transport(xds.transport().accept_http1(args.rest))
+        .with_routes(routes.into());
     if let Some(tls) = tls {
         serve = serve.with_tls(tls);
     }
-    let served = serve.until(shutdown_signal());
-    tokio::select! {
-        served = served => served?,
-        () = follow(&directory, listing, &plane) => {}
-    }
-    Ok(())
+    Ok(serve.until(shutdown_signal()).await?)
 }
 
-/// Publishes each valid change of the directory.
+/// Publishes the directory and each valid change. Fails if the directory is not valid at the start.
 async fn follow(
-    directory: &Directory,
-    mut last_read: Listing,
+    directory: Directory,
     plane: &ControlPlane<Resources, String>,
-) {
-    let mut reported = Errors::new();
-    let mut last = Ok(last_read.clone());
-    loop {
-        sleep(INTERVAL).await;
-        // An editor or a copy may still be writing: wait until two listings are equal.
-        let listing = list(directory).await;
-        let is_settled = listing == last;
-        last = listing;
-        let result = match &last {
-            _ if !is_settled => continue,
-            Ok(listing) if *listing == last_read => continue,
-            Ok(listing) => {
-                last_read = listing.clone();
-                read_blocking(directory, listing).await
-            }
-            Err(errors) => Err(errors.clone()),
-        };
-        match result {
-            Ok(resources) => {
-                reported.clear();
-                if let Err(error) = plane.publish(resources).await {
-                    eprintln!("error: {error}");
-                }
-            }
-            Err(errors) if errors != reported => {
-                errors.iter().for_each(|error| eprintln!("{error}"));
-                eprintln!("clients keep the previous resources");
-                reported = errors;
-            }
-            Err(_) => {}
+    change: Change<String>,
+) -> Result<Follower, String> {
+    let path = directory.path.clone();
+    let source = DirectorySource::new(&path, ["json", "yaml", "yml"], move |files| {
+        read(&directory, files)
+    });
+    let publisher = plane.publisher().clone();
+    let follower = Follower::spawn("directory", source, move |resources| {
+        if let Err(error) = publisher.update_with(resources, change.clone()) {
+            eprintln!("error: {error}");
         }
+    });
+    let first = follower.wait_for(|status| *status.state() != SourceState::Loading);
+    match first.await.has_model() {
+        true => Ok(follower),
+        false => Err(format!("cannot serve {}", path.display())),
     }
 }
 
-async fn list(directory: &Directory) -> Result<Listing, Errors> {
-    let directory = directory.clone();
-    let listed = spawn_blocking(move || directory.list()).await;
-    listed.unwrap_or_else(|error| Err(vec![error.to_string()]))
-}
-
-async fn read_blocking(directory: &Directory, listing: &Listing) -> Result<Resources, Errors> {
-    let (directory, listing) = (directory.clone(), listing.clone());
-    let read = spawn_blocking(move || read(&directory, &listing)).await;
-    read.unwrap_or_else(|error| Err(vec![error.to_string()]))
-}
-
-/// Reads the files, and prints their warnings and the number of resources.
-fn read(directory: &Directory, listing: &Listing) -> Result<Resources, Errors> {
-    let (resources, warnings) = directory.read(listing)?;
+/// Parses the files, and prints their errors, their warnings and the number of resources.
+fn read(directory: &Directory, files: &Files) -> Result<Resources, &'static str> {
+    let (resources, warnings) = directory.read(files).map_err(|errors| {
+        errors.iter().for_each(|error| eprintln!("{error}"));
+        "the files have errors, so clients keep the previous resources"
+    })?;
     warnings
         .iter()
         .for_each(|warning| eprintln!("{}", warning.text));

@@ -17,7 +17,11 @@ fn bootstrap(options: &[&str]) -> String {
 #[test]
 fn the_bootstrap_of_envoy_has_a_valid_cluster_for_the_control_plane() {
     let tls = ["--host", "xds.example", "--ca", "ca.crt", "--sotw"];
-    for options in [&[][..], &tls] {
+    for options in [
+        &[][..],
+        &tls,
+        &["--replica", "a:1", "--replica", "[::1]:2=3"],
+    ] {
         let directory = tempfile::TempDir::new().unwrap();
         let file = directory.path().join("envoy.yaml");
         let text = bootstrap(options);
@@ -39,4 +43,12 @@ fn the_bootstrap_of_grpc_has_the_address_of_the_server() {
         text.contains(r#""server_uri": "xds.example:443""#),
         "{text}"
     );
+}
+
+#[test]
+fn bootstraps_list_the_owner_of_the_group_first() {
+    for client in ["--sotw", "--grpc"] {
+        let text = bootstrap(&[client, "--replica", "small:1", "--replica", "large:1=60000"]);
+        assert!(text.find("large").unwrap() < text.find("small").unwrap());
+    }
 }

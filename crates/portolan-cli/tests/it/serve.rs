@@ -1,7 +1,8 @@
 //! `portolan serve` with a client that subscribes to all clusters.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -31,8 +32,13 @@ struct Server {
 
 impl Server {
     fn start(directory: &Path) -> Self {
+        Self::start_with(directory, &[])
+    }
+
+    fn start_with(directory: &Path, options: &[&str]) -> Self {
         let mut process = Command::new(env!("CARGO_BIN_EXE_portolan"))
             .args(["serve", "--listen", "127.0.0.1:0"])
+            .args(options)
             .arg(directory)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -173,6 +179,7 @@ async fn after_an_invalid_change_clients_keep_the_previous_resources() {
 fn an_invalid_directory_is_an_error_at_the_start() {
     let directory = TempDir::new().unwrap();
     fs::create_dir_all(directory.path().join("edge/nested")).unwrap();
+    write(directory.path(), "edge/nested/all.yaml", &["web"]);
     let output = Command::new(env!("CARGO_BIN_EXE_portolan"))
         .arg("serve")
         .arg(directory.path())
@@ -184,4 +191,37 @@ fn an_invalid_directory_is_an_error_at_the_start() {
         error.contains("edge/nested: a folder cannot contain other folders\n"),
         "{error}"
     );
+}
+
+#[tokio::test]
+async fn deleting_the_last_cluster_needs_an_option() {
+    let directory = TempDir::new().unwrap();
+    write(directory.path(), "all.yaml", &["web"]);
+    let guarded = Server::start(directory.path());
+    let allowed = Server::start_with(directory.path(), &["--allow-mass-deletion"]);
+    let mut keeps = Client::connect(&guarded, "").await;
+    let mut deletes = Client::connect(&allowed, "").await;
+    assert_eq!(keeps.next().await, deletes.next().await);
+
+    fs::remove_file(directory.path().join("all.yaml")).unwrap();
+    guarded.expect("keeps its last known good snapshot");
+    let response = timeout(TOO_LONG, deletes.responses.message())
+        .await
+        .unwrap();
+    assert_eq!(response.unwrap().unwrap().removed_resources, ["web"]);
+}
+
+#[test]
+fn the_example_directory_is_served_with_rest() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/resources");
+    let server = Server::start_with(&directory, &["--rest"]);
+    let mut connection = TcpStream::connect(&server.address).unwrap();
+    connection.set_read_timeout(Some(TOO_LONG)).unwrap();
+    let head = "POST /v3/discovery:listeners HTTP/1.1\r\nhost: xds\r\nconnection: close";
+    let body = r#"{"node": {"id": "proxy"}}"#;
+    let len = body.len();
+    write!(connection, "{head}\r\ncontent-length: {len}\r\n\r\n{body}").unwrap();
+    let mut response = String::new();
+    connection.read_to_string(&mut response).unwrap();
+    assert!(response.contains(r#""name":"ingress""#), "{response}");
 }
