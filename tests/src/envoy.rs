@@ -8,6 +8,7 @@ use portolan::resources::build::{self, BootstrapExt};
 use portolan::types::envoy::config::bootstrap::v3 as wire;
 use portolan::types::envoy::config::bootstrap::v3::RuntimeLayer;
 use portolan::types::envoy::config::bootstrap::v3::runtime_layer::{LayerSpecifier, RtdsLayer};
+use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan::types::envoy::config::core::v3::{ConfigSource, Locality};
 use prost::Message;
 use serde_json::Value;
@@ -150,8 +151,7 @@ impl Bootstrap {
         }
     }
 
-    fn message(self, id: &str, cluster: &str, server: SocketAddr) -> wire::Bootstrap {
-        let server = build::static_cluster(CONTROL_PLANE, [server]);
+    fn message(self, id: &str, cluster: &str, server: Cluster) -> wire::Bootstrap {
         let mut node = build::node(id, cluster);
         node.locality = self.zone.map(|zone| Locality {
             zone: zone.to_owned(),
@@ -222,6 +222,21 @@ impl Envoy {
         id: &str,
         cluster: &str,
         server: SocketAddr,
+    ) -> Result<Self, TestError> {
+        let server = build::static_cluster(CONTROL_PLANE, [server]);
+        Self::start_with(path, bootstrap, id, cluster, server).await
+    }
+
+    /// Like [`start`](Self::start), with the cluster of the control plane.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub async fn start_with(
+        path: &Path,
+        bootstrap: Bootstrap,
+        id: &str,
+        cluster: &str,
+        server: Cluster,
     ) -> Result<Self, TestError> {
         let directory = TempDir::with_prefix("portolan-envoy-")?;
         let file = |name: &str| directory.path().join(name);

@@ -7,9 +7,9 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::workspace::Workspace;
 use crate::{
-    api, attack, codegen, conformance, dependencies, docs, features, fmt, growth, grpc, interop,
-    layers, lint, minimal, msrv, package, page, prose, quick, sizes, test, traffic, validate_diff,
-    words,
+    adapters, api, attack, codegen, conformance, dependencies, docs, features, fmt, growth, grpc,
+    interop, layers, lint, minimal, msrv, package, page, prose, quick, sizes, test, traffic,
+    validate_diff, words,
 };
 
 /// A check of the repository. To add one, create a module with a [`Run`] and add it to [`GATES`].
@@ -80,6 +80,11 @@ pub(crate) const GATES: &[Gate] = &[
         grpc::run,
     ),
     gate("page", "the fleet page works in a browser", page::run),
+    gate(
+        "adapters",
+        "lints and tests of adapters/, with a real etcd",
+        adapters::run,
+    ),
     gate("docs", "rustdoc, warnings denied", docs::run),
     gate(
         "features",

@@ -1,5 +1,6 @@
 //! All tasks of the project: `cargo xtask <command>`.
 
+mod adapters;
 mod api;
 mod attack;
 mod ci;
@@ -57,6 +58,8 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
     match arguments {
         ["ci"] => ci::run(&workspace, false),
         ["ci", "--fail-fast"] => ci::run(&workspace, true),
+        ["faults", rest @ ..] => adapters::faults(&workspace, rest),
+        ["kubernetes"] => adapters::kubernetes(&workspace),
         ["quick"] => ci::quick(&workspace),
         ["codegen"] => codegen::write(&workspace),
         ["api", "--bless"] => api::bless(&workspace),
@@ -94,6 +97,11 @@ fn usage() -> String {
             "status",
             "compare JSON, CSDS and metrics with 20 Envoys and gRPC clients; needs Go and Prometheus",
         ),
+        (
+            "faults",
+            "kill replicas and etcd under load; --help lists the options",
+        ),
+        ("kubernetes", "test the adapter with a real kube-apiserver"),
         ("api --bless", "rewrite the listings in docs/api"),
         (
             "prose --list <area>",

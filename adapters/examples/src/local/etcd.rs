@@ -1,0 +1,135 @@
+use std::sync::Mutex;
+use std::time::Duration;
+
+use etcd_client::Client;
+use portolan::translator::BoxError;
+use tempfile::TempDir;
+use tokio::process::Child;
+use tokio::time::timeout;
+
+use super::{free_ports, retry, spawn};
+use crate::services::{PREFIX, Service};
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Processes of `etcd`.
+pub struct EtcdCluster {
+    /// The client port of each member.
+    pub ports: Vec<u16>,
+    clients: Vec<Client>,
+    processes: Vec<Mutex<Option<Child>>>,
+    directory: TempDir,
+}
+
+impl EtcdCluster {
+    /// Starts the members, and waits for a leader.
+    pub async fn start(members: usize) -> Result<Self, BoxError> {
+        let mut cluster = Self {
+            ports: (0..members).map(|_| free_ports()).collect(),
+            clients: Vec::new(),
+            processes: (0..members).map(|_| Mutex::default()).collect(),
+            directory: TempDir::with_prefix("portolan-etcd-")?,
+        };
+        for (member, url) in cluster.urls().into_iter().enumerate() {
+            cluster.start_member(member)?;
+            cluster.clients.push(Client::connect([url], None).await?);
+        }
+        cluster.leader().await?;
+        Ok(cluster)
+    }
+
+    /// Starts a member with its previous data.
+    pub fn start_member(&self, member: usize) -> Result<(), BoxError> {
+        let all = self
+            .ports
+            .iter()
+            .map(|port| format!("{port}={}", url(port + 1)));
+        let all = all.collect::<Vec<_>>().join(",");
+        let port = self.ports[member];
+        let (client, peer) = (url(port), url(port + 1));
+        let arguments = format!(
+            "--name {port} --initial-cluster {all} --unsafe-no-fsync --pre-vote \
+             --listen-client-urls {client} --advertise-client-urls {client} \
+             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer}"
+        );
+        self.replace(
+            member,
+            Some(spawn("etcd", &arguments, self.directory.path())?),
+        );
+        Ok(())
+    }
+
+    /// Ends a member with `SIGKILL`.
+    pub async fn kill(&self, member: usize) -> Result<(), BoxError> {
+        let mut process = self
+            .replace(member, None)
+            .ok_or("the member does not run")?;
+        Ok(process.kill().await?)
+    }
+
+    fn replace(&self, member: usize, process: Option<Child>) -> Option<Child> {
+        let mut slot = self.processes[member]
+            .lock()
+            .expect("no code panics with the lock");
+        std::mem::replace(&mut slot, process)
+    }
+
+    /// The client URLs.
+    pub fn urls(&self) -> Vec<String> {
+        self.ports.iter().copied().map(url).collect()
+    }
+
+    /// A client of a random member.
+    pub fn client(&self) -> Client {
+        self.clients[fastrand::usize(..self.clients.len())].clone()
+    }
+
+    /// Waits for a leader, and returns its index.
+    pub async fn leader(&self) -> Result<usize, BoxError> {
+        retry(|| async {
+            let member = fastrand::usize(..self.clients.len());
+            let status =
+                timeout(TIMEOUT, self.clients[member].maintenance_client().status()).await??;
+            let is_leader = status
+                .header()
+                .is_some_and(|own| own.member_id() == status.leader());
+            Ok(is_leader.then_some(member).ok_or("etcd has no leader")?)
+        })
+        .await
+    }
+
+    /// Writes the services of a node group. Waits while etcd is unavailable.
+    pub async fn put(&self, group: &str, services: &[Service]) -> Result<(), BoxError> {
+        retry(|| async {
+            let mut client = self.client().kv_client();
+            let put = client.put(
+                format!("{PREFIX}{group}"),
+                serde_json::to_vec(services)?,
+                None,
+            );
+            timeout(TIMEOUT, put).await??;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Deletes the history, so that no watch can resume.
+    pub async fn compact(&self) -> Result<(), BoxError> {
+        let mut client = self.client().kv_client();
+        client.put("/compaction", "", None).await?;
+        let deleted = client.delete("/compaction", None).await?;
+        let revision = deleted.header().ok_or("no header")?.revision();
+        client.compact(revision, None).await?;
+        Ok(())
+    }
+}
+
+impl std::fmt::Debug for EtcdCluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.urls().fmt(f)
+    }
+}
+
+fn url(port: u16) -> String {
+    format!("http://127.0.0.1:{port}")
+}

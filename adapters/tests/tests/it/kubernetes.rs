@@ -1,0 +1,95 @@
+use std::fs;
+use std::future::pending;
+
+use kube::runtime::watcher::Config;
+use portolan::prelude::*;
+use portolan_adapter_examples::gateway;
+use portolan_adapter_examples::local::{ApiServer, SimulatedNode, until};
+use portolan_adapter_tests::Network;
+use portolan_replicas::Replica;
+use serde_json::json;
+use tempfile::NamedTempFile;
+use tracing_subscriber::util::SubscriberInitExt;
+
+use crate::{TestResult, outage, reports};
+
+/// One test, because the API server takes long to start.
+#[tokio::test]
+#[ignore = "needs kube-apiserver"]
+async fn a_node_follows_an_outage_a_restart_and_an_expired_watch() -> TestResult {
+    let log = NamedTempFile::new()?;
+    tracing_subscriber::fmt()
+        .with_writer(log.reopen()?)
+        .finish()
+        .init();
+    let mut server = ApiServer::start().await?;
+    let route = |service| json!({"prefix": "/", "service": service});
+    server.put_route("all", route("web")).await?;
+    server.put_endpoint("web", 1).await?;
+
+    let network = Network::to(&[server.port]).await?;
+    let source = gateway::source(
+        &server.client(network.ports[0])?,
+        &Config::default().timeout(5),
+    );
+    let plane = ControlPlane::builder(NodeId::default(), gateway::translate).start();
+    let source = plane.publisher().follow("kubernetes", source);
+    let incoming = Incoming::bind("127.0.0.1:0")?;
+    let address = [Replica::new("127.0.0.1", incoming.local_addr()?.port())];
+    tokio::spawn(plane.serve(incoming).until(pending::<()>()));
+    let node = SimulatedNode::start("first", "edge", &address);
+    node.routes_to("web", 1).await?;
+
+    let mut times = Vec::new();
+    for port in 2..=21 {
+        let write = server.put_endpoint("web", port);
+        times.push(tokio::try_join!(node.routes_to("web", port), write)?.0);
+    }
+    times.sort();
+    println!(
+        "20 changes of endpoints: median {:.0?}, maximum {:.0?}",
+        times[10], times[19]
+    );
+
+    server.put_route("all", json!({"prefix": "/"})).await?;
+    reports(&source, "Route all: missing field `service`").await?;
+
+    network.cut();
+    server.put_endpoint("shop", 1).await?;
+    server.put_route("all", route("shop")).await?;
+    outage(&source).await?;
+    SimulatedNode::start("second", "edge", &address)
+        .routes_to("web", 21)
+        .await?;
+    network.heal();
+    println!("after the outage: {:.1?}", node.routes_to("shop", 1).await?);
+
+    // Without the cache of the API server, a compaction of etcd expires the version of each watch.
+    server.restart("--watch-cache=false").await?;
+    reports(&source, "unavailable").await?;
+    server.put_endpoint("shop", 2).await?;
+    println!(
+        "after the restart: {:.1?}",
+        node.routes_to("shop", 2).await?
+    );
+
+    let expired = || {
+        fs::read_to_string(&log)
+            .unwrap()
+            .matches("watch expired")
+            .count()
+    };
+    let before = expired();
+    server.etcd.compact().await?;
+    until("two expired watches", || expired() >= before + 2).await?;
+    server.put_endpoint("shop", 3).await?;
+    println!("after the expiry: {:.1?}", node.routes_to("shop", 3).await?);
+
+    let holdings = node.holdings();
+    assert_eq!(
+        (holdings.resent.len(), holdings.broken.len()),
+        (0, 0),
+        "{holdings:?}"
+    );
+    Ok(())
+}
