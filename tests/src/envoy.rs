@@ -215,7 +215,7 @@ impl Envoy {
     /// Starts the program at `path` as node `id` of the cluster `cluster`, with its control plane at `server`.
     ///
     /// # Errors
-    /// It does not start, or its admin interface does not answer within ten seconds.
+    /// It does not start, or its admin interface does not answer within a minute.
     pub async fn start(
         path: &Path,
         bootstrap: Bootstrap,
@@ -259,7 +259,7 @@ impl Envoy {
             .stderr(Stdio::null())
             .kill_on_drop(true)
             .spawn()?;
-        let admin = eventually("the admin interface", Duration::from_secs(10), || async {
+        let admin = eventually("the admin interface", Duration::from_secs(60), || async {
             let text = std::fs::read_to_string(&admin_file)?;
             let address: SocketAddr = text.trim().parse()?;
             get(address, "/server_info").await?;

@@ -31,6 +31,9 @@ impl Fleet {
             let name = format!("{id} ({})", bootstrap.name());
             proxies.push(Proxy::load(name, envoy, args.rate).await?);
         }
+        // A reconnect storm of the nodes must not stall the network to etcd, the backends or the load.
+        let runtime = Box::leak(Box::new(tokio::runtime::Runtime::new()?));
+        let _entered = runtime.enter();
         let node = |number| {
             let group: usize = number % groups.len();
             (
