@@ -1,5 +1,5 @@
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
@@ -154,6 +154,7 @@ impl SteeringBuilder {
         reader: SnapshotCacheReader<H>,
     ) -> SteeredCache<H> {
         let stores = Stores {
+            log: Mutex::default(),
             records: match self.decisions {
                 Some(store) => Records::new(store, self.secrets),
                 None => Records::new(Box::new(MemoryStore::default()), Secrets::Store),

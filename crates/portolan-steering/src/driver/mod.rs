@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use portolan_core::{Generation, Published, Snapshot};
+use portolan_core::{Generation, LogLimit, Published, Snapshot};
 use tokio::sync::Notify;
 use tokio::task::{JoinSet, spawn_blocking, yield_now};
 use tokio::time::sleep;
@@ -29,6 +29,8 @@ const BATCH: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Stores {
     pub(crate) records: Records,
+    /// An error of a store affects all groups.
+    pub(crate) log: Mutex<LogLimit>,
     #[cfg(feature = "disk")]
     pub(crate) disk: Option<(crate::DiskStore, crate::archive::Secrets)>,
 }
@@ -222,16 +224,22 @@ impl Driver {
         }
     }
 
+    fn log_error(&self, error: &str, text: &str) {
+        let line = lock(&self.stores.log).next_line(self.settings.clock.elapsed());
+        if let Some(suppressed) = line {
+            tracing::error!(group = self.name, error, suppressed, "{text}");
+        }
+    }
+
     /// The caller holds `saving`.
     fn save(&self, archive: impl FnOnce(&Group) -> Archive) {
         if let Some(result) = self.stores.save(&self.name, || archive(&self.group())) {
             let error = result.err().map(|error| error.to_string());
             let before = std::mem::replace(&mut self.group().disk_error, error.clone());
             if let (None, Some(error)) = (before, error) {
-                tracing::error!(
-                    group = self.name,
-                    error,
-                    "cannot write to the disk; a restart would restore an older snapshot"
+                self.log_error(
+                    &error,
+                    "cannot write to the disk; a restart would restore an older snapshot",
                 );
             }
         }

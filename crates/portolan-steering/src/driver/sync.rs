@@ -36,7 +36,7 @@ impl Driver {
         let error = result.as_ref().err().map(ToString::to_string);
         let before = self.change(|group| std::mem::replace(&mut group.store_error, error.clone()));
         if let (None, Some(error)) = (before, error) {
-            tracing::error!(group = self.name, error, "the decision store failed");
+            self.log_error(&error, "the decision store failed");
             self.needs_sync.notify_one();
         }
         result
