@@ -19,9 +19,11 @@ use portolan_tests::{Delta, Sotw, TestError};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::StreamExt;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::body::Body;
 use tonic::codegen::http::Request;
 use tonic::transport::{Channel, Endpoint};
@@ -247,12 +249,20 @@ fn framed(message: &[u8]) -> Bytes {
     framed.into()
 }
 
-/// Starts a call that sends these bytes and stays open.
-async fn call(channel: Channel, path: &str, bytes: Option<Bytes>) -> Result<Body, TestError> {
-    let parts = tokio_stream::iter(bytes).chain(tokio_stream::pending());
+/// A call whose request stays open until this is dropped. Dropping only the response would not end the stream.
+struct Call {
+    response: Body,
+    _request: UnboundedSender<Bytes>,
+}
+
+/// Starts a call that sends these bytes.
+async fn call(channel: Channel, path: &str, bytes: Option<Bytes>) -> Result<Call, TestError> {
+    let (_request, rest) = unbounded_channel();
+    let parts = tokio_stream::iter(bytes).chain(UnboundedReceiverStream::new(rest));
     let parts = parts.map(|part| Ok::<_, Infallible>(Frame::data(part)));
     let request = Request::post(path).body(Body::new(StreamBody::new(parts)))?;
-    Ok(channel.oneshot(request).await?.into_body())
+    let response = channel.oneshot(request).await?.into_body();
+    Ok(Call { response, _request })
 }
 
 /// Sends a request on 10 connections at once. The server must answer each one.
@@ -262,7 +272,7 @@ async fn answered(target: Target, path: &str, request: Bytes) -> Outcome {
         calls.push(call(target.connect().await?, path, Some(request.clone())).await?);
     }
     for call in &mut calls {
-        let frame = call.frame().await.ok_or("no response")??;
+        let frame = call.response.frame().await.ok_or("no response")??;
         frame.into_data().map_err(|status| format!("{status:?}"))?;
     }
     target.hold(calls).await
