@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use portolan_core::TypeUrl;
 use portolan_core::well_known::{ENDPOINT, EXTENSION_CONFIG, ROUTE, RUNTIME, SECRET};
+use portolan_core::{ResourceFailure, TypeUrl};
 use portolan_engine::{ErrorDetail, Event, Variant};
 use portolan_testkit::fixture::Fixture;
 use portolan_testkit::{Client, Pair, PlainClient, TestSource};
@@ -250,4 +250,25 @@ fn a_wildcard_that_starts_while_resources_are_re_sent_causes_one_response_for_ea
     pair.set_reading(true);
     pair.drive();
     pair.expect(["< RDS n3 [b]", "< RDS n4 [a]"]);
+}
+
+#[test]
+fn c198_a_nacked_removal_is_re_sent_if_an_error_replaced_the_resource() {
+    let source = TestSource::new();
+    source.put([resource(&ROUTE, "b", 1)]);
+    let mut pair = Pair::new(PlainClient::delta(), &source);
+    pair.client.subscribe(&ROUTE, ["*"]);
+    pair.drive();
+    pair.client.set_acks(false);
+    pair.skip();
+    source.put([resource(&ROUTE, "a", 1)]);
+    source.edit(|snapshot| {
+        let failure = ResourceFailure::unavailable("no");
+        snapshot.upsert_failure(ROUTE, "b", failure).unwrap();
+    });
+    pair.drive();
+    pair.expect(["< RDS n2 [a] -[b]"]);
+    pair.client.nack(&ROUTE);
+    pair.drive();
+    pair.expect(["> NACK RDS n2", "< RDS n3 [a]", "< RDS n4 [] -[b]"]);
 }

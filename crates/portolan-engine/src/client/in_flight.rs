@@ -1,5 +1,4 @@
 use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 
 use portolan_core::{Generation, Name, Version};
 
@@ -30,15 +29,15 @@ pub(crate) struct ResponseId {
 }
 
 /// A response that was sent.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SentResponse {
     pub(crate) id: ResponseId,
     pub(crate) names: ResponseNames,
     /// The response only extended TTLs, so its ACK proves nothing.
     is_heartbeat: bool,
-    /// The client ACKed the response. It is kept because an older one is unanswered, whose NACK then does not concern the
-    /// names of this one.
-    is_acked: bool,
+    /// The client ACKed or NACKed the response. It is kept because an older one is unanswered, whose NACK then does not
+    /// concern the names of this one.
+    is_answered: bool,
 }
 
 impl SentResponse {
@@ -47,7 +46,7 @@ impl SentResponse {
             id,
             names,
             is_heartbeat: false,
-            is_acked: false,
+            is_answered: false,
         }
     }
 
@@ -63,7 +62,7 @@ impl SentResponse {
     }
 
     fn needs_ack(&self) -> bool {
-        !self.is_acked && !self.is_heartbeat
+        !self.is_answered && !self.is_heartbeat
     }
 }
 
@@ -106,7 +105,7 @@ impl InFlight {
 
     /// The version of the newest response, if the client has neither ACKed nor NACKed it.
     pub(crate) fn newest_awaited(&self) -> Option<&Version> {
-        let newest = self.responses.back().filter(|newest| !newest.is_acked)?;
+        let newest = self.responses.back().filter(|newest| !newest.is_answered)?;
         Some(&newest.id.version)
     }
 
@@ -120,7 +119,7 @@ impl InFlight {
         let is_later = |r: &&SentResponse| through.is_some_and(|through| r.id.nonce > through);
         let sent = self.responses.iter().rev().skip_while(is_later);
         let mut of_name = sent.filter(|r| !r.is_heartbeat && r.names.contains(name));
-        of_name.next().is_some_and(|newest| !newest.is_acked)
+        of_name.next().is_some_and(|newest| !newest.is_answered)
     }
 
     /// Adds a response. If there are too many, it returns the oldest one, which is forgotten. Heartbeats are forgotten first.
@@ -135,7 +134,9 @@ impl InFlight {
             self.responses.remove(at);
             return None;
         }
-        self.responses.pop_front().filter(|oldest| !oldest.is_acked)
+        self.responses
+            .pop_front()
+            .filter(|oldest| !oldest.is_answered)
     }
 
     /// Takes out the response that a SotW client ACKed or NACKed, and all older ones, which are settled too (C-118).
@@ -170,9 +171,9 @@ impl InFlight {
     pub(crate) fn ack(&mut self, nonce: Nonce) -> Option<ResponseId> {
         let at = self.position(nonce)?;
         let response = &mut self.responses[at];
-        response.is_acked = true;
+        response.is_answered = true;
         let acked = response.id.clone();
-        self.drop_acked();
+        self.drop_answered();
         Some(acked)
     }
 
@@ -185,19 +186,20 @@ impl InFlight {
     /// Takes out the response that a delta client NACKed, without the names that a later response holds too.
     pub(crate) fn nack(&mut self, nonce: Nonce) -> Option<SentResponse> {
         let at = self.position(nonce)?;
-        let mut nacked = self.responses.remove(at)?;
-        let later: Vec<_> = self.responses.iter().skip(at).map(|r| &r.names).collect();
-        if !later.is_empty() {
-            let mut names = nacked.names.names();
-            names.retain(|name| !later.iter().any(|later| later.contains(name)));
-            nacked.names = ResponseNames::Names(names.into_iter().cloned().collect());
-        }
-        self.drop_acked();
+        self.responses[at].is_answered = true;
+        let mut nacked = self.responses[at].clone();
+        let is_later = |name: &Name| {
+            self.responses
+                .range(at + 1..)
+                .any(|r| r.names.contains(name))
+        };
+        nacked.names = nacked.names.filtered(|name| !is_later(name));
+        self.drop_answered();
         Some(nacked)
     }
 
-    fn drop_acked(&mut self) {
-        while self.responses.front().is_some_and(|r| r.is_acked) {
+    fn drop_answered(&mut self) {
+        while self.responses.front().is_some_and(|r| r.is_answered) {
             self.responses.pop_front();
         }
     }
@@ -205,13 +207,14 @@ impl InFlight {
     /// The place of a response without an ACK or NACK.
     fn position(&self, nonce: Nonce) -> Option<usize> {
         let found = self.responses.binary_search_by(|r| r.id.nonce.cmp(&nonce));
-        found.ok().filter(|at| !self.responses[*at].is_acked)
+        found.ok().filter(|at| !self.responses[*at].is_answered)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use alloc::vec;
+    use alloc::vec::Vec;
 
     use super::*;
 
@@ -263,6 +266,14 @@ mod tests {
         let nacked = in_flight.nack(Nonce::new(1)).unwrap();
         assert_eq!(names(&nacked.names), ["a"]);
         assert!(in_flight.ack(Nonce::new(2)).is_some());
+        assert!(in_flight.responses.is_empty());
+    }
+
+    #[test]
+    fn a_late_delta_nack_does_not_concern_names_in_a_later_nacked_response() {
+        let mut in_flight = in_flight(&[(1, &["a", "b"]), (2, &["b"])]);
+        assert_eq!(names(&in_flight.nack(Nonce::new(2)).unwrap().names), ["b"]);
+        assert_eq!(names(&in_flight.nack(Nonce::new(1)).unwrap().names), ["a"]);
         assert!(in_flight.responses.is_empty());
     }
 

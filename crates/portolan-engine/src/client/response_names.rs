@@ -58,7 +58,11 @@ impl ResponseNames {
         names.retain(|name| is_kept(name));
         match names.len() == all {
             true => self,
-            false => Self::Names(names.into_iter().cloned().collect()),
+            false => {
+                // A difference lists its removals last.
+                names.sort_unstable();
+                Self::Names(names.into_iter().cloned().collect())
+            }
         }
     }
 
@@ -68,5 +72,23 @@ impl ResponseNames {
             Self::Diff(diff) => diff.upserts().len() + diff.removals().len(),
             Self::Names(names) => names.len(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::ResourceSet;
+    use portolan_core::well_known::ROUTE;
+
+    use super::*;
+
+    #[test]
+    fn a_part_of_a_difference_contains_its_upserts_and_removals() {
+        let route = |name: &&str| Resource::builder(ROUTE, *name, "").build().unwrap();
+        let set = |names: &[&str]| ResourceSet::new(names.iter().map(route)).unwrap();
+        let all = ResponseNames::Diff(set(&["b", "c", "d"]).diff_from(&set(&["a"])));
+        let part = all.filtered(|name| name.as_str() != "d");
+        let contained = ["a", "b", "c", "d"].map(|name| part.contains(&name.into()));
+        assert_eq!(contained, [true, true, true, false]);
     }
 }

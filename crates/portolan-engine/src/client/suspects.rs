@@ -82,7 +82,8 @@ impl Suspects {
     /// The client NACKed a response with `all` names. `rest` are those that no later response holds.
     pub(crate) fn nacked(&mut self, rest: &ResponseNames, all: usize) {
         let mut names = rest.names();
-        // A later response with the name was NACKed already.
+        names.sort_unstable();
+        // A queued name is sent again in any case.
         names.retain(|name| !self.is_nacked(name));
         let names: Vec<_> = names.into_iter().cloned().collect();
         match names.len() {

@@ -137,9 +137,11 @@ impl TypeState {
     fn forget_unsubscribed_suspects(&mut self, set: &ResourceSet) {
         let subscription = &self.subscription;
         let suspects = &mut self.nacked.suspects;
-        suspects.retain(|name, is_queued| match set.entry(name) {
-            Some(entry) => subscription.covers(entry),
-            None => subscription.names_name(name) || (is_queued && subscription.is_wildcard()),
+        suspects.retain(|name, is_queued| {
+            set.entry(name)
+                .is_some_and(|entry| subscription.covers(entry))
+                || subscription.names_name(name)
+                || (is_queued && subscription.is_wildcard())
         });
     }
 

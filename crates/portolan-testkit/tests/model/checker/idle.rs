@@ -115,9 +115,9 @@ impl Checker {
         changed.retain(|_| !unread && !waits_for_type);
         let requested: Vec<_> = ty.required.keys().copied().collect();
         for number in changed.into_iter().chain(requested) {
-            ty.suspects.set_due(number);
+            ty.suspects.set_due(at, number, contents);
         }
-        ty.require_suspects();
+        ty.require_suspects(at, contents);
         let suspects = &ty.suspects;
         ty.required.retain(|number, _| !suspects.is_due(*number));
     }

@@ -280,7 +280,6 @@ impl Checker {
                 true => ty.isolate(&touched, count),
                 false => ty.reject(touched, self.rules.max_unacked),
             }
-            ty.in_flight.retain(|sent| sent.nonce != nonce);
         }
         ty.drop_acked();
         Some(match request.rejects {

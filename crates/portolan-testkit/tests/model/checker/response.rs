@@ -53,9 +53,11 @@ impl Checker {
         if response.changed {
             // Changed suspects follow this response, whatever the client answers in between.
             let suspects = &mut self.types[at].suspects;
-            changed.iter().for_each(|number| suspects.set_due(*number));
+            changed
+                .iter()
+                .for_each(|number| suspects.set_due(at, *number, contents));
         }
-        self.record(response, generation, touched, full_state);
+        self.record(response, (generation, contents), touched, full_state);
         if at == CDS {
             self.require_endpoints(response.nonce, &fresh);
             if !self.rules.unsplit {
@@ -339,7 +341,7 @@ impl Checker {
     fn record(
         &mut self,
         response: &ModelResponse,
-        generation: u64,
+        (generation, contents): (u64, &Contents),
         touched: Touched,
         full_state: bool,
     ) {
@@ -350,7 +352,7 @@ impl Checker {
         ty.claimed = None;
         ty.response_required = false;
         ty.had_resources = false;
-        ty.require_suspects();
+        ty.require_suspects(response.at, contents);
         // Suspects may be sent before the response to a request.
         let mut resources = response.resources.iter();
         let apart = !response.resources.is_empty() && resources.all(|(n, _)| ty.suspects.has(*n));
@@ -358,7 +360,7 @@ impl Checker {
             let required: Vec<_> = ty.required.keys().copied().collect();
             required
                 .into_iter()
-                .for_each(|number| ty.suspects.set_due(number));
+                .for_each(|number| ty.suspects.set_due(response.at, number, contents));
         }
         if whole && !apart {
             ty.all_allowed = false;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::type_state::Touched;
+use crate::content::Contents;
 
 /// Names that were in a NACKed response, of a type whose clients stop at an invalid resource.
 #[derive(Debug, Default)]
@@ -78,9 +79,11 @@ impl Suspects {
             .retain(|_, suspect| !matches!(suspect.place, Place::Sent(nonce) if is_acked(nonce)));
     }
 
-    /// Records that a suspect must be sent.
-    pub(super) fn set_due(&mut self, number: usize) {
-        if let Some(suspect) = self.names.get_mut(&number) {
+    /// Records that a suspect must be sent, if it exists. Its removal is not sent apart from others.
+    pub(super) fn set_due(&mut self, at: usize, number: usize, contents: &Contents) {
+        if let Some(suspect) = self.names.get_mut(&number)
+            && contents.contains_key(&(at, number))
+        {
             suspect.place = Place::Due;
         }
     }

@@ -50,7 +50,7 @@ pub(super) struct Sent {
     pub(super) nonce: u64,
     pub(super) version: String,
     pub(super) touched: Touched,
-    /// The response has an ACK, but an older one has no answer.
+    /// The response has an ACK or NACK, but an older one has no answer.
     pub(super) acked: bool,
 }
 
@@ -168,8 +168,8 @@ impl TypeState {
         let subscription = &self.subscription;
         self.suspects
             .retain(|number, is_due| match contents.get(&(at, number)) {
-                Some(content) => subscription.covers(at, number, *content),
-                None => subscription.names.contains(&number) || (is_due && subscription.wildcard),
+                Some(content) if subscription.covers(at, number, *content) => true,
+                _ => subscription.names.contains(&number) || (is_due && subscription.wildcard),
             });
     }
 
@@ -262,13 +262,13 @@ impl TypeState {
 
     /// Records that suspects must be sent after the other resources if the client requested everything since it was sent
     /// them.
-    pub(super) fn require_suspects(&mut self) {
+    pub(super) fn require_suspects(&mut self, at: usize, contents: &Contents) {
         if !self.all_allowed {
             return;
         }
         let requested = self.last_response.iter();
         let requested = requested.filter(|(_, nonce)| Some(**nonce) <= self.before_request);
-        requested.for_each(|(number, _)| self.suspects.set_due(*number));
+        requested.for_each(|(number, _)| self.suspects.set_due(at, *number, contents));
     }
 
     /// Records that the response must contain all these names, whatever the client has.
