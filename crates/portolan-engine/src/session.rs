@@ -85,13 +85,17 @@ impl Session {
     /// this before the first request.
     pub fn restore_unacked(&mut self, unacked: impl IntoIterator<Item = UnackedResources>) {
         self.client.unacked.extend(unacked);
+        let routes = self.client.unacked.iter().find_map(|of| of.routes.clone());
+        self.planner.restore_routes(routes);
     }
 
     /// Returns the resources that the client was sent and has not ACKed, with at most one entry per type. Includes restored ones
     /// that were not sent again.
     #[must_use]
     pub fn unacked(&self) -> Vec<UnackedResources> {
-        self.client.unacked(self.planner.permitted())
+        let read = self.client.read_progress.read();
+        let routes = self.planner.permitted_routes(&self.client.types, read);
+        self.client.unacked(routes.as_ref())
     }
 
     /// Handles a request.

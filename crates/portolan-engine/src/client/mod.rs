@@ -19,7 +19,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use portolan_core::{Draining, Resource, ResourceType, Snapshot, TypeUrl};
+use portolan_core::{Resource, ResourceType, Snapshot, TypeUrl, Version};
 
 pub(crate) use self::delivered::Delivered;
 pub(crate) use self::early_replies::{EarlyNames, EarlyReplies};
@@ -80,7 +80,7 @@ impl Client {
     }
 
     /// The resources that the client has not ACKed, including those of its previous stream: at most one entry per type.
-    pub(crate) fn unacked(&self, permitted: Option<&Snapshot>) -> Vec<UnackedResources> {
+    pub(crate) fn unacked(&self, routes: Option<&Version>) -> Vec<UnackedResources> {
         let mut all: Vec<_> = self.types.iter().filter_map(UnackedResources::of).collect();
         for previous in &self.unacked {
             let mut current = all.iter_mut();
@@ -89,15 +89,8 @@ impl Client {
                 None => all.push(previous.clone()),
             }
         }
-        let types = self.stream.config.types();
-        let is_cluster = |url: &TypeUrl| types.get(url).resent_child().is_some();
-        if let Some(clusters) = all.iter_mut().find(|of| is_cluster(of.type_url())) {
-            let routes = self.stream.config.type_with(Draining::KeepsSubscription);
-            let permitted = permitted.zip(routes);
-            let set = permitted.and_then(|(permitted, routes)| permitted.set(routes));
-            if let Some(set) = set {
-                clusters.routes = Some(set.version().clone());
-            }
+        for unacked in &mut all {
+            unacked.routes = routes.cloned();
         }
         all
     }

@@ -19,8 +19,8 @@ pub struct UnackedResources {
     names: Option<BTreeMap<Name, Option<Version>>>,
     /// The version of the newest response, unless the client NACKed something.
     newest: Option<Version>,
-    /// With clusters: the version of the route configurations that the client could request during the transition. While a
-    /// cluster is warming, a reconnected client needs those that it did not receive.
+    /// The version of the route configurations that the client could request. A reconnected client needs those that it did
+    /// not receive, even if newer ones are delayed.
     pub(crate) routes: Option<Version>,
 }
 
@@ -83,7 +83,6 @@ impl UnackedResources {
     /// Adds the names of an earlier stream.
     pub(crate) fn add(&mut self, earlier: &Self) {
         self.newest = None;
-        self.routes.clone_from(&earlier.routes);
         self.names = match (self.names.take(), &earlier.names) {
             (Some(mut names), Some(more)) => {
                 names.extend(more.keys().map(|name| (name.clone(), None)));

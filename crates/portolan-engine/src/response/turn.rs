@@ -11,7 +11,7 @@ use portolan_core::{
 
 use super::{Context, Outcome, Payload, compose, version};
 use crate::client::{Client, InitialReply, ReplyReason, TypeState};
-use crate::transition::{History, Planner};
+use crate::transition::Planner;
 use crate::{Event, Response, Scope};
 
 /// The turns of a stream: each sends one publication.
@@ -227,10 +227,7 @@ impl Turn {
         }
         state.subscription.names_mut().rebase(&set);
         let resumes = state.replies.resumes();
-        if !(encoding.timed && set.is_timed()) {
-            // The TTL of a resumed resource must be sent in any case.
-            state.trust_resumed_version(&set);
-        }
+        state.trust_resumed_version(&set, encoding.timed);
         let outcome = self.compose(client, planner, at, &set, was_waiting);
 
         let (payload, is_complete) = (outcome.payload, outcome.is_complete);
@@ -379,8 +376,7 @@ fn permit(
     view: &dyn View,
     now: Duration,
 ) -> Snapshot {
-    let unacked = &client.unacked;
-    let Some(plan) = planner.plan(&client.types, target, History { view, unacked }, now) else {
+    let Some(plan) = planner.plan(&client.types, target, view, now) else {
         return target.clone();
     };
     client.events.extend(plan.events);
@@ -423,9 +419,10 @@ impl Payload {
 }
 
 impl TypeState {
-    /// A client that reconnects with the version of the set has all its resources.
-    fn trust_resumed_version(&mut self, set: &ResourceSet) {
+    /// A client that reconnects with the version of the set has all its resources. Their TTLs must be sent in any case.
+    fn trust_resumed_version(&mut self, set: &ResourceSet, timed: bool) {
         if let Some(InitialReply::ResumeVersion(version)) = self.replies.initial()
+            && !(timed && set.is_timed())
             && version::proves_all(version, set)
         {
             self.delivered.replace(set);

@@ -19,7 +19,7 @@ use crate::Event;
 #[derive(Debug, Default)]
 pub(super) struct DelayedUpdates {
     updates: BTreeMap<Key, Update>,
-    warming: Warming,
+    pub(super) warming: Warming,
 }
 
 #[derive(Debug)]
@@ -107,9 +107,7 @@ impl DelayedUpdates {
             };
             if update.deadline(cx.times).is_some_and(|at| at <= cx.now) {
                 let is_active = update.delay.limit == Limit::Nack;
-                if !is_active {
-                    self.warming.time_out();
-                }
+                self.warming.time_out(update.delay.limit);
                 plan.events.extend(update.ended(key, cx.now, is_active));
                 continue;
             }

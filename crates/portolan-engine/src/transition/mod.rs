@@ -27,5 +27,5 @@ mod warming;
 
 pub(crate) use self::client_state::{ClientState, Status};
 pub(crate) use self::planner::Planner;
-pub(crate) use self::resume::{Claim, History};
+pub(crate) use self::resume::Claim;
 pub use self::times::{SafeTimes, Transitions};

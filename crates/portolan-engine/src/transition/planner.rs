@@ -2,7 +2,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Draining, Name, ResourceSet, Selection, Snapshot, TypeUrl};
+use portolan_core::{Draining, Name, ResourceSet, Selection, Snapshot, TypeUrl, Version, View};
 
 use super::changes::Change;
 use super::context::{Context, is_cluster, may_refer};
@@ -12,8 +12,8 @@ use super::draining::Drains;
 use super::plan::Plan;
 use super::resume::Resume;
 use super::routes_first::RoutesFirst;
-use super::{Claim, ClientState, History, empty_clusters, resumed_resources};
-use crate::{Event, Scope, SessionConfig, Variant};
+use super::{Claim, ClientState, empty_clusters, resumed_resources};
+use crate::{Event, Nonce, Scope, SessionConfig, Variant};
 
 /// The progress of one stream from one publication to the next.
 #[derive(Debug, Default)]
@@ -72,7 +72,7 @@ impl Planner {
         &mut self,
         client: &[impl ClientState],
         target: &Snapshot,
-        history: History<'_>,
+        view: &dyn View,
         now: Duration,
     ) -> Option<Plan> {
         if self.config.is_none() || (!self.has_new_type() && self.skip_to(client, target)) {
@@ -82,7 +82,7 @@ impl Planner {
         let cx = &Context::new(&config, client, target, now)?;
         let has_new_type = self.has_new_type();
         if has_new_type {
-            self.read_claims(cx, history);
+            self.read_claims(cx, view);
         }
         let mut plan = Plan::new(target);
         match self.cluster_change(cx) {
@@ -161,8 +161,35 @@ impl Planner {
         empty_clusters::emptied(clusters, fresh, permitted, references)
     }
 
+    /// The version of the route configurations that the client may request. If the stream ends now, the client may have
+    /// a listener or scope that lacks one of them. Returns `None` if they may refer to a cluster in a response after `read`.
+    pub(crate) fn permitted_routes(
+        &self,
+        client: &[impl ClientState],
+        read: Option<Nonce>,
+    ) -> Option<Version> {
+        if !self.updates.warming.is_proven(read) {
+            return None;
+        }
+        let url = self
+            .config
+            .as_ref()?
+            .type_with(Draining::KeepsSubscription)?;
+        let mut sent = client.iter().filter(|of| of.delivered().base().is_some());
+        let is_sent = sent.any(|of| of.resource_type().url() == url);
+        let previous = self.resume.routes.as_ref().filter(|_| !is_sent);
+        previous
+            .or_else(|| Some(self.permitted()?.set(url)?.version()))
+            .cloned()
+    }
+
+    /// Sets the [permitted routes](Self::permitted_routes) of the client's previous stream.
+    pub(crate) fn restore_routes(&mut self, version: Option<Version>) {
+        self.resume.routes = version;
+    }
+
     /// The snapshot of the last plan.
-    pub(crate) fn permitted(&self) -> Option<&Snapshot> {
+    fn permitted(&self) -> Option<&Snapshot> {
         match &self.permitted {
             Permitted::Unknown => None,
             Permitted::Part(snapshot) | Permitted::All(snapshot) => Some(snapshot),
@@ -207,8 +234,8 @@ impl Planner {
     }
 
     /// Continues from the resources that a reconnecting client has.
-    fn read_claims(&mut self, cx: &Context<'_>, history: History<'_>) {
-        for (client, set) in self.resume.read_claims(cx, history) {
+    fn read_claims(&mut self, cx: &Context<'_>, view: &dyn View) {
+        for (client, set) in self.resume.read_claims(cx, view) {
             if is_cluster(client.resource_type()) {
                 // Until now, the delayed resources only waited for this request.
                 self.updates.restart(cx.now);

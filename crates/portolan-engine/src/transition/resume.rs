@@ -4,12 +4,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Name, Resource, ResourceSet, TypeUrl, View};
+use portolan_core::{Name, Resource, ResourceSet, TypeUrl, Version, View};
 
 use super::ClientState;
 use super::context::{Context, is_cluster};
 use super::resumed_resources;
-use crate::UnackedResources;
 
 /// The time that a reconnecting client has to request all its types. The server removes none of its clusters earlier.
 pub(super) const RESUME_TIME: Duration = Duration::from_secs(1);
@@ -26,15 +25,6 @@ pub(crate) enum Claim {
     Unknown,
 }
 
-/// The server's knowledge of the time before the stream.
-#[derive(Clone, Copy)]
-pub(crate) struct History<'a> {
-    /// Provides the earlier sets of each type.
-    pub(crate) view: &'a dyn View,
-    /// The end of the client's previous stream.
-    pub(crate) unacked: &'a [UnackedResources],
-}
-
 /// The progress of a reconnect.
 #[derive(Debug, Default)]
 pub(super) struct Resume {
@@ -48,6 +38,8 @@ pub(super) struct Resume {
     until: Option<Duration>,
     /// The clusters from the earlier stream, until the same time.
     clusters: Option<ResourceSet>,
+    /// The route configurations that were permitted at the end of the previous stream.
+    pub(super) routes: Option<Version>,
 }
 
 impl Resume {
@@ -107,7 +99,7 @@ impl Resume {
     pub(super) fn read_claims<'a>(
         &mut self,
         cx: &Context<'a>,
-        history: History<'_>,
+        view: &dyn View,
     ) -> Vec<(&'a dyn ClientState, Option<ResourceSet>)> {
         self.has_new_claim = false;
         let (is_final, expects_clusters) = (cx.clusters().is_some(), self.expects_clusters(cx));
@@ -126,7 +118,8 @@ impl Resume {
                 continue;
             }
             let new = || self.with_new_clusters(cx, client.url());
-            let set = resumed_resources::reconstruct(cx, client, claim, history, new);
+            let set =
+                resumed_resources::reconstruct(cx, client, claim, view, self.routes.as_ref(), new);
             match &set {
                 None if is_cluster(of) => continue,
                 None => self.claims[at].1 = Claim::Unknown,

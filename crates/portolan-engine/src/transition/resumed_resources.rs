@@ -5,11 +5,11 @@
 
 use alloc::vec::Vec;
 
-use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit};
+use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, Version, View};
 
 use super::context::{Context, is_cluster};
 use super::other_replica::with_delayed_removals;
-use super::{Claim, ClientState, History};
+use super::{Claim, ClientState};
 use crate::response::version;
 
 /// By how many names a client may exceed the largest known set. Each unknown name costs a hash, and several lookups in each
@@ -19,16 +19,18 @@ pub(super) const MAX_SURPLUS: usize = 4096;
 /// The client's resources of a type, or `None` if they are unknown.
 ///
 /// `new` returns the resources that are new to the client unless it has them already, even if it has not subscribed to them
-/// yet. Other resources to which it may subscribe later do not affect the transition.
+/// yet. Other resources to which it may subscribe later do not affect the transition. `routes` were permitted at the end of
+/// the previous stream.
 pub(super) fn reconstruct(
     cx: &Context<'_>,
     client: &dyn ClientState,
     claim: &Claim,
-    history: History<'_>,
+    view: &dyn View,
+    routes: Option<&Version>,
     new: impl FnOnce() -> Vec<Name>,
 ) -> Option<ResourceSet> {
     let to = cx.target.set(client.url())?;
-    let earlier = history.view.history(client.url());
+    let earlier = view.history(client.url());
     let known = || [to].into_iter().chain(&earlier);
     if is_implausible(client, known().map(ResourceSet::len).max()?) {
         return None;
@@ -37,8 +39,14 @@ pub(super) fn reconstruct(
     let mut had = Reconstruction::new(client, to);
     let by_name = cx.is_referrer(client.resource_type()) && !client.is_wildcard();
     if by_name {
-        let routes = history.unacked.iter().find_map(|of| of.routes.as_ref());
-        had.permitted = routes.and_then(|version| of_version(version.as_str()));
+        let routes = routes.map(Version::as_str);
+        had.permitted = routes.and_then(of_version);
+        if let (Claim::Version(acked), Some(routes)) = (claim, routes) {
+            // If the client has a newer set from another replica, the permitted routes may refer to clusters that it removed.
+            let mut not_newer = known().skip_while(|set| set.of_version(routes).is_none());
+            had.permitted
+                .take_if(|_| !not_newer.any(|set| set.of_version(acked).is_some()));
+        }
         for name in new().iter().filter(|name| !client.delivered().claims(name)) {
             had.edit.remove(name);
         }
@@ -120,7 +128,7 @@ impl<'a> Reconstruction<'a> {
             // A client lists neither removed resources nor the valid ones of a response that it NACKed, but may have them.
             let names = subscription.names().iter();
             for name in names.filter(|name| !delivered.claims(name)) {
-                self.add_unknown(name, None);
+                self.add_unknown(name);
             }
         }
     }
@@ -137,17 +145,15 @@ impl<'a> Reconstruction<'a> {
             let version = acked.held(name).map(Resource::version);
             match self.to.held(name).filter(|r| Some(r.version()) == version) {
                 Some(unchanged) => self.add(name, Some(unchanged)),
-                None => self.add_unknown(name, acked.get(name)),
+                None => self.add_unknown(name),
             }
         }
     }
 
-    /// Adds a subscribed resource of which the client may have any version, or none. `acked` is the version that it ACKed. If
-    /// the client may lack the resource, the server sends the version that it permitted before, and delays only newer ones.
-    fn add_unknown(&mut self, name: &Name, acked: Option<&Resource>) {
+    /// Adds a subscribed resource of which the client may have any version, or none. The server sends the version that it
+    /// permitted before, and delays only newer ones.
+    fn add_unknown(&mut self, name: &Name) {
         let permitted = self.permitted.as_ref().and_then(|set| set.get(name));
-        // A newer version may refer to a cluster that the client has not received.
-        let permitted = permitted.filter(|r| acked.is_none_or(|acked| acked.same_content(r)));
         self.add(name, permitted.cloned().as_ref());
     }
 

@@ -20,6 +20,8 @@ pub(super) struct Warming {
     /// The newest response with clusters when a delay reached its limit. Until the client answers this response, other
     /// delays are short.
     timed_out: Option<Nonce>,
+    /// The newest response with clusters when a delay ended without an ACK. The client may never receive it.
+    assumed: Option<Nonce>,
 }
 
 impl Warming {
@@ -42,8 +44,16 @@ impl Warming {
     }
 
     /// Notes that a delay reached its limit.
-    pub(super) fn time_out(&mut self) {
-        self.timed_out = self.planned;
+    pub(super) fn time_out(&mut self, limit: Limit) {
+        self.assumed = self.planned;
+        if limit != Limit::Nack {
+            self.timed_out = self.planned;
+        }
+    }
+
+    /// Whether a client that has read the responses up to `read` has the clusters of all permitted resources.
+    pub(super) fn is_proven(&self, read: Option<Nonce>) -> bool {
+        self.assumed <= read
     }
 
     /// Whether clusters were sent after the last plan. Some clusters are active as soon as they are sent.

@@ -97,6 +97,12 @@ impl Config {
         resources
     }
 
+    /// Publishes the resources, and describes them in the transcript.
+    fn publish(&self, source: &TestSource, pair: &mut Pair<CheckedEnvoy>) {
+        pair.note(format_args!("{self:?}"));
+        publish(source, self.resources());
+    }
+
     /// The same publication with all endpoints and without the invalid route configuration.
     fn complete(&self) -> Self {
         Self {
@@ -208,7 +214,7 @@ fn run(kind: EnvoyMux, latency: u64, first: &Config, ops: &[Op]) -> Result<(), S
             Op::Publish(config, ms) => {
                 rejected |= config.bad.is_some();
                 current = published.next(config);
-                publish(&source, current.resources());
+                current.publish(&source, &mut pair);
                 pair.advance(Duration::from_millis(*ms));
             }
             Op::Stall(config, read, send, window) => {
@@ -217,7 +223,7 @@ fn run(kind: EnvoyMux, latency: u64, first: &Config, ops: &[Op]) -> Result<(), S
                 pair.set_reading(*read);
                 pair.set_sending(*send);
                 pair.set_window(*window);
-                publish(&source, current.resources());
+                current.publish(&source, &mut pair);
                 pair.advance(Duration::from_millis(500));
                 pair.set_reading(true);
                 pair.set_sending(true);
@@ -227,17 +233,17 @@ fn run(kind: EnvoyMux, latency: u64, first: &Config, ops: &[Op]) -> Result<(), S
             Op::Pass(ms) => {
                 // No endpoints are later than the maximum delay of routes.
                 current = current.complete();
-                publish(&source, current.resources());
+                current.publish(&source, &mut pair);
                 pair.advance(Duration::from_millis(*ms));
             }
             Op::Late(config) => {
-                publish(&source, current.complete().resources());
+                current.complete().publish(&source, &mut pair);
                 pair.advance(secs(1));
                 current = published.next(config);
-                publish(&source, current.resources());
+                current.publish(&source, &mut pair);
                 pair.advance(secs(18));
                 current = current.complete();
-                publish(&source, current.resources());
+                current.publish(&source, &mut pair);
                 pair.advance(secs(1));
             }
             Op::Reconnect(config, ms, restarted) => {
@@ -253,7 +259,7 @@ fn run(kind: EnvoyMux, latency: u64, first: &Config, ops: &[Op]) -> Result<(), S
                 if restarted {
                     source = TestSource::new();
                 }
-                publish(&source, current.resources());
+                current.publish(&source, &mut pair);
                 match restarted {
                     true => pair.connect_to(&source),
                     false => pair.connect(),
@@ -269,7 +275,7 @@ fn run(kind: EnvoyMux, latency: u64, first: &Config, ops: &[Op]) -> Result<(), S
 /// Some time after the last publication the client has exactly its clusters, and no delay has timed out.
 fn finish(source: &TestSource, pair: &mut Pair<CheckedEnvoy>, last: &Config) -> Result<(), String> {
     let last = last.complete();
-    publish(source, last.resources());
+    last.publish(source, pair);
     pair.advance(DRAIN * 3 + secs(120));
     check(pair, "at the end")?;
     let served: BTreeSet<_> = clusters(pair).into_iter().map(Name::from).collect();

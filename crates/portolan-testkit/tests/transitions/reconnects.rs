@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portolan_core::well_known::{CLUSTER, ROUTE};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_testkit::{EnvoyMux, Pair, TestSource, fixture};
 
 use crate::harness::*;
@@ -349,5 +349,43 @@ fn a_valid_route_configuration_of_a_nacked_response_keeps_its_cluster() {
         pair.connect();
         pair.advance(DRAIN + secs(60));
         expect_only(&pair, "b");
+    }
+}
+
+/// The set that Envoy ACKed last has an older version of the route configuration, which Envoy was not subscribed to.
+#[test]
+fn a_scope_gets_its_route_configuration_if_the_stream_ended_before_the_request() {
+    for kind in EnvoyMux::ALL {
+        let resources = scope_to("r1", "a")
+            .into_iter()
+            .chain([fixture::route("r2", ["a"]).revision(2)]);
+        let (source, mut pair) = serving_with(kind, setup().with_latency(LATENCY), resources);
+        publish(&source, scope_to("r2", "a"));
+        pair.advance(LATENCY + LATENCY / 2);
+        pair.disconnect();
+        assert_eq!(pair.client.envoy.missing(), [(ROUTE, "r2".into())]);
+        source.put([fixture::cluster("late"), fixture::route("r2", ["late"])]);
+        pair.connect();
+        pair.advance(LATENCY * 5);
+        assert_eq!(pair.client.envoy.missing(), [], "{}", pair.transcript());
+        expect_no_faults(&pair);
+    }
+}
+
+/// A route follows a static cluster without its ACK, so a broken connection can lose both.
+#[test]
+fn a_route_that_was_lost_together_with_its_cluster_is_not_sent_alone() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        pair.set_reading(false);
+        source.put([fixture::static_cluster("b"), fixture::route("r", ["b"])]);
+        pair.advance(secs(1));
+        pair.disconnect();
+        pair.set_reading(true);
+        publish(&source, routed_to("late"));
+        source.remove(&ENDPOINT, ["late"]);
+        pair.connect();
+        pair.advance(secs(1));
+        expect_no_faults(&pair);
     }
 }

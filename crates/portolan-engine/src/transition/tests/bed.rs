@@ -16,7 +16,7 @@ use portolan_core::{
 
 use crate::client::{Delivered, NackedBatches, ResponseNames};
 use crate::subscription::Subscription;
-use crate::transition::{Claim, ClientState, History, Planner, Status};
+use crate::transition::{Claim, ClientState, Planner, Status};
 use crate::{Event, Nonce, Scope, SessionConfig, Variant};
 
 /// Resources are words such as `r1>c1`: a name, and the names that it refers to. The first letter of a name is its type.
@@ -235,14 +235,10 @@ impl Bed {
 
     /// Sends the permitted resources, and returns them. `?` marks those that the client keeps in an unknown version.
     pub(super) fn turn(&mut self) -> String {
-        let history = History {
-            view: &self.earlier,
-            unacked: &[],
-        };
         let mut permitted = self.target.clone();
         if let Some(plan) = self
             .planner
-            .plan(&self.client, &self.target, history, self.now)
+            .plan(&self.client, &self.target, &self.earlier, self.now)
         {
             self.events.extend(plan.events);
             permitted = plan.permitted;
