@@ -3,7 +3,7 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use portolan_cache::{SnapshotCache, SnapshotCacheReader, SnapshotCacheWriter};
-use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT, ROUTE};
 use portolan_core::{
     Facts, Node, NodeId, Peer, ReadyWhen, Reference, References, Resource, ResourceBuilder,
     Snapshot, Source, TypeUrl, View,
@@ -145,7 +145,7 @@ pub(crate) fn resource(url: &TypeUrl, index: usize, revision: u32) -> ResourceBu
     Resource::builder(url.clone(), name_of(url, index), body)
 }
 
-/// Each cluster refers to the endpoints with its name.
+/// Each cluster refers to the endpoints with its name, and each route configuration to the cluster with its name.
 #[derive(Debug)]
 pub(crate) struct SameName;
 
@@ -159,6 +159,10 @@ impl References for SameName {
             Some(index) if *url == CLUSTER => Facts::new(
                 [Reference::new(ENDPOINT, name(index), "service_name")],
                 ReadyWhen::ChildAcked,
+            ),
+            Some(index) if *url == ROUTE => Facts::new(
+                [Reference::new(CLUSTER, name(index), "cluster")],
+                ReadyWhen::Acked,
             ),
             _ => Facts::default(),
         }

@@ -109,6 +109,7 @@ enum Growth {
     Flat,
     Chunks,
     Names,
+    Versions,
     Resources,
     Validation,
 }
@@ -119,6 +120,7 @@ impl Growth {
             Self::Flat,
             Self::Chunks,
             Self::Names,
+            Self::Versions,
             Self::Resources,
             Self::Validation,
         ];
@@ -133,6 +135,8 @@ impl Growth {
             Self::Chunks => Some(3.0),
             // Sufficient to read, sort and compare a name once, but not twice.
             Self::Names => Some(1_600.0),
+            // Sufficient to copy and sort a name with its version, and to report its removal.
+            Self::Versions => Some(6_000.0),
             // Sufficient to read the references of a cluster and its endpoints, to validate both, and to update the
             // index.
             Self::Resources => Some(110_000.0),

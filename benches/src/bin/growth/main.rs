@@ -4,6 +4,7 @@
 //! the allowed growth of their costs and their reference steps.
 
 mod consistency;
+mod reconnect;
 mod shapes;
 
 use std::hint::black_box;
@@ -26,6 +27,7 @@ fn main() -> ExitCode {
     shapes::linear(&mut Linear::new(size));
     shapes::union(&mut Mux::new(size));
     consistency::run(size);
+    reconnect::run(size);
     ExitCode::SUCCESS
 }
 
@@ -38,6 +40,8 @@ enum Growth {
     Chunks,
     /// Some instructions for each name in the request.
     Names,
+    /// Some instructions for each entry of `initial_resource_versions`.
+    Versions,
     /// The cost of processing each resource once.
     Resources,
     /// No growth, and within the promised cost of validation.
