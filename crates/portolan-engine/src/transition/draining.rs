@@ -97,7 +97,8 @@ impl Drains {
         let (mut kept, mut new, mut timed_out) = (BTreeMap::new(), Vec::new(), Vec::new());
         for name in change.diff.removals() {
             let known = previous.get(name).copied();
-            let is_used = change.from.held(name).is_some_and(|r| uses(client, r));
+            let routes = change.from.held(name);
+            let is_used = routes.is_some_and(|r| uses(cx, client, r, known.is_some()));
             // If the replacement of a listener that refers to the route configuration is delayed, its connections do not
             // drain yet, and the client may still request the route configuration.
             let is_active = (is_used || plan.permitted.id() != cx.target.id())
@@ -130,10 +131,19 @@ impl Drains {
     }
 }
 
-/// Whether the client is subscribed to a route configuration, and may have it.
-fn uses(client: &dyn ClientState, routes: &Resource) -> bool {
+/// Whether the client may have a route configuration, or is about to request it. `is_kept` is set if its removal is already
+/// delayed.
+fn uses(cx: &Context<'_>, client: &dyn ClientState, routes: &Resource, is_kept: bool) -> bool {
+    let (url, name) = (client.url(), routes.name());
     let is_known = client.delivered().base().is_some() && routes.is_resource();
-    client.subscription().names_resource(routes) && (!is_known || client.has(routes.name()))
+    if client.subscription().names_resource(routes) && (is_kept || !is_known || client.has(name)) {
+        return true;
+    }
+    // A client requests the routes of a listener before it ACKs the listener.
+    let others = cx.referrers().filter(|of| of.url() != url);
+    let in_flight = others.filter(|of| of.oldest_in_flight().is_some());
+    let mut sent = in_flight.filter_map(|of| of.delivered().base());
+    sent.any(|set| is_kept || set.refers_to(cx.config.references(), url, name))
 }
 
 fn is_referenced(cx: &Context<'_>, snapshot: &Snapshot, url: &TypeUrl, name: &Name) -> bool {

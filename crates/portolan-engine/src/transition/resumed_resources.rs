@@ -128,7 +128,7 @@ impl<'a> Reconstruction<'a> {
             // A client lists neither removed resources nor the valid ones of a response that it NACKed, but may have them.
             let names = subscription.names().iter();
             for name in names.filter(|name| !delivered.claims(name)) {
-                self.add_unknown(name);
+                self.add_uncertain(name, None);
             }
         }
     }
@@ -143,18 +143,16 @@ impl<'a> Reconstruction<'a> {
     fn add_subscribed(&mut self, acked: &ResourceSet) {
         for name in self.client.subscription().names().iter() {
             let version = acked.held(name).map(Resource::version);
-            match self.to.held(name).filter(|r| Some(r.version()) == version) {
-                Some(unchanged) => self.add(name, Some(unchanged)),
-                None => self.add_unknown(name),
-            }
+            let unchanged = self.to.held(name).filter(|r| Some(r.version()) == version);
+            self.add_uncertain(name, unchanged);
         }
     }
 
     /// Adds a subscribed resource of which the client may have any version, or none. The server sends the version that it
     /// permitted before, and delays only newer ones.
-    fn add_unknown(&mut self, name: &Name) {
+    fn add_uncertain(&mut self, name: &Name, fallback: Option<&Resource>) {
         let permitted = self.permitted.as_ref().and_then(|set| set.get(name));
-        self.add(name, permitted.cloned().as_ref());
+        self.add(name, permitted.or(fallback).cloned().as_ref());
     }
 
     /// Adds a resource, or else a pending entry unless the name is invalid.

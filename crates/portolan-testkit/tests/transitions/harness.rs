@@ -74,6 +74,12 @@ impl CheckedEnvoy {
         self.tolerated |= !warming.is_empty();
     }
 
+    /// Tolerates the resources that Envoy lacks now. A restarted server only knows their newest versions, whose clusters
+    /// Envoy may not have.
+    pub(crate) fn tolerate_missing(&mut self) {
+        self.tolerated |= !self.envoy.missing().is_empty();
+    }
+
     fn note_listeners(&mut self, now: Duration) {
         let serving = self.envoy.listeners();
         let mut inline = BTreeMap::new();

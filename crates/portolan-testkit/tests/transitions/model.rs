@@ -258,6 +258,7 @@ fn run(kind: EnvoyMux, latency: u64, first: &Config, ops: &[Op]) -> Result<(), S
                 pair.advance(Duration::from_millis(*ms));
                 if restarted {
                     source = TestSource::new();
+                    pair.client.tolerate_missing();
                 }
                 current.publish(&source, &mut pair);
                 match restarted {

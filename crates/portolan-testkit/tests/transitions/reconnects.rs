@@ -389,3 +389,20 @@ fn a_route_that_was_lost_together_with_its_cluster_is_not_sent_alone() {
         expect_no_faults(&pair);
     }
 }
+
+/// The set that Envoy ACKed last has the published version of `r2`, but Envoy has neither this version nor its cluster.
+#[test]
+fn a_route_configuration_that_returns_to_its_acked_version_waits_for_its_cluster() {
+    for kind in EnvoyMux::ALL {
+        let to_late = || fixture::route("r2", ["late"]);
+        let resources = scope_to("r1", "a").into_iter().chain([to_late()]);
+        let (source, mut pair) = serving_with(kind, setup().with_latency(LATENCY), resources);
+        publish(&source, scope_to("r2", "a"));
+        pair.advance(LATENCY + LATENCY / 2);
+        pair.disconnect();
+        source.put([fixture::cluster("late"), to_late()]);
+        pair.connect();
+        pair.advance(LATENCY * 5);
+        assert_eq!(pair.client.envoy.routes()["r2"], "to=a", "{kind:?}");
+    }
+}

@@ -78,6 +78,15 @@ fn a_replaced_listener_keeps_its_clusters_and_routes_while_it_drains() {
 }
 
 #[test]
+fn removed_routes_remain_while_a_listener_that_refers_to_them_is_in_flight() {
+    let mut bed = Bed::serving("c1 l1");
+    bed.publish("c1 l1>r3 r3>c1");
+    assert_eq!(bed.publish("l1"), "c1 l1 r3>c1");
+    assert_eq!(bed.turn(), "c1 l1 r3>c1");
+    assert_eq!(bed.ack("l"), "c1 l1");
+}
+
+#[test]
 fn a_reconnecting_client_continues_from_its_versions() {
     let mut bed = Bed::new("c1 r1>c1");
     bed.publish("c2>e2 r1>c2");
