@@ -34,7 +34,17 @@ pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<Outc
         }
         Err(error) => format!("grpcio; without grpc-go: {error:#}"),
     };
-    succeed(program.args(arguments))?;
+    for argument in arguments {
+        program.arg(argument);
+        if *argument == "--peer" {
+            program.arg(go::build(
+                workspace,
+                "benches/peers/go",
+                "go-control-plane",
+            )?);
+        }
+    }
+    succeed(&mut program)?;
     Ok(Outcome::Passed(clients))
 }
 

@@ -9,6 +9,7 @@
 mod backend;
 mod client;
 mod matrix;
+mod peer;
 mod relay;
 mod scenario;
 
@@ -48,6 +49,9 @@ struct Args {
     /// Run only the matrix, and verify that clients still fail the scenarios that they are known to fail.
     #[arg(long)]
     matrix: bool,
+    /// The program of `benches/peers/go`. Routes then move behind go-control-plane instead.
+    #[arg(long, value_name = "PATH")]
+    peer: Option<PathBuf>,
     /// The number of runs of each scenario.
     #[arg(long, value_name = "N", default_value_t = 1)]
     runs: usize,
@@ -74,11 +78,14 @@ async fn main() -> ExitCode {
     let permits = Arc::new(Semaphore::new(AT_ONCE));
     let mut running = JoinSet::new();
     for (name, program, latency, change) in all(&args) {
-        let permits = Arc::clone(&permits);
+        let (permits, peer) = (Arc::clone(&permits), args.peer.clone());
         running.spawn(async move {
             let _permit = permits.acquire_owned().await;
             let started = Instant::now();
-            let result = scenario::run(&program, latency, change).await;
+            let result = match peer {
+                Some(peer) => peer::run(&peer, &program, latency, change).await,
+                None => scenario::run(&program, latency, change).await,
+            };
             (name, started.elapsed(), result)
         });
     }

@@ -17,7 +17,7 @@ use crate::{GROUP, TARGET};
 const STEADY: Duration = Duration::from_millis(1_500);
 
 /// How long the control plane is down during a restart.
-const AWAY: Duration = Duration::from_millis(100);
+pub(crate) const AWAY: Duration = Duration::from_millis(100);
 
 /// In `grpcio`, calls use the old route some microseconds after the balancer has the new clusters
 /// (`OnResolverResultChangedLocked`). A control plane that restarted does not know the old cluster, so the response with the
@@ -55,15 +55,31 @@ pub(crate) async fn run(
     let mut plane = TestControlPlane::start(GROUP).await?;
     let relay = Relay::start(plane.address(), latency).await?;
     plane.publish(|out| fill(out, "a", &one))?;
+    let client = start(program, &relay).await?;
+    match change {
+        Change::Move => plane.publish(|out| fill(out, "b", &two))?,
+        Change::Restart => plane.restart(AWAY, |out| fill(out, "b", &two)).await?,
+    }
+    let calls = finish(client, &relay, change).await;
+    calls.map_err(|error| format!("{error}\n{}", plane.recorder().trace()).into())
+}
+
+/// Starts a client, and lets it call the first backend.
+pub(crate) async fn start(program: &Program, relay: &Relay) -> Result<Client, TestError> {
     let server = GrpcServer::new(relay.address.to_string());
     let bootstrap = GrpcBootstrap::new(build::node(program.name, GROUP), server);
     let mut client = Client::start(program, &bootstrap)?;
     client.is_answered_by("one").await?;
     client.run_for(STEADY).await?;
-    match change {
-        Change::Move => plane.publish(|out| fill(out, "b", &two))?,
-        Change::Restart => plane.restart(AWAY, |out| fill(out, "b", &two)).await?,
-    }
+    Ok(client)
+}
+
+/// Lets the client call the second backend, and returns the number of its calls.
+pub(crate) async fn finish(
+    mut client: Client,
+    relay: &Relay,
+    change: Change,
+) -> Result<usize, TestError> {
     client.is_answered_by("two").await?;
     client.run_for(STEADY).await?;
     let (calls, mut failures) = client.end().await?;
@@ -74,9 +90,8 @@ pub(crate) async fn run(
     match failures.is_empty() {
         true => Ok(calls),
         false => Err(format!(
-            "of {calls} calls some failed: {failures:?}\nendpoints of b after {:?}\n{}",
-            relay.sent_endpoints("b"),
-            plane.recorder().trace()
+            "of {calls} calls some failed: {failures:?}\nendpoints of b after {:?}",
+            relay.sent_endpoints("b")
         )
         .into()),
     }

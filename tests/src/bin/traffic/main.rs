@@ -15,7 +15,6 @@ mod link;
 mod load;
 mod mode;
 mod name_server;
-mod peer;
 mod plane;
 mod report;
 mod scenarios;

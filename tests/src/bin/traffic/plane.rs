@@ -5,11 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use portolan::core::Snapshot;
-use portolan_tests::{TestControlPlane, TestError};
+use portolan_tests::{Peer, TestControlPlane, TestError};
 use tokio::time::{Instant, sleep};
 
 use crate::mode::Mode;
-use crate::peer::Peer;
 use crate::world::World;
 
 /// The time within which the control plane must notice the end of a stream.

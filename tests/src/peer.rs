@@ -7,18 +7,19 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use portolan::core::Snapshot;
-use portolan_tests::TestError;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
+
+use crate::TestError;
 
 /// The timeout of each command.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A program that serves one node. Killed when dropped.
 #[derive(Debug)]
-pub(crate) struct Peer {
+pub struct Peer {
     program: PathBuf,
     node: String,
     address: SocketAddr,
@@ -36,7 +37,10 @@ struct Process {
 
 impl Peer {
     /// Starts on a free port.
-    pub(crate) async fn start(program: &Path, node: &str) -> Result<Self, TestError> {
+    ///
+    /// # Errors
+    /// The program failed, or did not answer in time.
+    pub async fn start(program: &Path, node: &str) -> Result<Self, TestError> {
         let (process, address) = Process::start(program, "127.0.0.1:0").await?;
         Ok(Self {
             program: program.to_owned(),
@@ -47,12 +51,17 @@ impl Peer {
         })
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
+    /// The address of its xDS services.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Publishes a snapshot.
-    pub(crate) async fn publish(&mut self, snapshot: &Snapshot) -> Result<(), TestError> {
+    ///
+    /// # Errors
+    /// The program failed, or did not answer in time.
+    pub async fn publish(&mut self, snapshot: &Snapshot) -> Result<(), TestError> {
         self.version += 1;
         let mut line = format!("give {} {}", self.node, self.version);
         for (type_url, resources) in snapshot.sets() {
@@ -67,7 +76,10 @@ impl Peer {
     }
 
     /// Number of open streams.
-    pub(crate) async fn streams(&mut self) -> Result<usize, TestError> {
+    ///
+    /// # Errors
+    /// The program failed, or did not answer in time.
+    pub async fn streams(&mut self) -> Result<usize, TestError> {
         let line = format!("status {}", self.node);
         let status: Value = serde_json::from_str(&self.process.command(&line).await?)?;
         let streams = status["streams"].as_array();
@@ -75,12 +87,18 @@ impl Peer {
     }
 
     /// Kills the program.
-    pub(crate) async fn stop(&mut self) -> Result<(), TestError> {
+    ///
+    /// # Errors
+    /// The program failed, or did not answer in time.
+    pub async fn stop(&mut self) -> Result<(), TestError> {
         Ok(self.process.child.kill().await?)
     }
 
     /// Starts it again at the same address, with a snapshot.
-    pub(crate) async fn resume(&mut self, snapshot: &Snapshot) -> Result<(), TestError> {
+    ///
+    /// # Errors
+    /// The program failed, or did not answer in time.
+    pub async fn resume(&mut self, snapshot: &Snapshot) -> Result<(), TestError> {
         let address = self.address.to_string();
         (self.process, self.address) = Process::start(&self.program, &address).await?;
         self.publish(snapshot).await
