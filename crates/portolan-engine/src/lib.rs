@@ -21,11 +21,11 @@ mod error;
 mod event;
 mod features;
 mod fetch;
-mod holdings;
 mod message;
 mod request;
 mod response;
 mod session;
+mod status_report;
 mod subscription;
 mod transition;
 
@@ -35,9 +35,9 @@ pub use error::ProtocolError;
 pub use event::{EmptyClusterReason, Event, RemovalDelay, RemovalDelayEnd};
 pub use features::{ClientFeatures, TtlPolicy};
 pub use fetch::Fetch;
-pub use holdings::{HeldResource, HoldingState, Holdings};
 pub use message::{
     DeltaRequest, ErrorDetail, Heartbeat, Nonce, Reason, Request, Response, SotwRequest,
 };
 pub use session::Session;
+pub use status_report::{HeldResource, HoldingState, Holdings};
 pub use transition::{SafeTimes, Transitions};

@@ -7,7 +7,7 @@ use portolan_core::{
     Diff, Identity, Name, OverlayEntry, Resource, ResourceFailure, ResourceSet, Version,
 };
 
-use crate::holdings::Contents;
+use crate::status_report::Contents;
 use crate::subscription::Subscription;
 
 /// The resources of one type that the client was sent, whether it ACKed them or not.
