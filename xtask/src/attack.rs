@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use crate::ci::Outcome;
+use crate::program::{self, Profile};
 use crate::workspace::{Workspace, succeed};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
@@ -12,10 +13,16 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
 
 /// Runs the program `attack` with these arguments. The long forms are optimized, because their tables contain times.
 pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
-    let run = ["run", "--quiet", "-p", "portolan-tests", "--bin", "attack"];
-    let mut program = workspace.cargo(run);
-    if arguments.contains(&"--full") || arguments.contains(&"--soak") {
-        program.arg("--release");
-    }
-    succeed(program.arg("--").args(arguments))
+    let is_long = arguments.contains(&"--full") || arguments.contains(&"--soak");
+    let profile = if is_long {
+        Profile::Release
+    } else {
+        Profile::Test
+    };
+    let program = program::binary(workspace, "attack", profile)?;
+    succeed(
+        workspace
+            .command(&program.to_string_lossy())
+            .args(arguments),
+    )
 }

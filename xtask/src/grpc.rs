@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::ci::Outcome;
 use crate::workspace::{Workspace, succeed};
-use crate::{go, python};
+use crate::{go, program, python};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
     run_with(workspace, &[])
@@ -16,16 +16,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
 /// runs.
 pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<Outcome> {
     let python = grpcio(workspace, "grpcio", "requirements.txt")?;
-    let run = [
-        "run",
-        "--quiet",
-        "-p",
-        "portolan-tests",
-        "--bin",
-        "grpc",
-        "--",
-    ];
-    let mut program = workspace.cargo(run);
+    let mut program = program::command(workspace, "grpc")?;
     program.arg("--python").arg(python);
     let clients = match go::build(workspace, "tests/clients/go", "grpc-client") {
         Ok(client) => {

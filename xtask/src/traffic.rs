@@ -47,16 +47,7 @@ pub(crate) fn table(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
 
 fn program(workspace: &Workspace) -> Result<Command> {
     let envoy = interop::envoy(workspace)?;
-    let mut cargo = workspace.cargo([
-        "run",
-        "--quiet",
-        "-p",
-        "portolan-tests",
-        "--bin",
-        "traffic",
-        "--",
-        "--envoy",
-    ]);
-    cargo.arg(envoy);
-    Ok(cargo)
+    let mut traffic = crate::program::command(workspace, "traffic")?;
+    traffic.arg("--envoy").arg(envoy);
+    Ok(traffic)
 }
