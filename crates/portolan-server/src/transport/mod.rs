@@ -10,6 +10,7 @@
 mod accept;
 mod connection;
 mod descriptors;
+mod gather;
 mod handshake;
 mod incoming;
 mod serve;

@@ -7,6 +7,7 @@ use tonic::transport::{Error, Server};
 
 #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
 use super::Tls;
+use super::gather::Gathering;
 use super::{Connections, Incoming};
 use crate::XdsServer;
 
@@ -136,11 +137,11 @@ impl Serve {
         let router = self.transport.add_routes(routes);
         #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
         if let Some(tls) = self.tls {
-            let incoming = self.incoming.with_tls(tls);
+            let incoming = Gathering::new(self.incoming.with_tls(tls));
             return router.serve_with_incoming_shutdown(incoming, signal).await;
         }
         router
-            .serve_with_incoming_shutdown(self.incoming, signal)
+            .serve_with_incoming_shutdown(Gathering::new(self.incoming), signal)
             .await
     }
 }
