@@ -43,6 +43,9 @@ pub struct SotwRequest {
     pub type_url: String,
     /// `resource_names`, and the names in `resource_locators`
     pub names: Vec<Bytes>,
+    /// Set if the request has the same names as the previous one of its type: their number. The session then ignores `names`,
+    /// so a driver that detects the repetition need not decode them.
+    pub repeated_names: Option<usize>,
     /// `version_info`
     pub version: String,
     /// `response_nonce`

@@ -143,7 +143,7 @@ impl<'a> RequestInfo<'a> {
     #[must_use]
     pub fn names(&self) -> usize {
         match self.request {
-            Request::Sotw(request) => request.names.len(),
+            Request::Sotw(request) => request.repeated_names.unwrap_or(request.names.len()),
             Request::Delta(request) => request.subscribe.len(),
             _ => 0,
         }

@@ -21,7 +21,10 @@ pub(super) fn handle(
     if !starts {
         client.answered(at, &request.nonce, request.error);
     }
-    client.check_sotw_names(at, &request.names)?;
+    let names = request.repeated_names.is_none().then_some(&request.names);
+    if let Some(names) = names {
+        client.check_sotw_names(at, names)?;
+    }
 
     let is_trusted = client
         .unacked_of(at)
@@ -32,9 +35,10 @@ pub(super) fn handle(
     let legacy_wildcard = client.has_legacy_wildcard(at);
     let state = &mut client.types[at];
     let had_wildcard = state.subscription.is_wildcard();
-    let change = state
-        .subscription
-        .apply_sotw(&request.names, legacy_wildcard);
+    let change = match names {
+        Some(names) => state.subscription.apply_sotw(names, legacy_wildcard),
+        None => Ok(SubscriptionUpdate::default()),
+    };
     let change = change.map_err(|invalid| state.invalid_name(invalid))?;
     state.forget_nacked(&change, had_wildcard);
     if starts {

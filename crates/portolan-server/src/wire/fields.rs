@@ -36,6 +36,11 @@ impl Fields {
         Self { message, at: 0 }
     }
 
+    /// The offset of the next field.
+    pub(super) fn position(&self) -> usize {
+        self.at
+    }
+
     fn field(&mut self) -> Result<(u64, Value), NotProtobuf> {
         let start = self.at;
         let key = self.varint()?;

@@ -4,6 +4,7 @@ mod fields;
 #[cfg(feature = "load-reports")]
 pub(crate) mod load_report;
 mod node;
+mod repeated;
 mod request;
 mod requests;
 mod response;

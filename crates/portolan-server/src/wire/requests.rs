@@ -6,7 +6,7 @@
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http_body::{Body as _, Frame};
@@ -15,6 +15,7 @@ use tokio::time::timeout_at;
 use tonic::Status;
 use tonic::body::Body;
 
+use super::repeated::RepeatedNames;
 use super::request::{Bounds, Inbound, read};
 use super::unread::{Arriving, Reservation, UnreadBudget};
 use crate::long_turns::{LongTurns, Size, Stage};
@@ -36,6 +37,7 @@ pub(crate) struct Requests {
     /// The message in the buffer, as long as it is incomplete.
     arriving: Option<Box<Arriving>>,
     stage: Stage,
+    repeated: Arc<Mutex<RepeatedNames>>,
 }
 
 /// A complete request that is not decoded yet.
@@ -46,6 +48,7 @@ pub(crate) struct Encoded {
     variant: Variant,
     bounds: Bounds,
     stage: Stage,
+    repeated: Arc<Mutex<RepeatedNames>>,
 }
 
 impl Encoded {
@@ -55,7 +58,12 @@ impl Encoded {
     }
 
     fn read(self) -> Result<Inbound, RequestError> {
-        Ok(read(self.variant, self.message, self.bounds)?.with_memory(self.memory))
+        let mut repeated = self.repeated.lock().unwrap_or_else(PoisonError::into_inner);
+        let inbound = match self.variant {
+            Variant::Sotw => repeated.read(self.message, self.bounds),
+            variant => read(variant, self.message, self.bounds),
+        };
+        Ok(inbound?.with_memory(self.memory))
     }
 }
 
@@ -76,6 +84,7 @@ impl Requests {
             peer,
             arriving: None,
             stage: Stage::Starting,
+            repeated: Arc::default(),
         }
     }
 
@@ -95,6 +104,7 @@ impl Requests {
                     variant: self.variant,
                     bounds: self.bounds,
                     stage: std::mem::replace(&mut self.stage, Stage::Open),
+                    repeated: Arc::clone(&self.repeated),
                 }));
             }
             self.reserve().await?;
