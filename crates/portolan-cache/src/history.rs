@@ -37,6 +37,7 @@ impl History {
             is_remembered(url) && !next.set(url).is_some_and(same)
         };
         for (url, set) in held.sets().filter(is_past) {
+            set.release_encodings(&next.set(url).cloned().unwrap_or_default());
             after.note(url, set);
         }
         after
@@ -61,8 +62,8 @@ fn is_remembered(type_url: &TypeUrl) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use portolan_core::Resource;
     use portolan_core::well_known::{CLUSTER, ENDPOINT};
+    use portolan_core::{EntryForm, Resource, Selection};
 
     use super::*;
 
@@ -78,6 +79,16 @@ mod tests {
         let sets = history.sets(&CLUSTER).iter();
         sets.map(|set| set.get("a").unwrap().body().to_vec())
             .collect()
+    }
+
+    #[test]
+    fn former_sets_have_no_encoded_chunks() {
+        let held = snapshot(b"1");
+        let all = Selection::wildcard(held.set(&CLUSTER).unwrap());
+        let [_, parts] = [(); 2].map(|()| all.parts(EntryForm::Sotw));
+        assert!(!parts[0].is_unique());
+        let _history = History::bounded(2).after(&held, &snapshot(b"2"));
+        assert!(parts[0].is_unique());
     }
 
     #[test]

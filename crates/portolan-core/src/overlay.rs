@@ -98,6 +98,14 @@ impl<P> Overlay<P> {
     }
 }
 
+/// Creates an overlay without a base. Sorted names cost O(names).
+impl<P> FromIterator<(Name, P)> for Overlay<P> {
+    fn from_iter<I: IntoIterator<Item = (Name, P)>>(patch: I) -> Self {
+        let patch = patch.into_iter().collect();
+        Self { base: None, patch }
+    }
+}
+
 impl<P> Default for Overlay<P> {
     fn default() -> Self {
         Self::new()

@@ -211,14 +211,14 @@ fn streams_with_equal_responses_share_their_encoding() {
     for client in [PlainClient::sotw, PlainClient::delta] {
         let source = TestSource::new();
         source.put((0..300).map(|i| fixture::endpoints(format!("e{i:03}"), "1")));
-        let mut pairs = [(); 2].map(|()| Pair::new(client(), &source));
+        let mut pairs = [(); 3].map(|()| Pair::new(client(), &source));
         for pair in &mut pairs {
             pair.client.subscribe(&ENDPOINT, ["*"]);
             pair.drive();
         }
         source.put(["e007", "e123"].map(|name| fixture::endpoints(name, "2")));
         pairs.iter_mut().for_each(Pair::drive);
-        let [one, other] = pairs.each_ref().map(|pair| {
+        let [_first_reader, one, other] = pairs.each_ref().map(|pair| {
             let parts = pair.client.received().iter().map(Response::parts);
             parts.collect::<Vec<_>>()
         });

@@ -113,8 +113,8 @@ impl<H: NodeHash> SnapshotCache<H> {
     /// version of its resources, so the server needs the set with this version. For a delta client, the server needs
     /// the earlier resources to find their references.
     ///
-    /// A stored set uses memory for the resources that were replaced since, for their chunks of at most 128 resources
-    /// if they were encoded, and 8 bytes for each chunk. Types without references, such as endpoints and secrets, are
+    /// A stored set uses memory for the resources that were replaced since, about 1 KiB for each of their chunks of at
+    /// most 128 resources, and 8 bytes for each chunk. Types without references, such as endpoints and secrets, are
     /// not stored.
     pub fn with_history(mut self, sets: usize) -> Self {
         self.stored.sets = sets;

@@ -287,6 +287,17 @@ impl Resource {
         }
     }
 
+    /// Like [`entry`](Self::entry) for a resource. The first clone of `Bytes` would allocate a reference count.
+    #[inline]
+    pub(crate) fn entry_slice(&self, form: EntryForm) -> &[u8] {
+        debug_assert!(self.is_resource());
+        let entries = &self.0.entries;
+        match form {
+            EntryForm::Delta => &entries.bytes,
+            EntryForm::Sotw => &entries.bytes[entries.sotw_at..],
+        }
+    }
+
     /// Length of [`entry`](Self::entry) in bytes.
     #[must_use]
     pub fn entry_len(&self, form: EntryForm) -> usize {
@@ -305,6 +316,7 @@ impl Resource {
     }
 
     /// The references of the resource. They are read from the body at the first call.
+    #[inline]
     pub fn facts(&self, references: &dyn References) -> &Facts {
         self.0.facts.get_or_init(|| match self.is_resource() {
             true => references.facts(&self.0.type_url, &self.body()),

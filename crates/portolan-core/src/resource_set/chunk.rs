@@ -1,8 +1,9 @@
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 
+use super::readers::Sharing;
 use crate::{EntryForm, Name, References, Resource, TypeUrl};
 
 /// Maximum number of resources in a chunk. With resources of a few hundred bytes, a chunk has 16 to 64 KiB. This is
@@ -11,8 +12,8 @@ pub(super) const MAX_CHUNK: usize = 128;
 
 static ENCODED: AtomicU64 = AtomicU64::new(0);
 
-/// The number of chunks encoded since the process started. Each chunk is encoded at most once per form, and all streams
-/// share the result. The increase during a push therefore shows how much changed.
+/// The number of chunks encoded since the process started. The streams of a group share the result, except for the
+/// very first one. The increase during a push therefore shows how much changed.
 #[must_use]
 pub fn encoded_chunks() -> u64 {
     ENCODED.load(Ordering::Relaxed)
@@ -25,24 +26,29 @@ pub(super) struct Chunk {
     on_demand: usize,
     has_pending: bool,
     lens: EncodedLen,
-    sotw: OnceLock<Bytes>,
-    delta: OnceLock<Bytes>,
+    /// By form.
+    stored: Mutex<[Option<Bytes>; 2]>,
     referenced: OnceLock<Box<[(TypeUrl, Name)]>>,
 }
 
 impl Chunk {
     pub(super) fn new(resources: Vec<Resource>) -> Self {
         debug_assert!(!resources.is_empty() && resources.len() <= MAX_CHUNK);
-        let on_demand = resources.iter().filter(|r| r.on_demand()).count();
-        let has_pending = resources.iter().any(Resource::is_pending);
-        let covered = resources.iter().filter(|r| !r.on_demand());
+        let (mut on_demand, mut has_pending) = (0, false);
+        // One pass, since each resource is a cache miss. Pending entries are on demand.
+        let covered = resources.iter().filter(|r| {
+            if r.on_demand() {
+                on_demand += 1;
+                has_pending |= r.is_pending();
+            }
+            !r.on_demand()
+        });
         Self {
             lens: EncodedLen::of(covered),
             resources: resources.into_boxed_slice(),
             on_demand,
             has_pending,
-            sotw: OnceLock::new(),
-            delta: OnceLock::new(),
+            stored: Mutex::default(),
             referenced: OnceLock::new(),
         }
     }
@@ -77,16 +83,33 @@ impl Chunk {
         self.lens
     }
 
-    /// The encoded entries of all resources that are part of a wildcard. They are encoded at the first call.
-    pub(super) fn encoded(&self, form: EntryForm) -> &Bytes {
-        let cell = match form {
-            EntryForm::Sotw => &self.sotw,
-            EntryForm::Delta => &self.delta,
-        };
-        cell.get_or_init(|| {
-            ENCODED.fetch_add(1, Ordering::Relaxed);
-            concat(self.resources.iter().filter(|r| !r.on_demand()), form)
-        })
+    /// The encoded entries of all resources that are part of a wildcard.
+    #[inline]
+    pub(super) fn encoded(&self, form: EntryForm, sharing: Sharing) -> Bytes {
+        let stored = &mut self.stored()[form as usize];
+        match (&stored, sharing) {
+            (Some(bytes), _) => bytes.clone(),
+            (None, Sharing::Shared) => stored.insert(self.encode(form)).clone(),
+            (None, Sharing::Single) => self.encode(form),
+        }
+    }
+
+    fn encode(&self, form: EntryForm) -> Bytes {
+        ENCODED.fetch_add(1, Ordering::Relaxed);
+        let mut bytes = BytesMut::with_capacity(self.lens.get(form));
+        for resource in self.resources.iter().filter(|r| !r.on_demand()) {
+            bytes.extend_from_slice(resource.entry_slice(form));
+        }
+        bytes.freeze()
+    }
+
+    /// Frees the stored encodings.
+    pub(super) fn release(&self) {
+        *self.stored() = Default::default();
+    }
+
+    fn stored(&self) -> MutexGuard<'_, [Option<Bytes>; 2]> {
+        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a resource in this chunk refers to `name` of type `target`.
@@ -137,16 +160,4 @@ impl EncodedLen {
             EntryForm::Delta => self.delta,
         }
     }
-}
-
-pub(super) fn concat<'a>(
-    resources: impl Iterator<Item = &'a Resource> + Clone,
-    form: EntryForm,
-) -> Bytes {
-    let len = resources.clone().map(|r| r.entry_len(form)).sum();
-    let mut bytes = BytesMut::with_capacity(len);
-    for resource in resources {
-        bytes.extend_from_slice(&resource.entry(form));
-    }
-    bytes.freeze()
 }

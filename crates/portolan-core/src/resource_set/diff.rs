@@ -270,6 +270,10 @@ impl Memo {
         self.0[0].as_ref().map(|(_, diff)| Arc::clone(diff))
     }
 
+    pub(super) fn clear(&mut self) {
+        self.0.fill(None);
+    }
+
     fn put(&mut self, id: ValueId, diff: Arc<Diff>) {
         self.0.rotate_right(1);
         self.0[0] = Some((id, diff));

@@ -84,7 +84,8 @@ impl ResourceSet {
         let diff = self
             .holds_something()
             .then(|| Diff::made_by(&changes, self));
-        let changed = Self::from_chunks(rebuild(self.chunks(), changes), totals, aliases);
+        let readers = self.0.readers.of_next_version();
+        let changed = Self::from_chunks(rebuild(self.chunks(), changes), totals, aliases, readers);
         if let Some(diff) = diff {
             changed.remember(self, diff);
         }
@@ -136,16 +137,18 @@ fn place(chunks: &[Arc<Chunk>], name: &Name) -> usize {
 }
 
 /// Appends `held` with `changes` applied. Both are sorted by name.
-fn merge(held: &[Resource], changes: Vec<(Name, Option<Resource>)>, out: &mut Vec<Resource>) {
-    let mut held = held.iter().peekable();
+fn merge(mut held: &[Resource], changes: Vec<(Name, Option<Resource>)>, out: &mut Vec<Resource>) {
+    out.reserve(held.len());
     for (name, new) in changes {
-        while let Some(resource) = held.next_if(|r| *r.name() < name) {
-            out.push(resource.clone());
-        }
-        held.next_if(|r| *r.name() == name);
+        let (before, after) = match held.binary_search_by(|r| r.name().cmp(&name)) {
+            Ok(at) => (at, at + 1),
+            Err(at) => (at, at),
+        };
+        out.extend_from_slice(&held[..before]);
         out.extend(new);
+        held = &held[after..];
     }
-    out.extend(held.cloned());
+    out.extend_from_slice(held);
 }
 
 /// Splits the pending resources into chunks of similar size.

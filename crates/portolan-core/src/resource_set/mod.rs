@@ -6,6 +6,7 @@ mod diff;
 mod edit;
 mod former;
 mod new_references;
+mod readers;
 mod selection;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use self::diff::Memo;
 pub use self::edit::ResourceSetEdit;
 use self::former::Mixtures;
 pub use self::new_references::NewReference;
+use self::readers::Readers;
 pub use self::selection::{Selection, coalesce};
 use crate::{Name, References, Resource, TypeUrl, Version, xdstp};
 
@@ -46,8 +48,8 @@ impl ValueId {
 /// The resources of one type, as an immutable sorted collection. Cheap to clone.
 ///
 /// A set consists of chunks of at most 128 resources. A changed set shares all unchanged chunks with the previous one,
-/// so most of a comparison is a comparison of pointers. Each chunk is encoded only once for all streams and versions
-/// that contain it.
+/// so most of a comparison is a comparison of pointers. If several streams send the set, each chunk is encoded only once
+/// for all of them and for later versions.
 ///
 /// An entry can also be an [error](Resource::failed) or [pending](Resource::pending). [`get`](Self::get),
 /// [`iter`](Self::iter) and [`len`](Self::len) only include resources, whereas [`entry`](Self::entry) and
@@ -77,6 +79,7 @@ struct Inner {
     /// `None` if no resource has an alias.
     aliases: Option<Aliases>,
     version: Version,
+    readers: Readers,
     memo: Mutex<Memo>,
     mixtures: Mutex<Mixtures>,
 }
@@ -118,13 +121,19 @@ impl ResourceSet {
     /// A set without resources.
     #[must_use]
     pub fn empty() -> Self {
-        static EMPTY: LazyLock<ResourceSet> =
-            LazyLock::new(|| ResourceSet::from_chunks(Vec::new(), Totals::default(), None));
+        static EMPTY: LazyLock<ResourceSet> = LazyLock::new(|| {
+            ResourceSet::from_chunks(Vec::new(), Totals::default(), None, Readers::default())
+        });
         EMPTY.clone()
     }
 
     /// Creates a set from chunks with precomputed totals and aliases.
-    fn from_chunks(chunks: Vec<Arc<Chunk>>, totals: Totals, aliases: Option<Aliases>) -> Self {
+    fn from_chunks(
+        chunks: Vec<Arc<Chunk>>,
+        totals: Totals,
+        aliases: Option<Aliases>,
+        readers: Readers,
+    ) -> Self {
         let Totals { len, sum, .. } = totals;
         Self(Arc::new(Inner {
             id: ValueId::next(),
@@ -132,6 +141,7 @@ impl ResourceSet {
             totals,
             aliases,
             version: Version::from(format!("{sum:032x}-{len}")),
+            readers,
             memo: Mutex::default(),
             mixtures: Mutex::default(),
         }))

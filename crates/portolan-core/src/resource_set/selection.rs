@@ -129,9 +129,17 @@ impl Selection {
     #[must_use]
     pub fn parts(&self, form: EntryForm) -> Vec<Bytes> {
         match &self.0 {
-            Picked::Chunks(..) => {
-                let bytes = self.chunks().iter().map(|c| c.encoded(form).clone());
-                bytes.filter(|b| !b.is_empty()).collect()
+            Picked::Chunks(set, range) => {
+                // All sets start as edits of the same empty set, which therefore must not count readers.
+                if !range.is_empty() {
+                    set.0.readers.add();
+                }
+                let (sharing, mut parts) =
+                    (set.0.readers.sharing(), Vec::with_capacity(range.len()));
+                for chunk in self.chunks().iter().filter(|c| c.lens().get(form) > 0) {
+                    parts.push(chunk.encoded(form, sharing));
+                }
+                parts
             }
             Picked::Diff(diff) => diff.parts(form).to_vec(),
             Picked::Some(resources) => coalesce(resources.iter().map(|r| r.entry(form))),

@@ -453,7 +453,7 @@ fn a_wildcard_excludes_on_demand_resources() {
 fn chunks_that_fit_stay_shared_after_a_split() {
     let set = numbered(10_000);
     let whole = Selection::wildcard(&set);
-    let shared = whole.parts(EntryForm::Delta);
+    let [_first_reader, shared] = [(); 2].map(|()| whole.parts(EntryForm::Delta));
     let split = whole.split(EntryForm::Delta, 100_000);
     assert!(split.len() > 5);
     let parts: Vec<_> = split
@@ -488,7 +488,7 @@ fn a_selection_is_split_as_late_as_possible() {
     let two = whole.clone().split(form, 2 * each);
     assert_eq!(two[0].len(), 2 * chunk.resources().len());
     let one = whole.split(form, each);
-    let shared = chunk.encoded(form).as_ptr();
+    let shared = chunk.encoded(form, readers::Sharing::Shared).as_ptr();
     assert_eq!(one[0].parts(form)[0].as_ptr(), shared);
 
     let one = resource("r-000000", 0).entry_len(form);

@@ -105,8 +105,9 @@ impl Client {
         let (url, names) = (state.url(), state.subscription.names());
         check_count(versions.len(), url, "initial_resource_versions", limits)?;
         let mut load = Load::of(self);
-        let is_new =
-            |name: &&Bytes| !core::str::from_utf8(name).is_ok_and(|name| names.contains(name));
+        let is_new = |name: &&Bytes| {
+            names.is_empty() || !core::str::from_utf8(name).is_ok_and(|name| names.contains(name))
+        };
         load.add(subscribe.iter().filter(is_new));
         for (name, version) in versions {
             load.bytes += name.len() + version.len();

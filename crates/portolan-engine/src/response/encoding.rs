@@ -115,7 +115,7 @@ mod tests {
         let diff = set.diff_from(&ResourceSet::empty());
         for selection in [Selection::wildcard(&set), Selection::upserts(&diff)] {
             for encoding in all() {
-                let shared = selection.parts(encoding.form);
+                let [_first_reader, shared] = [(); 2].map(|()| selection.parts(encoding.form));
                 let written = encoding.parts(&selection, &Version::from("v"));
                 let places =
                     |parts: &[Bytes]| parts.iter().map(|part| part.as_ptr()).collect::<Vec<_>>();

@@ -54,13 +54,19 @@ impl Client {
         let endpoints = self.types[at].resource_type.resent_child();
         // Thousands of clusters may refer to one secret: each name and source is looked up once.
         let mut found = BTreeMap::new();
+        let mut previous = None;
         for parent in payload.fresh.iter() {
             let references = parent.facts(config.references()).references();
             let awaited = references.iter();
             let awaited =
                 awaited.filter(|r| Some(r.target()) == endpoints && !r.is_on_own_stream());
             for reference in references {
-                let is_held = !reference.is_on_own_stream() && is_per_source(reference.target());
+                // Most references have the same type as the previous one.
+                let target = reference.target();
+                let same = previous.filter(|(url, _)| *url == target);
+                let (_, per_source) =
+                    *previous.insert(same.unwrap_or_else(|| (target, is_per_source(target))));
+                let is_held = per_source && !reference.is_on_own_stream();
                 let Some(source) = reference.source().filter(|_| is_held) else {
                     continue;
                 };

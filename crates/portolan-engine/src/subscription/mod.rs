@@ -2,6 +2,7 @@
 
 mod fingerprint;
 mod name_set;
+mod sort;
 mod spellings;
 mod update;
 
@@ -242,7 +243,7 @@ mod tests {
             subscription.names_mut().rebase(&set);
             bytes(subscription.select(&set))
         };
-        let own = bytes(Selection::wildcard(&set));
+        let [_first_reader, own] = [(); 2].map(|()| bytes(Selection::wildcard(&set)));
         assert_eq!(sent(&[]), own);
         assert_eq!(sent(&names), own);
         assert_eq!(sent(&[star, names[0].clone()]), own);

@@ -46,6 +46,26 @@ impl NameSet {
         new
     }
 
+    /// Adds sorted and unique names. Returns the new ones.
+    pub(crate) fn insert_all(&mut self, names: &[Name]) -> Vec<Name> {
+        if self.fill(names) {
+            return names.to_vec();
+        }
+        let is_new = |name: &&Name| self.insert((*name).clone());
+        names.iter().filter(is_new).cloned().collect()
+    }
+
+    /// Stores many first names, which are sorted and unique, without a search for each. Returns `false` in other cases.
+    fn fill(&mut self, names: &[Name]) -> bool {
+        let fills = self.is_empty() && names.len() > FEW;
+        if fills {
+            self.overlay = names.iter().map(|name| (name.clone(), true)).collect();
+            self.len = names.len();
+            self.bytes = names.iter().map(|name| name.len()).sum();
+        }
+        fills
+    }
+
     pub(crate) fn remove(&mut self, name: &Name) -> bool {
         let held = self.contains(name);
         if held {
@@ -103,8 +123,10 @@ impl NameSet {
         for name in &removed {
             self.remove(name);
         }
-        for name in &added {
-            self.insert(name.clone());
+        if !self.fill(&added) {
+            for name in &added {
+                self.insert(name.clone());
+            }
         }
         (added, removed)
     }
@@ -137,6 +159,7 @@ impl NameSet {
         match self.overlay.base() {
             Some(base) if base.id() == set.id() => {}
             None if !shares => {}
+            None => self.choose_first_base(set),
             Some(_) if !shares => self.drop_base(),
             _ => self.overlay.rebase(set.clone(), |_, was, is| {
                 let named = contains(was);
@@ -145,12 +168,25 @@ impl NameSet {
         }
     }
 
-    fn drop_base(&mut self) {
-        let mut names = Overlay::new();
-        for name in self.iter() {
-            names.set(name.clone(), true);
+    /// Merges two sorted lists, because a search for each name would be most of the cost of a new stream.
+    fn choose_first_base(&mut self, set: &ResourceSet) {
+        let mut based = Overlay::on(set.clone());
+        let mut names = self.overlay.patch().keys().peekable();
+        for published in set.entries().map(Resource::name) {
+            while names.next_if_eq(&published).is_none() {
+                let Some(missing) = names.next_if(|name| *name < published) else {
+                    based.set(published.clone(), false);
+                    break;
+                };
+                based.set(missing.clone(), true);
+            }
         }
-        self.overlay = names;
+        names.for_each(|missing| based.set(missing.clone(), true));
+        self.overlay = based;
+    }
+
+    fn drop_base(&mut self) {
+        self.overlay = self.iter().map(|name| (name.clone(), true)).collect();
     }
 }
 

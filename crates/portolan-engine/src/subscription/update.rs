@@ -7,6 +7,7 @@ use bytes::Bytes;
 use portolan_core::Name;
 
 use super::fingerprint::Fingerprint;
+use super::sort::sort_names;
 use super::{Subscription, Wildcard};
 
 const WILDCARD: &str = "*";
@@ -59,7 +60,7 @@ impl Subscription {
         for name in names {
             texts.push(Name::canonical(text(name, "resource_names")?));
         }
-        texts.sort_unstable();
+        sort_names(&mut texts);
         texts.dedup();
         let star = texts.binary_search_by(|text| (**text).cmp(WILDCARD));
         self.ever_named |= !names.is_empty();
@@ -102,13 +103,9 @@ impl Subscription {
         });
         change.wildcard_requested = requested.star && !unsubscribed.star;
         change.legacy_dropped = false;
-        for name in requested.names {
-            if self.names.insert(name.clone()) {
-                self.globs += usize::from(name.is_glob());
-                change.added.push(name.clone());
-            }
-            change.requested.push(name);
-        }
+        change.added = self.names.insert_all(&requested.names);
+        self.globs += change.added.iter().filter(|name| name.is_glob()).count();
+        change.requested = requested.names;
         for (name, text) in written {
             self.spellings.note(&name, text);
         }
@@ -164,7 +161,7 @@ impl Listed {
             }
             listed.names.push(name);
         }
-        listed.names.sort_unstable();
+        sort_names(&mut listed.names);
         listed.names.dedup();
         Ok(listed)
     }

@@ -222,7 +222,7 @@ async fn c143_c430_all_streams_share_the_encoded_bytes() {
     let source = TestSource::with_clusters(&[("a", &[b'x'; 20_000]), ("b", &[b'y'; 20_000])]);
     let xds = server(&source);
     let mut shared: Vec<(*const u8, usize)> = Vec::new();
-    for node in ["n1", "n2"] {
+    for node in ["n1", "n2", "n3"] {
         let mut client = Client::of_clusters(&xds, node).await;
         let head = client.frame().await.into_data().unwrap();
         assert!(head.len() < 200, "this stream's own fields: {head:?}");
@@ -231,7 +231,8 @@ async fn c143_c430_all_streams_share_the_encoded_bytes() {
         shared.push((resources.as_ptr(), resources.len()));
         client.assert_quiet().await;
     }
-    assert_eq!(shared[0], shared[1]);
+    // A set stores its encoding once it has a second reader.
+    assert_eq!(shared[1], shared[2]);
 }
 
 #[tokio::test(start_paused = true)]
