@@ -110,6 +110,7 @@ enum Growth {
     Chunks,
     Names,
     Versions,
+    Connection,
     Resources,
     Validation,
 }
@@ -121,6 +122,7 @@ impl Growth {
             Self::Chunks,
             Self::Names,
             Self::Versions,
+            Self::Connection,
             Self::Resources,
             Self::Validation,
         ];
@@ -137,6 +139,8 @@ impl Growth {
             Self::Names => Some(1_600.0),
             // Sufficient to copy and sort a name with its version, and to report its removal.
             Self::Versions => Some(6_000.0),
+            // Sufficient to sort and store a name, and to search it once.
+            Self::Connection => Some(3_000.0),
             // Sufficient to read the references of a cluster and its endpoints, to validate both, and to update the
             // index.
             Self::Resources => Some(110_000.0),

@@ -17,6 +17,7 @@ mod grpc;
 mod interop;
 mod layers;
 mod lint;
+mod load;
 mod metadata;
 mod minimal;
 mod msrv;
@@ -28,7 +29,6 @@ mod python;
 mod quick;
 mod sizes;
 mod status;
-mod storm;
 mod test;
 mod traffic;
 mod validate_diff;
@@ -72,7 +72,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["clients", rest @ ..] => clients::run(&workspace, rest),
         ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest).map(drop),
         ["traffic", "--steering"] => traffic::steering(&workspace),
-        ["storm", rest @ ..] => storm::run(&workspace, rest),
+        [program @ ("compare" | "storm"), rest @ ..] => load::run(&workspace, program, rest),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
         ["validate-diff", rest @ ..] => validate_diff::run(&workspace, rest),
         [gate] if ci::is_gate(gate) => ci::run_one(&workspace, gate),
@@ -118,6 +118,10 @@ fn usage() -> String {
         (
             "attack --soak 20",
             "all attacks beside 5,000 streams with publications and reconnects, for 20 minutes",
+        ),
+        (
+            "compare",
+            "measure pushes beside go-control-plane, plain tonic and raw TCP",
         ),
         (
             "storm",

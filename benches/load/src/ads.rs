@@ -13,7 +13,7 @@ use crate::response::{Response, ResponseReader};
 
 thread_local! {
     /// All connections share this buffer, so that it stays in the processor's cache.
-    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; 256 << 10]);
+    pub(crate) static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; 256 << 10]);
 }
 
 /// An ADS stream with a connection of its own.

@@ -1,11 +1,14 @@
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::ads::BUFFER;
 use crate::{Proxy, ProxyStream};
 
 /// Clients that connect at once, until the fleet is dropped. A client that loses its stream tries the next server within
@@ -60,6 +63,23 @@ impl Fleet {
         }
     }
 
+    /// Starts clients without HTTP/2, which count a response for every `len` bytes.
+    #[must_use]
+    pub fn start_raw(server: SocketAddr, clients: usize, len: usize) -> Self {
+        let progress = watch::Sender::new(Progress::default());
+        let client = |_| {
+            let progress = progress.clone();
+            async move {
+                let _ended = count_bytes(server, len, &progress).await;
+                progress.send_modify(|progress| progress.denied += 1);
+            }
+        };
+        Self {
+            _clients: (0..clients).map(client).collect(),
+            progress,
+        }
+    }
+
     /// The current sums.
     #[must_use]
     pub fn progress(&self) -> Progress {
@@ -79,6 +99,26 @@ impl Fleet {
     pub async fn until(&self, condition: impl FnMut(&Progress) -> bool) {
         // This cannot fail, because `self` contains a sender.
         let _ = self.progress.subscribe().wait_for(condition).await;
+    }
+}
+
+async fn count_bytes(
+    server: SocketAddr,
+    len: usize,
+    progress: &watch::Sender<Progress>,
+) -> io::Result<()> {
+    let (socket, mut received) = (TcpStream::connect(server).await?, 0);
+    loop {
+        socket.readable().await?;
+        received += match BUFFER.with_borrow_mut(|buffer| socket.try_read(buffer)) {
+            Ok(0) => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
+            read => read?,
+        };
+        if received >= len {
+            progress.send_modify(|progress| progress.responses += received / len);
+            received %= len;
+        }
     }
 }
 

@@ -5,13 +5,17 @@
 
 mod ads;
 mod fleet;
+mod floor;
 mod http2;
 mod proxy;
+mod resources;
 mod response;
 mod server;
 
 pub use fleet::{Fleet, Progress};
+pub use floor::{floor_response, run_floor};
 pub use proxy::{Proxy, ProxyStream};
+pub use resources::{assignment, cluster};
 pub use response::Response;
 pub use server::Server;
 

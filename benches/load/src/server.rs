@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Write;
 use std::net::SocketAddr;
@@ -24,6 +26,7 @@ const TICK: Duration = Duration::from_millis(10);
 /// |---|---|
 /// | `load G N` | publishes N clusters for each of G groups `g0`, `g1`, … |
 /// | `cluster R` | changes one cluster of each of these groups to revision R |
+/// | `endpoints R` | with revision 0, publishes the endpoints of all these clusters; otherwise changes those of one cluster per group |
 /// | `bystander R` | publishes revision R of the only cluster of the group `bystander`; does not wait for other commands, and has no answer |
 /// | `drain` | closes the streams within 5 s, and stops listening; only `load-server` |
 #[derive(Debug)]
@@ -93,6 +96,23 @@ impl Server {
         let user_and_system = fields.split_whitespace().skip(11).take(2);
         let ticks: Result<u32, _> = user_and_system.map(str::parse::<u32>).sum();
         Ok(TICK * ticks?)
+    }
+
+    /// The processor time of each running thread, by its id. It is exact, whereas [`cpu`](Self::cpu) has steps of 10 ms.
+    ///
+    /// # Errors
+    /// The server has ended.
+    pub fn thread_times(&self) -> Result<BTreeMap<OsString, Duration>, Error> {
+        let id = self.process.id().ok_or("the server has ended")?;
+        let time = |thread: fs::DirEntry| {
+            let stat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            let nanos = stat.split(' ').next()?.parse().ok()?;
+            Some((thread.file_name(), Duration::from_nanos(nanos)))
+        };
+        Ok(fs::read_dir(format!("/proc/{id}/task"))?
+            .flatten()
+            .filter_map(time)
+            .collect())
     }
 
     /// The largest resident memory so far, in MiB.

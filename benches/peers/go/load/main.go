@@ -39,6 +39,8 @@ func main() {
 			p.load(first, second)
 		case "cluster":
 			go p.change(first)
+		case "endpoints":
+			p.changeEndpoints(first)
 		case "bystander":
 			p.publish("bystander", first, []types.Resource{makeCluster(0, first)})
 		default:
@@ -56,6 +58,8 @@ type plane struct {
 	cache cache.SnapshotCache
 	// The clusters of each group.
 	groups [][]types.Resource
+	// The endpoints, which all groups share.
+	assignments []types.Resource
 }
 
 func (p *plane) load(groups, size int) {
@@ -74,6 +78,28 @@ func (p *plane) change(revision int) {
 		at := revision * 7919 % len(clusters)
 		clusters[at] = makeCluster(at, revision)
 		p.publish(fmt.Sprint("g", g), revision, clusters)
+	}
+	fmt.Println("ok")
+}
+
+// changeEndpoints keeps the version of the clusters, so that they are not sent again.
+func (p *plane) changeEndpoints(revision int) {
+	for i := len(p.assignments); i < len(p.groups[0]); i++ {
+		p.assignments = append(p.assignments, makeAssignment(i, 0))
+	}
+	at := revision * 7919 % len(p.assignments)
+	p.assignments[at] = makeAssignment(at, revision)
+	for g := range p.groups {
+		group := fmt.Sprint("g", g)
+		previous, err := p.cache.GetSnapshot(group)
+		if err != nil {
+			log.Fatal(err)
+		}
+		snapshot := cache.Snapshot{Resources: previous.(*cache.Snapshot).Resources}
+		snapshot.Resources[types.Endpoint] = cache.NewResources(fmt.Sprint(revision), p.assignments)
+		if err := p.cache.SetSnapshot(context.Background(), group, &snapshot); err != nil {
+			log.Fatal(err)
+		}
 	}
 	fmt.Println("ok")
 }

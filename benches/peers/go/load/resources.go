@@ -5,6 +5,7 @@ import (
 
 	cluster "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	endpoint "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/types"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -40,4 +41,19 @@ func makeCluster(i, revision int) types.Resource {
 			Consecutive_5Xx: u32(5), Interval: seconds(10), BaseEjectionTime: seconds(30), MaxEjectionPercent: u32(50),
 		},
 	}
+}
+
+func makeAssignment(i, revision int) types.Resource {
+	zone := &endpoint.LocalityLbEndpoints{Locality: &core.Locality{Zone: "eu-central-1a"}, LoadBalancingWeight: u32(5)}
+	for host := 1; host <= 5; host++ {
+		address := &core.Address{Address: &core.Address_SocketAddress{SocketAddress: &core.SocketAddress{
+			Address:       fmt.Sprintf("10.%d.%d.%d", i/250, i%250, host),
+			PortSpecifier: &core.SocketAddress_PortValue{PortValue: uint32(8080 + revision)},
+		}}}
+		zone.LbEndpoints = append(zone.LbEndpoints, &endpoint.LbEndpoint{
+			HostIdentifier:      &endpoint.LbEndpoint_Endpoint{Endpoint: &endpoint.Endpoint{Address: address}},
+			LoadBalancingWeight: u32(1),
+		})
+	}
+	return &endpoint.ClusterLoadAssignment{ClusterName: name(i), Endpoints: []*endpoint.LocalityLbEndpoints{zone}}
 }

@@ -28,6 +28,10 @@ fn main() -> ExitCode {
     shapes::union(&mut Mux::new(size));
     consistency::run(size);
     reconnect::run(size);
+    // The largest size would double the time of the gate.
+    if size <= 10_000 {
+        shapes::connections(&collection);
+    }
     ExitCode::SUCCESS
 }
 
@@ -42,6 +46,8 @@ enum Growth {
     Names,
     /// Some instructions for each entry of `initial_resource_versions`.
     Versions,
+    /// The cost of sorting the names, and of reading the references of each resource.
+    Connection,
     /// The cost of processing each resource once.
     Resources,
     /// No growth, and within the promised cost of validation.

@@ -3,7 +3,7 @@
 use portolan_benches::{Client, Collection, Linear, Mux, Stream, Wants};
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT};
-use portolan_engine::Variant;
+use portolan_engine::{Request, Variant};
 
 use crate::{Growth, count, count_beside};
 
@@ -147,6 +147,12 @@ pub(crate) fn union(mux: &mut Mux) {
     assert_eq!(set(0, mux), set(1, mux), "both are shown one value");
 }
 
+/// The first request of each kind of stream with a wildcard or names.
+pub(crate) fn connections(collection: &Collection) {
+    let shapes = SHAPES.iter().filter(|shape| shape.wants != Wants::Glob);
+    shapes.for_each(|shape| shape.connect(collection));
+}
+
 impl Shape {
     pub(crate) fn run(&self, collection: &mut Collection) {
         // With a subscription to all clusters, the stream has to check whether a publication needs a transition.
@@ -194,6 +200,29 @@ impl Shape {
         }
         let request = client.also(&self.url, vec![name]);
         row.count("one name more", self.request, || further.ask(request));
+    }
+
+    /// A further client connects, and receives all resources. Like Envoy, it does not sort its names.
+    fn connect(&self, collection: &Collection) {
+        let _others = [0; 2].map(|_| {
+            let mut stream = Stream::open(collection, self.variant);
+            stream.ask(self.first_request(collection))
+        });
+        let request = self.first_request(collection);
+        count(
+            &format!("{}: connect", self.name),
+            Growth::Connection,
+            || {
+                let mut stream = Stream::open(collection, self.variant);
+                (stream.ask(request), stream)
+            },
+        );
+    }
+
+    fn first_request(&self, collection: &Collection) -> Request {
+        let names = self.wants.names(collection);
+        let shuffled = (0..names.len()).map(|i| names[i * 7919 % names.len()].clone());
+        Client::new(self.variant).also(&self.url, shuffled.collect())
     }
 
     fn open(

@@ -1,22 +1,18 @@
 //! Portolan with its default limits. [`portolan_load::Server`] describes the commands.
 
-mod resources;
-
 use std::io::stdin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use portolan::cache::{SnapshotCache, SnapshotCacheWriter};
 use portolan::core::node_hash::NodeCluster;
-use portolan::core::{Snapshot, SnapshotBuilder};
+use portolan::core::{ResourceError, Snapshot, SnapshotBuilder};
 use portolan::resources::{AddTyped, TypedResource};
 use portolan::server::XdsServer;
 use portolan::server::transport::Incoming;
-use portolan_load::Error;
+use portolan_load::{Error, assignment, cluster};
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
-
-use crate::resources::cluster;
 
 fn main() -> Result<(), Error> {
     let runtime = Runtime::new()?;
@@ -44,6 +40,7 @@ fn main() -> Result<(), Error> {
                 let (plane, revision) = (plane.clone(), revision.parse()?);
                 runtime.spawn_blocking(move || answer(plane.change(revision)));
             }
+            ["endpoints", revision] => answer(plane.change_endpoints(revision.parse()?)),
             ["bystander", revision] => plane.publish("bystander", 1, revision.parse()?)?,
             ["drain"] => drain.notify_one(),
             _ => return Err(format!("unknown command: {line}").into()),
@@ -83,12 +80,35 @@ impl Plane {
     }
 
     fn change(&self, revision: usize) -> Result<(), Error> {
-        let change = |snapshot: &mut SnapshotBuilder| {
+        self.update(|snapshot| {
             let changed = cluster(revision * 7919 % self.size, revision);
             snapshot.upsert(changed.to_resource()).map(drop)
+        })
+    }
+
+    fn change_endpoints(&self, revision: usize) -> Result<(), Error> {
+        let at = revision * 7919 % self.size;
+        let changed = if revision == 0 {
+            0..self.size
+        } else {
+            at..at + 1
         };
+        self.update(|snapshot| {
+            let upsert = |index| {
+                snapshot
+                    .upsert(assignment(index, revision).to_resource())
+                    .map(drop)
+            };
+            changed.clone().try_for_each(upsert)
+        })
+    }
+
+    fn update(
+        &self,
+        change: impl Fn(&mut SnapshotBuilder) -> Result<(), ResourceError>,
+    ) -> Result<(), Error> {
         for group in 0..self.groups {
-            let _ = self.writer.update(&format!("g{group}"), change)?;
+            let _ = self.writer.update(&format!("g{group}"), &change)?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The same resources as in `benches/peers/go/load`.
 
-use portolan::resources::build::ads;
+use portolan::resources::build::{ads, weighted_zone, zoned_assignment};
 use portolan::types::envoy::config::cluster::v3::circuit_breakers::Thresholds;
 use portolan::types::envoy::config::cluster::v3::cluster::{
     ClusterDiscoveryType, DiscoveryType, EdsClusterConfig,
@@ -8,15 +8,18 @@ use portolan::types::envoy::config::cluster::v3::cluster::{
 use portolan::types::envoy::config::cluster::v3::{CircuitBreakers, Cluster, OutlierDetection};
 use portolan::types::envoy::config::core::v3::HealthCheck;
 use portolan::types::envoy::config::core::v3::health_check::{HealthChecker, HttpHealthCheck};
+use portolan::types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan::types::prost_types::Duration;
-use portolan_load::resource_name;
+
+use crate::resource_name;
 
 fn seconds(seconds: i64) -> Option<Duration> {
     Some(Duration { seconds, nanos: 0 })
 }
 
 /// A cluster with 284 bytes in a SotW response.
-pub(crate) fn cluster(index: usize, revision: usize) -> Cluster {
+#[must_use]
+pub fn cluster(index: usize, revision: usize) -> Cluster {
     let http = HttpHealthCheck {
         host: format!("service-{index:06}.production.svc.cluster.local"),
         path: "/healthz/ready".into(),
@@ -58,4 +61,15 @@ pub(crate) fn cluster(index: usize, revision: usize) -> Cluster {
         }),
         ..Default::default()
     }
+}
+
+/// Five endpoints for a cluster.
+#[must_use]
+pub fn assignment(index: usize, revision: usize) -> ClusterLoadAssignment {
+    let ip = |host| [10, (index / 250) as u8, (index % 250) as u8, host];
+    let endpoints = (1..=5).map(|host| ((ip(host), 8080 + revision as u16).into(), 1));
+    zoned_assignment(
+        resource_name(index),
+        [weighted_zone("eu-central-1a", endpoints)],
+    )
 }

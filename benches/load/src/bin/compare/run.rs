@@ -1,0 +1,112 @@
+//! One run of one server.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use portolan_load::{Error, Fleet, Proxy, Server, floor_response};
+use tokio::time::{sleep, timeout};
+
+use crate::scenario::{Contender, Kind, Scenario};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(crate) struct Sample {
+    /// Processor time per client, including its first responses and their ACKs.
+    pub(crate) connect: Duration,
+    /// Processor time per client and change, including the publication and the ACK.
+    pub(crate) push: Duration,
+    /// The times from a command to the last response, sorted.
+    pub(crate) delays: Vec<Duration>,
+    /// The largest resident memory in MiB.
+    pub(crate) memory: u64,
+}
+
+pub(crate) async fn measure(
+    scenario: &Scenario,
+    contender: Contender,
+    program: &Path,
+) -> Result<Sample, Error> {
+    let Scenario {
+        clients, clusters, ..
+    } = *scenario;
+    let server = Server::start(program, 0).await?;
+    server
+        .command(&format!("load {} {clusters}", scenario.groups()))
+        .await?;
+    let proxy = Proxy::new(scenario.variant);
+    let (proxy, types, change) = if scenario.kind == Kind::Endpoints {
+        server.command("endpoints 0").await?;
+        (proxy.with_endpoints(clusters), 2, "endpoints")
+    } else {
+        (proxy, 1, "cluster")
+    };
+    let mut clock = Clock::default();
+    let loaded = clock.when_idle(&server).await?;
+
+    let fleet = match contender {
+        Contender::Tcp => {
+            Fleet::start_raw(server.address(), clients, floor_response(clusters).len())
+        }
+        _ => Fleet::start(&proxy, &[server.address()], clients, scenario.groups()),
+    };
+    receive(&fleet, types * clients).await?;
+    let connected = clock.when_idle(&server).await?;
+    let first = fleet.progress();
+    if contender != Contender::Tcp && first.resources != types * clients * clusters {
+        return Err(format!("unexpected first responses: {first:?}").into());
+    }
+
+    let mut delays = Vec::new();
+    for revision in 1..=scenario.changes(contender) {
+        fleet.reset();
+        let (command, start) = (format!("{change} {revision}"), Instant::now());
+        let ((), end) = tokio::try_join!(server.command(&command), receive(&fleet, clients))?;
+        delays.push(end - start);
+        match scenario.kind {
+            Kind::Latency => sleep(Duration::from_millis(2)).await,
+            _ => drop(clock.when_idle(&server).await?),
+        }
+    }
+    delays.sort_unstable();
+    Ok(Sample {
+        connect: (connected - loaded) / clients as u32,
+        push: (clock.when_idle(&server).await? - connected) / (clients * delays.len()) as u32,
+        delays,
+        memory: server.peak_memory()?,
+    })
+}
+
+/// Returns the time of the last response.
+async fn receive(fleet: &Fleet, responses: usize) -> Result<Instant, Error> {
+    match timeout(
+        TIMEOUT,
+        fleet.until(|progress| progress.responses >= responses),
+    )
+    .await
+    {
+        Ok(()) => Ok(Instant::now()),
+        Err(_) => Err(format!("fewer than {responses} responses: {:?}", fleet.progress()).into()),
+    }
+}
+
+/// The processor time of a server. A thread that has ended counts with its last known time.
+#[derive(Default)]
+struct Clock(BTreeMap<OsString, Duration>);
+
+impl Clock {
+    /// Waits until the server has processed all ACKs.
+    async fn when_idle(&mut self, server: &Server) -> Result<Duration, Error> {
+        const INTERVAL: Duration = Duration::from_millis(10);
+        loop {
+            let before: Duration = self.0.values().sum();
+            sleep(INTERVAL).await;
+            self.0.extend(server.thread_times()?);
+            let now: Duration = self.0.values().sum();
+            if now.saturating_sub(before) < INTERVAL / 20 {
+                return Ok(now);
+            }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+use portolan::server::Variant;
+
+/// All clients connect at once. Then one resource of each group changes, several times.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scenario {
+    pub(crate) name: &'static str,
+    pub(crate) variant: Variant,
+    pub(crate) clients: usize,
+    pub(crate) clusters: usize,
+    pub(crate) kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The clients share a group, and a cluster changes.
+    Shared,
+    /// The clients also subscribe to all endpoints by name, and endpoints change.
+    Endpoints,
+    /// Each client has a group of its own.
+    GroupPerNode,
+    /// Many changes on an idle server.
+    Latency,
+}
+
+pub(crate) const SCENARIOS: [Scenario; 8] = [
+    Scenario::new("full", Variant::Sotw, 500, 1_000, Kind::Shared),
+    Scenario::new("delta", Variant::Delta, 500, 1_000, Kind::Shared),
+    Scenario::new("eds", Variant::Sotw, 100, 2_000, Kind::Endpoints),
+    Scenario::new("eds-delta", Variant::Delta, 100, 2_000, Kind::Endpoints),
+    Scenario::new("groups", Variant::Sotw, 1_000, 100, Kind::GroupPerNode),
+    Scenario::new(
+        "groups-delta",
+        Variant::Delta,
+        1_000,
+        100,
+        Kind::GroupPerNode,
+    ),
+    Scenario::new("latency", Variant::Sotw, 1, 1_000, Kind::Latency),
+    Scenario::new("latency-delta", Variant::Delta, 1, 1_000, Kind::Latency),
+];
+
+impl Scenario {
+    const fn new(
+        name: &'static str,
+        variant: Variant,
+        clients: usize,
+        clusters: usize,
+        kind: Kind,
+    ) -> Self {
+        Self {
+            name,
+            variant,
+            clients,
+            clusters,
+            kind,
+        }
+    }
+
+    /// The servers without xDS can only repeat one response with all clusters.
+    pub(crate) fn includes(&self, contender: Contender) -> bool {
+        matches!(contender, Contender::Portolan | Contender::Go)
+            || (self.variant == Variant::Sotw && self.kind != Kind::Endpoints)
+    }
+
+    pub(crate) fn groups(&self) -> usize {
+        match self.kind {
+            Kind::GroupPerNode => self.clients,
+            _ => 1,
+        }
+    }
+
+    pub(crate) fn changes(&self, contender: Contender) -> usize {
+        match (self.kind, contender) {
+            (Kind::Latency, _) => 300,
+            // Each change takes seconds.
+            (Kind::Shared | Kind::Endpoints, Contender::Go) => 2,
+            // More than the history of the cache stores.
+            _ => 10,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contender {
+    Portolan,
+    Go,
+    Tonic,
+    Tcp,
+}
+
+impl Contender {
+    /// In the order of the columns.
+    pub(crate) const ALL: [Self; 4] = [Self::Portolan, Self::Go, Self::Tonic, Self::Tcp];
+}
