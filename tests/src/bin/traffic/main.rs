@@ -103,7 +103,7 @@ async fn main() -> ExitCode {
         trace: args.trace,
     };
     match args.gate {
-        true => gate::run(&bench).await,
+        true => Box::pin(gate::run(&bench)).await,
         false => all(&bench, &args).await,
     }
 }
