@@ -266,6 +266,19 @@ impl Planner {
         Change::new(cx, url, cx.target.set(url).filter(is_expected)?.clone())
     }
 
+    /// The change of the load assignments. A client that keeps a removed cluster may request them only later.
+    fn endpoint_change<'a>(&self, cx: &Context<'a>) -> Option<Change<'a>> {
+        if let Some(client) = cx.endpoints() {
+            return Change::of(cx, client, self.permitted());
+        }
+        let permitted = self.permitted().filter(|_| !self.removals.is_empty())?;
+        Change::new(
+            cx,
+            cx.endpoint_type,
+            permitted.set(cx.endpoint_type)?.clone(),
+        )
+    }
+
     /// The changes of all types that may refer to clusters. Requested types come first, in rank order.
     fn referrer_changes<'a>(&self, cx: &Context<'a>, has_new_type: bool) -> Vec<Change<'a>> {
         let of_requested = |client| match self.resume.is_unknown(client) {
@@ -319,13 +332,11 @@ impl Planner {
         }
         self.drains.expire(cx);
         if clusters.client.is_some() {
-            let endpoints = cx
-                .endpoints()
-                .and_then(|client| Change::of(cx, client, self.permitted()));
-            let removals = &mut self.removals;
-            removals.plan_clusters(cx, clusters, &usage, &self.drains, plan);
-            if let Some(endpoints) = endpoints {
-                removals.plan_endpoints(cx, clusters, &endpoints, resumes, plan);
+            self.removals
+                .plan_clusters(cx, clusters, &usage, &self.drains, plan);
+            if let Some(endpoints) = self.endpoint_change(cx) {
+                self.removals
+                    .plan_endpoints(cx, clusters, &endpoints, resumes, plan);
             }
         } else if let Some((client, to)) = cx.endpoints().zip(cx.target.set(cx.endpoint_type))
             && client.subscription().variant() == Variant::Delta

@@ -23,6 +23,18 @@ fn a_route_follows_its_new_cluster_and_precedes_the_removal_of_the_old_one() {
 }
 
 #[test]
+fn a_delayed_cluster_keeps_endpoints_that_the_client_has_not_requested_yet() {
+    let mut bed = Bed::new("c1>e1 e1 l1>c1");
+    for names in ["c*", "l*"] {
+        bed.request(names, "");
+        bed.turn();
+    }
+    assert_eq!(bed.publish("c2>e2 e2 l1>c2"), "c1>e1 c2>e2 e1 e2 l1>c1");
+    bed.request("e1 e2", "");
+    assert_eq!(bed.turn(), "c1>e1 c2>e2 e1 e2 l1>c1");
+}
+
+#[test]
 fn a_static_cluster_delays_its_route_only_for_a_possible_nack() {
     let mut bed = Bed::serving("c1 r1>c1");
     assert_eq!(bed.publish("c2 r1>c2"), "c1 c2 r1>c1");
