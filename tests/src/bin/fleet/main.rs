@@ -15,6 +15,7 @@
 mod client;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::future::pending;
 use std::net::Ipv4Addr;
 
@@ -25,6 +26,7 @@ use portolan::admin::Replica;
 use portolan::core::NodeHash;
 use portolan::prelude::*;
 use portolan::steering::{RolloutPlan, Steering};
+use portolan::translator::{BoxError, Feed, ModelSource};
 use portolan::types::prost_types::Duration;
 use portolan_tests::TestError;
 use tokio::net::TcpListener;
@@ -61,6 +63,7 @@ async fn main() -> Result<(), TestError> {
         plane = plane.with_steering(Steering::builder().with_rollout(plan).with_quarantine());
     }
     let plane = plane.start();
+    let _source = plane.publisher().follow("silent", Silent);
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let xds = incoming.local_addr()?;
     tokio::spawn(plane.serve(incoming).until(pending::<()>()));
@@ -92,6 +95,17 @@ async fn main() -> Result<(), TestError> {
         println!("done");
     }
     Ok(())
+}
+
+/// A source that never responds, so that the metrics have a lag.
+struct Silent;
+
+impl ModelSource for Silent {
+    type Model = Clusters;
+
+    async fn watch(&mut self, _: &mut Feed<Clusters>) -> Result<Infallible, BoxError> {
+        pending().await
+    }
 }
 
 fn group_of(id: &str) -> &str {
