@@ -1,9 +1,9 @@
-use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use portolan_tests::{Backend, Bootstrap, Envoy, TestControlPlane, TestError, eventually, get};
-use tokio::net::TcpListener;
+use portolan_tests::{
+    Backend, Bootstrap, Envoy, TestControlPlane, TestError, eventually, free_address, get,
+};
 
 use crate::steps;
 use crate::world::World;
@@ -88,7 +88,7 @@ pub(crate) fn report<T>(
 impl Scenario {
     async fn start(envoy: &Path, variant: Bootstrap) -> Result<Self, TestError> {
         let (one, two) = (Backend::start("one").await?, Backend::start("two").await?);
-        let mut world = World::new(free_port().await?, variant.source());
+        let mut world = World::new(free_address().await?.port(), variant.source());
         world
             .clusters
             .insert("a", crate::world::ClusterSpec::of([one.address()]));
@@ -146,11 +146,4 @@ impl Scenario {
         .await?;
         Ok(())
     }
-}
-
-async fn free_port() -> Result<u16, TestError> {
-    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
-        .await?
-        .local_addr()?
-        .port())
 }

@@ -1,12 +1,11 @@
 //! An Envoy under load, its control plane, and its upstreams.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use portolan_tests::{Bootstrap, Envoy, TestError, get};
-use tokio::net::TcpListener;
+use portolan_tests::{Bootstrap, Envoy, TestError, free_address, get};
 use tokio::time::sleep;
 
 use crate::cluster::{ClusterSpec, Waits};
@@ -206,9 +205,4 @@ impl Lab {
 /// The initial cluster of a path.
 pub(crate) fn first(path: &str) -> String {
     format!("a{}", path.replace('/', "-"))
-}
-
-pub(crate) async fn free_address() -> Result<SocketAddr, TestError> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-    Ok(listener.local_addr()?)
 }

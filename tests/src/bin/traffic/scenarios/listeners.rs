@@ -1,12 +1,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use portolan_tests::{TestError, eventually};
+use portolan_tests::{TestError, eventually, free_address};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::cluster::{ClusterSpec, Waits};
-use crate::lab::{Counts, INGRESS, Lab, free_address};
+use crate::lab::{Counts, INGRESS, Lab};
 use crate::world::{ListenerSpec, TableSpec};
 
 /// The name of the second listener, its route configuration and its cluster.
