@@ -1,6 +1,7 @@
 //! Logs, errors and reports of a whole control plane contain neither private keys nor forged lines. The test of the log has its
 //! own process, because it installs the global subscriber.
 
+use std::convert::Infallible;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use portolan::core::well_known::SECRET;
 use portolan::core::{NodeId, SnapshotBuilder, StreamError};
 use portolan::resources::{AddTyped, EnvoyReferences, build};
 use portolan::server::{Admission, AdmissionRequest, Callbacks, Event, ResponseInfo, StreamInfo};
+use portolan::translator::{BoxError, Feed, Follower, ModelSource};
 use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
 use portolan_files::Reader;
 use portolan_tests::{Delta, TestError};
@@ -61,6 +63,21 @@ impl Callbacks for Shown {
     }
 }
 
+/// A source with many invalid models before a valid one.
+struct Forging;
+
+impl ModelSource for Forging {
+    type Model = ();
+
+    async fn watch(&mut self, feed: &mut Feed<()>) -> Result<Infallible, BoxError> {
+        for number in 0..100 {
+            feed.update(move || Err(format!("{FORGED} {number}"))).await;
+        }
+        feed.update(|| Ok::<_, BoxError>(())).await;
+        std::future::pending().await
+    }
+}
+
 #[tokio::test]
 async fn a_control_plane_shows_no_key_or_token_and_logs_no_forged_line() -> Result<(), TestError> {
     let log = tempfile::NamedTempFile::new()?;
@@ -98,6 +115,7 @@ async fn a_control_plane_shows_no_key_or_token_and_logs_no_forged_line() -> Resu
         let error = duplicate.err().ok_or("a name occurs twice")?;
         shown.add((error.to_string(), error));
     }
+    Follower::spawn("forging", Forging, drop).loaded().await;
     let status = plane.xds().status();
     shown.add((
         status.holdings(FORGED).await,
@@ -109,6 +127,7 @@ async fn a_control_plane_shows_no_key_or_token_and_logs_no_forged_line() -> Resu
     assert_no_key(&shown.0.lock().expect("no panic"));
     let log = std::fs::read_to_string(log.path())?;
     assert_no_key(&log);
+    assert!((1..100).contains(&log.matches("source is invalid").count()));
     assert!(
         log.contains("response sent") && !log.contains(FORGED),
         "{log}"

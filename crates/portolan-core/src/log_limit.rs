@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
@@ -29,6 +30,13 @@ pub struct LogLimit {
 
 impl LogLimit {
     const LINES_PER_SECOND: u32 = 10;
+
+    /// Returns the first 1,024 characters of a text that a client or a model can influence. Log the result as a field,
+    /// because subscribers escape line breaks only there.
+    #[must_use]
+    pub fn cut(text: impl Display) -> String {
+        text.to_string().chars().take(1024).collect()
+    }
 
     /// Returns whether to write a line now, and if so, the number of lines that were suppressed before it. `now` is the
     /// time since some fixed moment.

@@ -155,6 +155,7 @@ impl SteeringBuilder {
     ) -> SteeredCache<H> {
         let stores = Stores {
             log: Mutex::default(),
+            event_logs: Default::default(),
             records: match self.decisions {
                 Some(store) => Records::new(store, self.secrets),
                 None => Records::new(Box::new(MemoryStore::default()), Secrets::Store),

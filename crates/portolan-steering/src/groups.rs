@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use portolan_core::LogLimit;
 use tokio::runtime::Handle;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
@@ -119,9 +120,9 @@ impl Groups {
         let Some((disk, _)) = &self.stores.disk else {
             return;
         };
-        let names = disk
-            .groups()
-            .inspect_err(|error| tracing::error!(%error, "cannot restore any group"));
+        let names = disk.groups().inspect_err(|error| {
+            tracing::error!(error = LogLimit::cut(error), "cannot restore any group")
+        });
         for group in names.unwrap_or_default() {
             match disk.load(&group) {
                 Ok(archive) => {
@@ -129,7 +130,12 @@ impl Groups {
                     lock(&self.state).entries.insert(group, entry);
                 }
                 Err(error) => {
-                    tracing::error!(group, %error, "cannot restore the group; it waits for the source")
+                    let (group, error) = (LogLimit::cut(group), LogLimit::cut(error));
+                    tracing::error!(
+                        group,
+                        error,
+                        "cannot restore the group; it waits for the source"
+                    )
                 }
             }
         }
@@ -205,7 +211,10 @@ async fn expire(groups: Weak<Groups>) {
             return;
         };
         if let Err(error) = groups.expire_records().await {
-            tracing::warn!(%error, "cannot renew or delete old decisions");
+            tracing::warn!(
+                error = LogLimit::cut(error),
+                "cannot renew or delete old decisions"
+            );
         }
         spawn_blocking(move || groups.expire_restored());
     }

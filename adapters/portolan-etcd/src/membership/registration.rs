@@ -5,6 +5,7 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use etcd_client::PutOptions;
+use portolan_core::LogLimit;
 use portolan_replicas::Replica;
 use portolan_translator::BoxError;
 use serde::{Deserialize, Serialize};
@@ -41,7 +42,10 @@ impl Registration {
     pub(super) fn read_all(entries: &Entries) -> Result<Vec<Self>, Infallible> {
         let valid = entries.iter().filter_map(|(key, value)| {
             serde_json::from_slice(value)
-                .inspect_err(|error| tracing::warn!(key, "invalid replica in etcd: {error}"))
+                .inspect_err(|error| {
+                    let (key, error) = (LogLimit::cut(key), LogLimit::cut(error));
+                    tracing::warn!(key, error, "invalid replica in etcd");
+                })
                 .ok()
         });
         Ok(valid.collect())
@@ -58,7 +62,10 @@ impl Registration {
     pub(super) fn admin(&self) -> Option<portolan_admin::Replica> {
         let url = self.admin_url.as_ref()?;
         portolan_admin::Replica::new(self.name(), url)
-            .inspect_err(|error| tracing::warn!(url, "invalid URL of a fleet page: {error}"))
+            .inspect_err(|error| {
+                let (url, error) = (LogLimit::cut(url), LogLimit::cut(error));
+                tracing::warn!(url, error, "invalid URL of a fleet page");
+            })
             .ok()
     }
 
@@ -69,7 +76,7 @@ impl Registration {
             let registered = etcd.on_member(|member| self.register(member, prefix, &mut failures));
             let Err(error) = registered.await;
             if failures == 0 {
-                tracing::warn!("cannot register this replica: {error}");
+                tracing::warn!(error = LogLimit::cut(error), "cannot register this replica");
             }
             failures += 1;
             sleep(RENEW_EVERY).await;

@@ -31,6 +31,8 @@ pub(crate) struct Stores {
     pub(crate) records: Records,
     /// An error of a store affects all groups.
     pub(crate) log: Mutex<LogLimit>,
+    /// One model can cause an event in each group. Lines of level INFO and WARN have separate limits.
+    pub(crate) event_logs: [Mutex<LogLimit>; 2],
     #[cfg(feature = "disk")]
     pub(crate) disk: Option<(crate::DiskStore, crate::archive::Secrets)>,
 }
@@ -225,9 +227,10 @@ impl Driver {
     }
 
     fn log_error(&self, error: &str, text: &str) {
-        let line = lock(&self.stores.log).next_line(self.settings.clock.elapsed());
+        let line = lock(&self.stores.log).next_line_for(error, self.settings.clock.elapsed());
         if let Some(suppressed) = line {
-            tracing::error!(group = self.name, error, suppressed, "{text}");
+            let (group, error) = (LogLimit::cut(&self.name), LogLimit::cut(error));
+            tracing::error!(group, error, suppressed, "{text}");
         }
     }
 

@@ -1,8 +1,9 @@
 //! Exchanges the decisions of a group with the store: read, apply the pending changes, compare and swap.
 
+use portolan_core::LogLimit;
 use tokio::time::sleep;
 
-use super::{Driver, RETRY};
+use super::{Driver, RETRY, lock};
 use crate::config::Config;
 use crate::decisions::Change;
 use crate::group::Group;
@@ -129,11 +130,18 @@ impl Driver {
     fn report(&self, Event { kind, text, .. }: &Event) {
         #[cfg(feature = "metrics")]
         crate::metrics::count(*kind);
-        match kind {
-            EventKind::RolledBack | EventKind::RolloutFailed | EventKind::Quarantined => {
-                tracing::warn!(group = self.name, "{text}")
-            }
-            _ => tracing::info!(group = self.name, "{text}"),
+        let is_warning = matches!(
+            kind,
+            EventKind::RolledBack | EventKind::RolloutFailed | EventKind::Quarantined
+        );
+        let limit = &self.stores.event_logs[usize::from(is_warning)];
+        let Some(suppressed) = lock(limit).next_line(self.settings.clock.elapsed()) else {
+            return;
+        };
+        let (group, text) = (LogLimit::cut(&self.name), LogLimit::cut(text));
+        match is_warning {
+            true => tracing::warn!(group, ?kind, text, suppressed, "steering event"),
+            false => tracing::info!(group, ?kind, text, suppressed, "steering event"),
         }
     }
 }

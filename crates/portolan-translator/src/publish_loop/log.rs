@@ -18,8 +18,8 @@ impl ReportLog {
     pub(super) fn report<G: GroupKey>(&mut self, now: Duration, group: &G, report: &PublishReport) {
         let (revision, outcome, extent) = (report.revision.get(), &report.outcome, report.extent);
         let times = report.times;
-        let group = || cut(&group_name(group));
-        if let Some(first) = report.repairs.first().map(|first| cut(&first.to_string()))
+        let group = || LogLimit::cut(group_name(group));
+        if let Some(first) = report.repairs.first().map(LogLimit::cut)
             && let Some(suppressed) = self.repaired.next_line_for(&first, now)
         {
             let repairs = report.repairs.len();
@@ -49,7 +49,7 @@ impl ReportLog {
                 tracing::debug!(group = group(), revision, ?extent, ?times, "{outcome}");
             }
             failed => {
-                let error = cut(&failed.to_string());
+                let error = LogLimit::cut(failed);
                 if let Some(suppressed) = self.failed.next_line_for(&error, now) {
                     tracing::warn!(
                         group = group(),
@@ -67,12 +67,11 @@ impl ReportLog {
 
     pub(super) fn panicked(&mut self, now: Duration, code: &'static str, message: &str) {
         if let Some(suppressed) = self.panicked.next_line_for(message, now) {
-            tracing::error!(panic = cut(message), suppressed, "{code} panicked");
+            tracing::error!(
+                panic = LogLimit::cut(message),
+                suppressed,
+                "{code} panicked"
+            );
         }
     }
-}
-
-/// Clients choose the names of groups, and errors can quote them and the model.
-fn cut(text: &str) -> String {
-    text.chars().take(1024).collect()
 }

@@ -1,7 +1,9 @@
 use std::error::Error;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use std::{fmt, iter};
 
+use portolan_core::LogLimit;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -62,28 +64,32 @@ impl<M> fmt::Debug for Feed<M> {
 pub(super) struct Reporter {
     pub(super) name: Arc<str>,
     pub(super) status: watch::Sender<SourceStatus>,
+    start: Instant,
+    limit: Arc<Mutex<LogLimit>>,
 }
 
 impl Reporter {
+    pub(super) fn new(name: &str, status: watch::Sender<SourceStatus>) -> Self {
+        Self {
+            name: name.into(),
+            status,
+            start: Instant::now(),
+            limit: Arc::default(),
+        }
+    }
+
     pub(super) fn unavailable(&self, error: &(dyn Error + 'static)) {
         self.set(SourceState::Unavailable(with_causes(error)));
     }
 
     fn set(&self, state: SourceState) {
         let mut status = self.status.borrow().clone();
-        let (source, lag) = (&*self.name, status.lag());
         match (&status.state, &state) {
             (before, after) if before == after => {}
             // Each attempt can have another error, for example from another server.
             (SourceState::Unavailable(_), SourceState::Unavailable(_))
             | (_, SourceState::Loading) => {}
-            (_, SourceState::Current) => tracing::info!(source, ?lag, "source is current"),
-            (_, SourceState::Invalid(error)) => {
-                tracing::warn!(source, "source is invalid: {error}");
-            }
-            (_, SourceState::Unavailable(error)) => {
-                tracing::warn!(source, "source is unavailable: {error}");
-            }
+            _ => self.log(&state, status.lag()),
         }
         if state == SourceState::Current {
             status.has_model = true;
@@ -91,6 +97,22 @@ impl Reporter {
         }
         status.state = state;
         self.status.send_replace(status);
+    }
+
+    /// A source can alternate between states with each write, so the number of lines is limited.
+    fn log(&self, state: &SourceState, lag: Duration) {
+        let mut limit = self.limit.lock().unwrap_or_else(PoisonError::into_inner);
+        let line = limit.next_line(self.start.elapsed());
+        drop(limit);
+        let (source, Some(suppressed)) = (&*self.name, line) else {
+            return;
+        };
+        let (error, text) = match state {
+            SourceState::Invalid(error) => (error, "source is invalid"),
+            SourceState::Unavailable(error) => (error, "source is unavailable"),
+            _ => return tracing::info!(source, ?lag, suppressed, "source is current"),
+        };
+        tracing::warn!(source, error = LogLimit::cut(error), suppressed, "{text}");
     }
 }
 

@@ -1,11 +1,11 @@
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::Once;
 use std::task::Poll;
 use std::time::Duration;
 
-use portolan_core::GroupKey;
+use portolan_core::{GroupKey, LogLimit};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -32,10 +32,10 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Publisher<
     /// # Panics
     /// Panics outside of a Tokio runtime.
     pub fn follow(&self, name: &str, source: impl ModelSource<Model = M>) -> Follower {
-        let publisher = self.clone();
+        let (publisher, warned) = (self.clone(), Once::new());
         Follower::spawn(name, source, move |model| {
             if let Err(closed) = publisher.update(model) {
-                tracing::warn!("model not published: {closed}");
+                warned.call_once(|| tracing::warn!("model not published: {closed}"));
             }
         })
     }
@@ -57,8 +57,7 @@ impl Follower {
             has_model: false,
             confirmed: Instant::now(),
         });
-        let name = Arc::from(name);
-        let reporter = Reporter { name, status };
+        let reporter = Reporter::new(name, status);
         let feed = Feed::new(reporter.clone(), sink);
         tokio::spawn(async move {
             tokio::select! {
@@ -133,11 +132,12 @@ async fn report_lag(reporter: &Reporter) -> Infallible {
     loop {
         let status = reporter.status.borrow().clone();
         #[cfg(feature = "metrics")]
-        metrics::gauge!("portolan_source_lag_seconds", "source" => Arc::clone(&reporter.name))
+        metrics::gauge!("portolan_source_lag_seconds", "source" => reporter.name.clone())
             .set(status.lag());
         if status.lag().min(warned.elapsed()) >= WARN_EVERY {
             warned = Instant::now();
-            tracing::warn!(source = &*reporter.name, "model may be outdated: {status}");
+            let (source, status) = (&*reporter.name, LogLimit::cut(status));
+            tracing::warn!(source, status, "model may be outdated");
         }
         sleep(Duration::from_secs(1)).await;
     }
