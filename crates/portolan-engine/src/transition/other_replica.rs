@@ -1,11 +1,14 @@
 //! Recognises the clusters of a SotW client that another replica served during a transition.
 //!
 //! The client has a published set, plus the clusters that the publications before it removed. This server may never have
-//! built that set, but versions depend only on the content.
+//! built that set, but versions depend only on the content. If this server missed some of the publications, the subscribed
+//! endpoints show which of the other clusters the client has.
 
 use alloc::vec::Vec;
 
-use portolan_core::ResourceSet;
+use portolan_core::{Resource, ResourceSet, View};
+
+use super::context::Context;
 
 /// The number of consecutive publications whose removals can be delayed together.
 const MAX_PUBLICATIONS: usize = 16;
@@ -43,4 +46,40 @@ pub(super) fn with_delayed_removals<'a>(
         }
     }
     None
+}
+
+/// The clusters that recent publications removed, newest first, if a subscription to their endpoints identifies them.
+pub(super) fn removed_clusters(cx: &Context<'_>, view: &dyn View) -> Vec<Resource> {
+    let Some(to) = cx.target.set(cx.cluster_type.url()) else {
+        return Vec::new();
+    };
+    let has_own_endpoints = |cluster: &&Resource| {
+        let mut names = cx.facts(cluster).references_to(cx.endpoint_type);
+        names.any(|name| !to.refers_to(cx.config.references(), cx.endpoint_type, name))
+    };
+    let (earlier, mut removed) = (view.history(cx.cluster_type.url()), Vec::new());
+    for (after, before) in [to].into_iter().chain(&earlier).zip(&earlier) {
+        let diff = after.diff_from(before);
+        let names = diff.removals().iter().filter(|name| !to.contains(name));
+        let clusters = names.take(MAX_ADDED).filter_map(|name| before.get(name));
+        removed.extend(clusters.filter(has_own_endpoints).cloned());
+    }
+    removed
+}
+
+/// The published and `removed` clusters whose endpoints the client subscribes to, unless none of them was removed.
+pub(super) fn by_endpoints(cx: &Context<'_>, removed: Vec<Resource>) -> Option<ResourceSet> {
+    let (to, endpoints) = (cx.target.set(cx.cluster_type.url())?, cx.endpoints()?);
+    let is_used = |cluster: &Resource| {
+        let mut names = cx.facts(cluster).references_to(cx.endpoint_type);
+        names.any(|name| endpoints.subscription().names_name(name))
+    };
+    let mut had = removed.iter().any(is_used).then(|| to.edit())?;
+    for cluster in to.iter().filter(|cluster| !is_used(cluster)) {
+        had.remove(cluster.name());
+    }
+    for cluster in removed.into_iter().rev().filter(is_used) {
+        had.upsert(cluster);
+    }
+    Some(had.finish())
 }

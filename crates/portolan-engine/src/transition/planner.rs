@@ -85,7 +85,7 @@ impl Planner {
             self.read_claims(cx, view);
         }
         let mut plan = Plan::new(target);
-        match self.cluster_change(cx) {
+        match self.cluster_change(cx).filter(|_| !self.resume.is_paused()) {
             Some(clusters) => self.plan_types(cx, &clusters, has_new_type, &mut plan),
             None => self.clear(cx, &mut plan),
         }
@@ -126,6 +126,9 @@ impl Planner {
         permitted: &Snapshot,
         now: Duration,
     ) -> bool {
+        if self.resume.is_paused() {
+            return true;
+        }
         let state: &dyn ClientState = &client[at];
         if self.routes_first != RoutesFirst::No && is_cluster(state.resource_type()) {
             let context = |config| Context::new(config, client, permitted, now);

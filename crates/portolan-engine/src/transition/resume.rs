@@ -8,7 +8,7 @@ use portolan_core::{Name, Resource, ResourceSet, TypeUrl, Version, View};
 
 use super::ClientState;
 use super::context::{Context, is_cluster};
-use super::resumed_resources;
+use super::{other_replica, resumed_resources};
 
 /// The time that a reconnecting client has to request all its types. The server removes none of its clusters earlier.
 pub(super) const RESUME_TIME: Duration = Duration::from_secs(1);
@@ -38,6 +38,8 @@ pub(super) struct Resume {
     until: Option<Duration>,
     /// The clusters from the earlier stream, until the same time.
     clusters: Option<ResourceSet>,
+    /// The version of the client's clusters is unknown, and all responses are delayed until this time.
+    paused_until: Option<Duration>,
     /// The route configurations that were permitted at the end of the previous stream.
     pub(super) routes: Option<Version>,
 }
@@ -63,10 +65,15 @@ impl Resume {
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
-        self.until
+        self.until.or(self.paused_until)
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.paused_until.is_some()
     }
 
     pub(super) fn expire(&mut self, now: Duration) {
+        self.has_new_claim |= self.paused_until.is_some_and(|until| until <= now);
         if !self.is_running(now) {
             (self.until, self.clusters) = (None, None);
         }
@@ -102,6 +109,7 @@ impl Resume {
         view: &dyn View,
     ) -> Vec<(&'a dyn ClientState, Option<ResourceSet>)> {
         self.has_new_claim = false;
+        let paused_until = self.paused_until.take();
         let (is_final, expects_clusters) = (cx.clusters().is_some(), self.expects_clusters(cx));
         let mut read = Vec::new();
         for &client in cx.types.iter().filter(|of| of.delivered().base().is_none()) {
@@ -118,8 +126,11 @@ impl Resume {
                 continue;
             }
             let new = || self.with_new_clusters(cx, client.url());
-            let set =
+            let mut set =
                 resumed_resources::reconstruct(cx, client, claim, view, self.routes.as_ref(), new);
+            if set.is_none() && is_cluster(of) && matches!(claim, Claim::Version(_)) {
+                set = self.infer_clusters(cx, view, paused_until);
+            }
             match &set {
                 None if is_cluster(of) => continue,
                 None => self.claims[at].1 = Claim::Unknown,
@@ -133,10 +144,28 @@ impl Resume {
             }
             read.push((client, set));
         }
-        if is_final {
+        if is_final && !self.is_paused() {
             self.claims = Vec::new();
         }
         read
+    }
+
+    /// Infers the clusters of a SotW client with an unknown version. A new stream pauses first: the client has to request
+    /// its endpoints, and this server may be about to publish the clusters that another replica sent.
+    fn infer_clusters(
+        &mut self,
+        cx: &Context<'_>,
+        view: &dyn View,
+        paused_until: Option<Duration>,
+    ) -> Option<ResourceSet> {
+        let removed = other_replica::removed_clusters(cx, view);
+        let until = paused_until.unwrap_or_else(|| cx.now.saturating_add(RESUME_TIME));
+        let is_new = cx.referrers().all(|of| of.delivered().base().is_none());
+        if is_new && !removed.is_empty() && cx.now < until {
+            self.paused_until = Some(until);
+            return None;
+        }
+        other_replica::by_endpoints(cx, removed)
     }
 
     /// The resources of a type that refer to clusters which the client did not have when it reconnected, or whose endpoints

@@ -150,20 +150,53 @@ fn b30_a_transition_continues_after_a_reconnect() {
 #[test]
 fn a_transition_continues_on_another_replica() {
     for kind in EnvoyMux::ALL {
-        let (first, mut pair) = serving(kind, routed_to("a"));
-        for cluster in ["b", "c"] {
-            publish(&first, routed_to(cluster));
-            pair.drive();
-        }
-        let second = TestSource::new();
-        for cluster in ["a", "b", "c", "d"] {
-            publish(&second, routed_to(cluster));
-        }
-        pair.connect_to(&second);
+        let (_second, mut pair) = failing_over(kind, &["a", "b", "c", "d"]);
         pair.advance(Duration::from_millis(100));
         assert_eq!(clusters(&pair), ["a", "b", "c", "d"], "{kind:?}");
         pair.advance(secs(20));
         assert_eq!(clusters(&pair), ["d"], "{kind:?}");
+        expect_no_faults(&pair);
+    }
+}
+
+/// Envoy has the clusters `a`, `b` and `c`, routes to `c`, and fails over to a replica with these publications.
+fn failing_over(kind: EnvoyMux, published: &[&str]) -> (TestSource, Pair<CheckedEnvoy>) {
+    let (first, mut pair) = serving(kind, routed_to("a"));
+    for cluster in ["b", "c"] {
+        publish(&first, routed_to(cluster));
+        pair.drive();
+    }
+    let second = TestSource::new();
+    for cluster in published {
+        publish(&second, routed_to(cluster));
+    }
+    pair.connect_to(&second);
+    (second, pair)
+}
+
+#[test]
+fn a_transition_continues_on_a_replica_that_missed_publications() {
+    for kind in EnvoyMux::ALL {
+        let (_second, mut pair) = failing_over(kind, &["unused", "c", "d"]);
+        pair.advance(secs(1));
+        assert!(
+            clusters(&pair).ends_with(&["c".into(), "d".into()]),
+            "{kind:?}"
+        );
+        pair.advance(secs(20));
+        assert_eq!(clusters(&pair), ["d"], "{kind:?}");
+        expect_no_faults(&pair);
+    }
+}
+
+#[test]
+fn a_transition_continues_on_a_replica_that_publishes_half_a_second_later() {
+    for kind in EnvoyMux::ALL {
+        let (second, mut pair) = failing_over(kind, &["a", "b"]);
+        pair.advance(Duration::from_millis(500));
+        publish(&second, routed_to("c"));
+        pair.advance(secs(20));
+        assert_eq!(clusters(&pair), ["c"], "{kind:?}");
         expect_no_faults(&pair);
     }
 }
