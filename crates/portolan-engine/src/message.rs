@@ -202,6 +202,9 @@ impl Response {
             timed: self.timed,
         };
         let mut parts = rendering.parts(&self.resources, &self.version);
+        if self.heartbeats.is_empty() && self.missing.is_empty() && self.errors.is_empty() {
+            return parts;
+        }
         let heartbeats = self.heartbeats.iter();
         let heartbeats = heartbeats.map(|h| heartbeat_entry(&h.name, &h.version, h.ttl, form));
         let missing = self.missing.iter().map(|name| empty_entry(name));

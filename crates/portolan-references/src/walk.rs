@@ -1,6 +1,6 @@
 use std::borrow::Cow;
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt::Write as _;
 
 use portolan_core::{Reference, SourceId, Strength, TypeUrl};
@@ -18,7 +18,7 @@ const MAX_DEPTH: usize = 64;
 pub(super) struct Walk<'a> {
     found: Vec<Reference>,
     /// Index in `found` by name and `ConfigSource`.
-    at: HashMap<(TypeUrl, Cow<'a, str>, Option<SourceId>), usize>,
+    at: BTreeMap<(Cow<'a, str>, TypeUrl, Option<SourceId>), usize>,
     way: Vec<Step<'a>>,
     /// Whether requests fail without the clusters at the current position.
     needed: bool,
@@ -48,8 +48,9 @@ pub(super) fn references(
     body: &[u8],
 ) -> Result<Vec<Reference>, Malformed> {
     let mut walk = Walk {
-        found: Vec::new(),
-        at: HashMap::new(),
+        // Most resources have one reference.
+        found: Vec::with_capacity(1),
+        at: BTreeMap::new(),
         way: Vec::new(),
         needed: false,
     };
@@ -223,7 +224,7 @@ impl<'a> Walk<'a> {
             }
         };
         let source = through.map(|through| through.source);
-        match self.at.entry((target.clone(), name.clone(), source)) {
+        match self.at.entry((name.clone(), target.clone(), source)) {
             Entry::Vacant(entry) => {
                 entry.insert(self.found.len());
                 self.found.push(reference(path(&self.way, leaf)));

@@ -153,7 +153,7 @@ fn merge(mut held: &[Resource], changes: Vec<(Name, Option<Resource>)>, out: &mu
 
 /// Splits the pending resources into chunks of similar size.
 fn flush(pending: &mut Vec<Resource>, out: &mut Vec<Arc<Chunk>>) {
-    let mut rest = std::mem::take(pending);
+    let rest = std::mem::take(pending);
     if rest.len() <= MAX_CHUNK {
         if !rest.is_empty() {
             out.push(Arc::new(Chunk::new(rest)));
@@ -162,10 +162,9 @@ fn flush(pending: &mut Vec<Resource>, out: &mut Vec<Arc<Chunk>>) {
     }
     let count = rest.len().div_ceil(FILL);
     let size = rest.len().div_ceil(count);
-    while !rest.is_empty() {
-        let tail = rest.split_off(size.min(rest.len()));
-        out.push(Arc::new(Chunk::new(rest)));
-        rest = tail;
+    let mut rest = rest.into_iter();
+    while rest.len() > 0 {
+        out.push(Arc::new(Chunk::new(rest.by_ref().take(size).collect())));
     }
 }
 

@@ -200,11 +200,8 @@ impl Snapshot {
     }
 
     fn entry(&self, type_url: &TypeUrl) -> Option<&TypeEntry> {
-        let at = self
-            .0
-            .types
-            .binary_search_by(|entry| entry.url.cmp(type_url));
-        at.ok().map(|at| &self.0.types[at])
+        // There are few types, and the length or the address of a URL usually decides.
+        self.0.types.iter().find(|entry| entry.url == *type_url)
     }
 }
 

@@ -44,6 +44,10 @@ impl Client {
 
     /// Finds the type of a request. Returns its place, and whether this is its first request.
     fn requested_type(&mut self, type_url: &str) -> Result<(usize, bool), ProtocolError> {
+        let mut known = self.types.iter();
+        if let Some(at) = known.position(|state| state.url().as_str() == type_url) {
+            return Ok((at, false));
+        }
         let stream = &self.stream;
         let resource_type = resolve(&stream.scope, stream.config.types(), type_url)?;
         let (at, is_first) = self.request_type(resource_type)?;

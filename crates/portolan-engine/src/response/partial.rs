@@ -13,6 +13,11 @@ pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &Context<'_
         return Outcome::complete(Payload::new(Reason::Reply, Selection::wildcard(set)));
     }
     let changes = Changes::between(state, set);
+    // Most responses need no draft.
+    let is_plain = state.replies.is_empty() && state.nacked.is_empty() && !context.is_paced;
+    if is_plain && !changes.upserts().is_empty() {
+        return Outcome::complete(only_changes(state, &changes));
+    }
     let mut draft = Draft::new(state, set, context);
     draft.add_replies();
     let is_first = state.replies.is_initial();

@@ -143,7 +143,7 @@ impl Client {
         resends: Vec<SourceResend>,
         sent: &Selection,
     ) {
-        if self.is_endpoints(at) && !self.source_resends.waiting.is_empty() {
+        if !self.source_resends.waiting.is_empty() && self.is_endpoints(at) {
             let is_due = |resend: &SourceResend| {
                 let mut sent = sent.iter();
                 sent.any(|resource| resend.endpoints.contains(resource.name()))

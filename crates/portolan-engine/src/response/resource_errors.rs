@@ -9,7 +9,8 @@ use crate::client::TypeState;
 /// as removed (C-366). A client that requested a virtual host waits for a resource without a body, which replaces the error,
 /// because no name is reported twice (C-359).
 pub(super) fn report_missing(payload: &mut Payload, state: &TypeState) {
-    if !reports_removals(state) {
+    let errors = payload.resources.clone().take_failed();
+    if errors.is_empty() || !reports_removals(state) {
         return;
     }
     let needs_resource = |entry: &Resource| {
@@ -18,7 +19,6 @@ pub(super) fn report_missing(payload: &mut Payload, state: &TypeState) {
             state.replies.is_initial() || state.subscription.names_any(entry, is_requested);
         state.resource_type.missing_name() == MissingName::EmptyResource && is_requested
     };
-    let errors = payload.resources.clone().take_failed();
     let (missing, errors): (Vec<_>, Vec<_>) = errors.into_iter().partition(needs_resource);
     let is_not_found = |entry: &&Resource| entry.failure().is_some_and(|f| f.is_not_found());
     add_names(&mut payload.removed, errors.iter().filter(is_not_found));

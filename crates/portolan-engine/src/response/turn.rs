@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::{
-    Facts, Generation, MissingName, Name, Publication, ResourceSet, Selection, Snapshot, TurnEnd,
-    TypeUrl, View,
+    Facts, Generation, MissingName, Name, Publication, ResourceSet, ResponseSplit, Selection,
+    Snapshot, TurnEnd, TypeUrl, View,
 };
 
 use super::{Context, Outcome, Payload, compose, version};
@@ -64,21 +64,22 @@ impl Turns {
         view: &dyn View,
     ) -> Option<Response> {
         loop {
-            let mut turn = match self.current.take() {
+            let turn = match &mut self.current {
                 Some(turn) => turn,
                 None if !core::mem::take(&mut client.needs_turn) => return None,
-                None => Turn::start(client, planner, now, view)?,
+                none => none.insert(Turn::start(client, planner, now, view)?),
             };
             if let Some(response) = turn.next(client, planner, now, view) {
-                self.current = Some(turn);
                 return Some(response);
             }
             turn.end(client, planner, now);
             let nacked = turn.nacked_types(client);
             let loaded = turn.publication.snapshot();
             view.turn_ended(&TurnEnd::new(loaded, &turn.snapshot, nacked.as_deref()));
+            let generation = turn.generation();
+            self.current = None;
             if let Some(nacked) = nacked.filter(|_| !planner.is_delaying()) {
-                self.report_settled(client, turn.generation(), !nacked.is_empty());
+                self.report_settled(client, generation, !nacked.is_empty());
             }
         }
     }
@@ -293,8 +294,12 @@ impl Turn {
             client.events.push_back(Event::Paced { type_url });
         }
         self.paced.note(state, &outcome);
+        self.is_complete &= outcome.is_complete;
+        if state.replies.is_empty() {
+            return outcome;
+        }
         let lookups = state.awaited_lookups(set);
-        self.is_complete &= outcome.is_complete && lookups.is_empty();
+        self.is_complete &= lookups.is_empty();
         state.replies.clear();
         for name in lookups {
             state.replies.add(name, ReplyReason::Subscribed);
@@ -336,10 +341,12 @@ impl Turn {
         let (encoding, max) = (client.stream.encoding(), client.max_payload(at));
         let state = &mut client.types[at];
         state.in_flight.begin_parts();
-        let mut parts = match state.is_whole() {
-            true => VecDeque::from([payload]),
-            false => payload.split(encoding, state.resource_type.split(), max),
-        };
+        let rule = state.resource_type.split();
+        if state.is_whole() || rule == ResponseSplit::Never || payload.encoded_len(encoding) <= max
+        {
+            return Some(client.send(at, payload, self, now));
+        }
+        let mut parts = payload.split(encoding, rule, max);
         let first = parts.pop_front()?;
         let removed = parts.iter().flat_map(|part| &part.removed);
         let by_alias = removed.filter(|name| !state.subscription.covers_name(name));
