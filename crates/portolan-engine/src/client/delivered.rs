@@ -191,6 +191,9 @@ impl Delivered {
 
     /// The client subscribed to `added`. It has their resources only if an earlier subscription covered these too.
     pub(crate) fn subscribe(&mut self, added: &[Name], had_wildcard: bool, now: &Subscription) {
+        if added.is_empty() || self.is_empty() {
+            return;
+        }
         let before = EarlierSubscription {
             had_wildcard,
             now,
@@ -582,5 +585,15 @@ mod tests {
         delivered.update(&set(&[Resource::pending(ROUTE, "n")]));
         assert!(delivered.claims(&"n".into()) && !delivered.claims(&"gone".into()));
         assert_eq!(delivered.claimed_bytes(), 3);
+    }
+
+    #[test]
+    fn the_contents_lack_a_resource_whose_removal_was_sent() {
+        let subscription = subscribed(Variant::Delta, &["*"]);
+        for mut delivered in delivered(&build(resource("a", &[]))) {
+            assert_eq!(delivered.contents(&subscription, &[]).len(), 1);
+            delivered.remove(&"a".into());
+            assert!(delivered.contents(&subscription, &[]).is_empty());
+        }
     }
 }

@@ -101,4 +101,14 @@ mod tests {
         progress.subscribed(&ENDPOINT, &["0".into()]);
         assert_eq!(progress.read(), None);
     }
+
+    #[test]
+    fn a_requested_name_can_prove_a_later_response() {
+        let mut progress = ReadProgress::default();
+        for nonce in [1, 2].map(Nonce::new) {
+            progress.introduce(&ENDPOINT, &"a".into(), nonce);
+            progress.subscribed(&ENDPOINT, &["a".into()]);
+            assert_eq!(progress.read(), Some(nonce));
+        }
+    }
 }

@@ -114,3 +114,20 @@ impl UnackedResources {
         newest.is_some_and(|newest| newest.as_str() == version)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_includes_all_texts() {
+        let unacked = UnackedResources {
+            type_url: "type".into(),
+            names: Some([("abc".into(), Some("12345".into()))].into()),
+            newest: None,
+            routes: None,
+        };
+        let fixed = size_of::<UnackedResources>() + size_of::<(Name, Option<Version>)>();
+        assert_eq!(unacked.size(), fixed + 12);
+    }
+}

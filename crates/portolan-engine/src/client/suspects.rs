@@ -132,6 +132,9 @@ impl Suspects {
 
     /// Removes names, because the client ACKed or unsubscribed them, or because they do not exist.
     pub(crate) fn forget(&mut self, names: &[Name]) {
+        if self.is_empty() {
+            return;
+        }
         for name in names {
             self.suspects.remove(name);
         }
@@ -213,5 +216,47 @@ impl Suspects {
             self.is_overdue = true;
         }
         expires
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(names: &str) -> Vec<Name> {
+        names.split(' ').map(Name::from).collect()
+    }
+
+    /// The client NACKed three names, and a later response replaced one of them.
+    fn two_of_three() -> Suspects {
+        let mut suspects = Suspects::default();
+        suspects.nacked(&ResponseNames::Names(names("a b")), 3);
+        suspects
+    }
+
+    #[test]
+    fn suspects_remain_together_until_the_client_nacks_exactly_them() {
+        let mut suspects = two_of_three();
+        assert_eq!(suspects.next(), Some((names("a b"), Reason::Reply)));
+        suspects.sent(&names("a b"), Nonce::new(2));
+        assert!(suspects.is_searching());
+        suspects.queue_again(names("a b"), true);
+        assert_eq!(suspects.next(), Some((names("a b"), Reason::Changed)));
+    }
+
+    #[test]
+    fn a_queued_suspect_that_changes_is_sent_once_as_a_change() {
+        let mut suspects = two_of_three();
+        suspects.queue_again(names("a"), true);
+        assert_eq!(suspects.next(), Some((names("a b"), Reason::Changed)));
+        assert_eq!(suspects.next(), None);
+    }
+
+    #[test]
+    fn a_group_of_forgotten_suspects_is_not_queued() {
+        let mut suspects = two_of_three();
+        suspects.retain(|name, _| name.as_str() == "a");
+        suspects.forget(&names("a"));
+        assert!(!suspects.is_queued());
     }
 }

@@ -1,10 +1,10 @@
-//! Events about delayed updates, delayed removals and empty_clusters clusters.
+//! Events about delayed updates, delayed removals and empty clusters.
 
-use portolan_core::well_known::{CLUSTER, ROUTE};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_core::{Name, TypeUrl};
 use portolan_engine::{EmptyClusterReason, Event, RemovalDelay, RemovalDelayEnd};
-use portolan_testkit::EnvoyMux;
 use portolan_testkit::fixture::{self, Fixture};
+use portolan_testkit::{EnvoyMux, Pair, PlainClient, TestSource};
 
 use crate::harness::*;
 
@@ -166,7 +166,7 @@ fn a_cluster_with_empty_endpoints_delays_no_route_and_is_reported() {
     }
 }
 
-/// The clusters that were reported as empty_clusters, with the reason.
+/// The clusters that were reported as empty, with the reason.
 fn empty_clusters(events: &[Event]) -> Vec<(Vec<Name>, EmptyClusterReason)> {
     let clusters = events.iter().filter_map(|event| match event {
         Event::EmptyClusters { names, reason, .. } => Some((names.clone(), *reason)),
@@ -184,6 +184,25 @@ fn a_cluster_with_endpoints_is_not_reported_as_empty() {
         assert_eq!(pair.client.envoy.routes()["r"], "to=b", "{kind:?}");
         assert_eq!(empty_clusters(&pair.take_events()), [], "{kind:?}");
     }
+}
+
+#[test]
+fn only_subscribed_clusters_are_reported_as_empty() {
+    let source = TestSource::new();
+    publish(
+        &source,
+        [
+            fixture::cluster("a"),
+            fixture::cluster("b").service("a"),
+            fixture::no_endpoints("a"),
+        ],
+    );
+    let mut pair = Pair::open(PlainClient::delta(), &source, setup());
+    pair.client.subscribe(&CLUSTER, ["a"]);
+    pair.client.subscribe(&ENDPOINT, ["a"]);
+    pair.drive();
+    let of_a = (vec!["a".into()], EmptyClusterReason::EndpointsRemoved);
+    assert_eq!(empty_clusters(&pair.take_events()), [of_a]);
 }
 
 /// Without safe transitions, the server does not know which clusters are in use.

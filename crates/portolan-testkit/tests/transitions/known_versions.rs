@@ -301,3 +301,46 @@ fn an_unknown_version_of_routes_delays_removals_until_removed_routes_are_unsubsc
     client.pair.advance(times().grace_period());
     assert_eq!(client.clusters(), ["b"], "{}", client.pair.transcript());
 }
+
+/// The server cannot send the previous listeners, so it sends none.
+#[test]
+fn listeners_with_an_unknown_version_wait_until_the_client_has_requested_clusters() {
+    let client = Reconnected::from(PlainClient::sotw(), inline(&["a"], "a"), &[]);
+    let mut client = client.reconnect(inline(&["b"], "b"));
+    client.subscribe(&ENDPOINT, &["a"]);
+    client.subscribe_with_version(&LISTENER, &[], "unknown");
+    assert_eq!(client.body(&LISTENER, "l"), "to=a");
+    client.pair.advance(times().max_update_delay());
+    assert_eq!(client.body(&LISTENER, "l"), "to=b");
+}
+
+#[test]
+fn subscribed_endpoints_identify_the_clusters_of_a_client_with_an_unknown_version() {
+    let client = Reconnected::from(PlainClient::sotw(), routed_to("a"), &["r"]);
+    let mut client = client.reconnect([fixture::cluster("b"), fixture::route("s", ["b"])]);
+    client.subscribe_with_version(&CLUSTER, &[], "unknown");
+    client.subscribe(&ENDPOINT, &["a"]);
+    client.subscribe(&ROUTE, &["r"]);
+    assert_eq!(client.clusters(), ["a"]);
+    client.pair.advance(secs(1));
+    assert_eq!(client.clusters(), ["a", "b"]);
+    client.pair.client.subscribe(&ROUTE, ["r", "s"]);
+    client.pair.drive();
+    assert_eq!(client.pair.client.resource_names(&ROUTE), ["r".into()]);
+}
+
+/// The listener and the routes are unchanged, so they need no response.
+#[test]
+fn named_clusters_of_a_reconnected_client_wait_until_it_has_requested_all_references() {
+    let first = routed_to("a").into_iter().chain([fixture::cluster("old")]);
+    for (names, waits) in [(&["a", "old"][..], false), (&["old"], true)] {
+        let client = Reconnected::from(PlainClient::delta(), first.clone().collect(), &["r"]);
+        let mut client = client.reconnect(routed_to("a"));
+        let has_old = |client: &Reconnected| client.clusters().contains(&"old".to_owned());
+        client.subscribe(&CLUSTER, names);
+        client.subscribe(&LISTENER, &["l"]);
+        assert!(has_old(&client));
+        client.subscribe(&ROUTE, &["r"]);
+        assert_eq!(has_old(&client), waits);
+    }
+}

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{
     Facts, Name, Publication, ReadyWhen, Reference, References, Resource, ResourceSet,
-    ResourceType, ResourceTypes, Snapshot, TypeUrl, View,
+    ResourceType, ResourceTypes, Snapshot, TypeUrl, Version, View,
 };
 
 use crate::client::{Delivered, NackedBatches, ResponseNames};
@@ -81,6 +81,7 @@ struct Requested {
     in_flight: BTreeMap<Nonce, BTreeSet<Name>>,
     newest: Option<Nonce>,
     nacked: NackedBatches,
+    is_paced: bool,
 }
 
 impl ClientState for Requested {
@@ -124,6 +125,9 @@ impl ClientState for Requested {
 pub(super) struct Bed {
     pub(super) planner: Planner,
     pub(super) events: Vec<Event>,
+    pub(super) resends: Vec<Name>,
+    /// The number of turns that needed a plan.
+    pub(super) plans: usize,
     client: Vec<Requested>,
     target: Snapshot,
     earlier: Earlier,
@@ -138,6 +142,8 @@ impl Bed {
         Self {
             planner: Planner::new(&Arc::new(config), &Scope::Aggregated),
             events: Vec::new(),
+            resends: Vec::new(),
+            plans: 0,
             client: Vec::new(),
             target: snapshot(words),
             earlier: Earlier(Vec::new()),
@@ -182,6 +188,7 @@ impl Bed {
             in_flight: BTreeMap::new(),
             newest: None,
             nacked: NackedBatches::new(8),
+            is_paced: false,
         };
         let claim = if claimed.is_empty() {
             Claim::Nothing
@@ -198,6 +205,23 @@ impl Bed {
             .0
             .push(core::mem::replace(&mut self.target, snapshot(words)));
         self.turn()
+    }
+
+    /// Publishes a snapshot that covers only listeners.
+    pub(super) fn uncover(&mut self) {
+        let mut builder = Snapshot::builder();
+        builder.cover_only([LISTENER]);
+        self.target = builder.build();
+        self.turn();
+    }
+
+    /// Sends no further responses of a type.
+    pub(super) fn pace(&mut self, letter: &str) {
+        self.requested(letter).is_paced = true;
+    }
+
+    pub(super) fn permitted_routes(&self) -> Option<Version> {
+        self.planner.permitted_routes(&self.client, None)
     }
 
     /// ACKs all responses of the types with these letters.
@@ -240,11 +264,16 @@ impl Bed {
             .planner
             .plan(&self.client, &self.target, &self.earlier, self.now)
         {
+            self.plans += 1;
             self.events.extend(plan.events);
+            self.resends
+                .extend(plan.resends.into_iter().map(|(_, name)| name));
             permitted = plan.permitted;
         }
-        for of in &mut self.client {
-            let set = permitted.set(of.resource_type.url()).unwrap();
+        for of in self.client.iter_mut().filter(|of| !of.is_paced) {
+            let Some(set) = permitted.set(of.resource_type.url()) else {
+                continue;
+            };
             let names: BTreeSet<_> = of.delivered.diff_to(set).names().cloned().collect();
             of.delivered.update(set);
             if !names.is_empty() {

@@ -1,15 +1,14 @@
 //! The planner without a session. Each step returns the permitted resources.
 
 mod bed;
+mod reconnects;
 
 use alloc::format;
-use alloc::string::String;
 use core::time::Duration;
 
 use portolan_core::well_known::ROUTE;
 
 use self::bed::Bed;
-use super::resumed_resources::MAX_SURPLUS;
 use crate::Event;
 
 #[test]
@@ -99,20 +98,70 @@ fn removed_routes_remain_while_a_listener_that_refers_to_them_is_in_flight() {
 }
 
 #[test]
-fn a_reconnecting_client_continues_from_its_versions() {
-    let mut bed = Bed::new("c1 r1>c1");
-    bed.publish("c2>e2 r1>c2");
-    bed.request("c*", "c1 c9");
-    bed.request("r1", "r1>c1");
-    assert_eq!(bed.turn(), "c1 c2>e2 c9? r1>c1");
+fn a_listener_that_was_never_sent_does_not_drain() {
+    let mut bed = Bed::serving("c1");
+    bed.pace("l");
+    bed.publish("c1 l1>c1");
+    assert_eq!(bed.publish(""), "");
 }
 
 #[test]
-fn a_client_that_claims_far_more_names_than_exist_counts_as_unknown() {
-    for (claims, is_kept) in [(MAX_SURPLUS + 2, true), (MAX_SURPLUS + 3, false)] {
-        let mut bed = Bed::new("c0 c1");
-        let claimed: String = (0..claims).map(|i| format!("c{i} ")).collect();
-        bed.request("c*", &claimed);
-        assert_eq!(bed.turn() != "c0 c1", is_kept);
+fn a_listener_does_not_start_to_drain_while_routes_are_delayed() {
+    let mut bed = Bed::serving("c1 l1>c1 r1");
+    bed.publish("c2>e9 l1>r1 r1>c2");
+    bed.publish("c2>e9 l1 r1>c2");
+    bed.ack("l");
+    bed.wait(20.0);
+    bed.ack("r");
+    assert_eq!(bed.wait(605.0), "c2>e9 l1 r1>c2");
+}
+
+#[test]
+fn a_listener_whose_replacement_is_delayed_keeps_routes_that_were_not_requested_yet() {
+    let mut bed = Bed::serving("c1 l1>r3 r3>c1");
+    assert_eq!(bed.publish("c2>e9 l1>c2"), "c1 c2>e9 l1>r3 r3>c1");
+}
+
+#[test]
+fn the_request_for_another_type_does_not_end_the_delay_of_unrequested_routes() {
+    let mut bed = Bed::new("r1");
+    for names in ["c*", "e1"] {
+        bed.request(names, "");
+        bed.turn();
+    }
+    bed.publish("c1>e1 r1>c1");
+    bed.request("l*", "");
+    assert_eq!(bed.turn(), "c1>e1 r1");
+}
+
+#[test]
+fn the_rest_of_a_nacked_response_is_resent_if_it_delays_a_removal() {
+    for (kept, resends) in [("", &["r1".into()][..]), ("c1", &[])] {
+        let mut bed = Bed::serving("c1 c2 r1>c1");
+        bed.publish("c1 c2 r1>c2 r2");
+        bed.nack("r");
+        bed.publish(&format!("{kept} c2 r1>c2"));
+        assert_eq!(bed.resends, resends);
+    }
+}
+
+#[test]
+fn a_publication_that_does_not_cover_clusters_ends_all_delays() {
+    let mut bed = Bed::serving("c1 l1>r1 r1>c1");
+    bed.publish("c2>e9 l1 r2>c2");
+    assert!(bed.planner.is_delaying());
+    bed.uncover();
+    assert!(!bed.planner.is_delaying());
+}
+
+#[test]
+fn new_clusters_and_clients_without_clusters_need_no_plan() {
+    let mut without_clusters = Bed::new("c1");
+    without_clusters.request("l*", "");
+    without_clusters.turn();
+    for mut bed in [Bed::serving("c1"), without_clusters] {
+        let before = bed.plans;
+        bed.publish("c1 c2");
+        assert_eq!(bed.plans, before);
     }
 }
