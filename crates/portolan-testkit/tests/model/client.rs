@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portolan_core::well_known::ENDPOINT;
 use portolan_engine::Variant;
 
 use crate::content::{Content, Contents, KINDS, Missing, Quality, TYPES};
@@ -32,6 +33,9 @@ struct TypeState {
     /// Names that the client has unsubscribed on this stream. A response with such a resource may still arrive when a
     /// wildcard subscription starts, and no response reports its removal.
     unsubscribed: BTreeSet<usize>,
+    /// Whether a wildcard subscription has ended on this stream. Its endpoints may still arrive when the client subscribes to
+    /// their names, and no response reports them as missing while a cluster refers to them.
+    wildcard_ended: bool,
     /// The newest content of names whose change the client did not apply.
     not_applied: BTreeMap<usize, Option<Content>>,
     /// Responses that the client has read and not answered: nonce, version, and whether it rejects them.
@@ -133,6 +137,7 @@ impl Client {
         let before = std::mem::take(&mut state.subscription);
         state.pending.clear();
         state.unsubscribed.clear();
+        state.wildcard_ended = false;
         state.nonce.clear();
         let subscribed = before.wildcard || !before.names.is_empty();
         let sotw = self.variant == Variant::Sotw;
@@ -217,7 +222,9 @@ impl Client {
                 let not_applied = state.not_applied.get(&number);
                 let not_applied =
                     not_applied.map(|c| c.filter(exists)) == Some(covered.filter(exists));
-                let removed = covered.is_none() && state.unsubscribed.contains(&number);
+                let is_late = state.wildcard_ended && KINDS[at].url == ENDPOINT;
+                let removed =
+                    covered.is_none() && (is_late || state.unsubscribed.contains(&number));
                 let is_reported = covered.is_some() || self.sends_absence(at, published.is_some());
                 if actual != covered && is_reported && !not_applied && !removed {
                     let url = &KINDS[at].url;
@@ -260,7 +267,9 @@ impl TypeState {
     fn update_subscription(&mut self, change: impl FnOnce(&mut Subscription)) {
         let first = !self.subscription.requested;
         let before = self.subscription.names.clone();
+        let had_wildcard = self.subscription.wildcard;
         change(&mut self.subscription);
+        self.wildcard_ended |= had_wildcard && !self.subscription.wildcard;
         let subscription = &self.subscription;
         self.unsubscribed
             .extend(before.difference(&subscription.names));

@@ -334,8 +334,12 @@ impl World {
     }
 
     fn settle(&mut self, answers: bool) -> Outcome {
-        for _ in 0..4 {
+        // A silent SotW client receives one group of suspects per round.
+        for round in 0..4 + self.shape.size {
             self.exchange(answers)?;
+            if round >= 4 && self.streams.iter().all(Stream::is_idle) {
+                break;
+            }
             self.advance(Duration::from_secs(6));
         }
         self.exchange(answers)?;
