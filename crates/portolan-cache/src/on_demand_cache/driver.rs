@@ -16,8 +16,8 @@ use super::resolution::{RequestedName, Resolution};
 use super::resolutions::{Resolutions, Step, Ticket};
 use crate::contain::contain;
 
-/// Number of steps after which other tasks can run. A client can cause very many steps at once.
-const STEPS_AT_ONCE: usize = 16;
+/// Number of rounds after which other tasks can run. A client can cause very many steps at once.
+const ROUNDS_AT_ONCE: usize = 16;
 
 /// Resolves names.
 ///
@@ -50,9 +50,24 @@ impl<K: GroupKey> Resolutions<K> {
         let mut aborts: BTreeMap<Ticket, AbortHandle> = BTreeMap::new();
         let mut alarm = Alarm::default();
         poll_fn(|cx| {
-            for _ in 0..STEPS_AT_ONCE {
+            for _ in 0..ROUNDS_AT_ONCE {
                 self.register(cx.waker().clone());
-                if let Some(step) = self.next(clock.now()) {
+                // With a publication for each result, a small group would wait behind those of a large one.
+                let mut results = Vec::new();
+                while let Poll::Ready(Some((ticket, outcome))) = running.poll_next_unpin(cx) {
+                    // After an abort, the ticket may already belong to the next resolution.
+                    if let Ok(outcome) = outcome {
+                        aborts.remove(&ticket);
+                        results.push((ticket, Result::ok(outcome)));
+                    }
+                }
+                if !results.is_empty() {
+                    self.store.settle(results, clock.now());
+                }
+                let mut steps = self.store.take_endings();
+                steps.extend(self.next(clock.now()));
+                let is_idle = steps.is_empty();
+                for step in steps {
                     match step {
                         Step::Resolve(ticket, requested) => {
                             let (abort, registration) = AbortHandle::new_pair();
@@ -69,20 +84,8 @@ impl<K: GroupKey> Resolutions<K> {
                             contain(|| resolver.released(&requested));
                         }
                     }
-                    continue;
                 }
-                if let Poll::Ready(Some((ticket, outcome))) = running.poll_next_unpin(cx) {
-                    // After an abort, the ticket may already belong to the next resolution.
-                    if let Ok(outcome) = outcome {
-                        aborts.remove(&ticket);
-                        match outcome {
-                            Ok(resolution) => self.answer(ticket, resolution, clock.now()),
-                            Err(_reported) => self.fail(ticket, clock.now()),
-                        }
-                    }
-                    continue;
-                }
-                if alarm.poll(cx, self.deadline(), &clock).is_pending() {
+                if is_idle && alarm.poll(cx, self.deadline(), &clock).is_pending() {
                     return Poll::Pending;
                 }
             }

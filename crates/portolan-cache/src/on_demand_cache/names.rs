@@ -253,6 +253,10 @@ impl<K: GroupKey> Names<K> {
             self.set_timer(ticket, Some(deadline));
         }
         let mut changed: BTreeMap<K, Vec<Key>> = BTreeMap::new();
+        // Otherwise a new name would wait for a batch of timers with each of these steps.
+        if !self.steps.is_empty() {
+            return (self.step(), changed);
+        }
         for _ in 0..TIMERS_AT_ONCE {
             let Some(&(_, ticket)) = self.timers.first().filter(|(at, _)| *at <= self.now) else {
                 break;
@@ -279,6 +283,11 @@ impl<K: GroupKey> Names<K> {
         !self.steps.is_empty()
             || !self.unstamped.is_empty()
             || (self.running < self.limits.at_once() && !self.queue.is_empty())
+    }
+
+    /// Takes at most `max` of the cancellations and releases that precede the next resolution.
+    pub(super) fn take_endings(&mut self, max: usize) -> Vec<Step<K>> {
+        self.steps.drain(..max.min(self.steps.len())).collect()
     }
 
     fn step(&mut self) -> Option<Step<K>> {

@@ -18,7 +18,7 @@ use super::store::Store;
 ///
 /// No name is resolved without such a loop.
 pub struct Resolutions<K: GroupKey> {
-    store: Arc<Store<K>>,
+    pub(super) store: Arc<Store<K>>,
 }
 
 /// A task for the resolver.
@@ -63,14 +63,13 @@ impl<K: GroupKey> Resolutions<K> {
 
     /// Stores the result for a name.
     pub fn answer(&self, ticket: Ticket, resolution: Resolution, now: Duration) {
-        self.store
-            .settle(ticket, now, |names| names.answer(ticket, resolution));
+        self.store.settle([(ticket, Some(resolution))], now);
     }
 
     /// Marks a resolution as failed because of an error in the resolver. An earlier resource remains published.
     /// Otherwise, the name is reported as missing until the next attempt.
     pub fn fail(&self, ticket: Ticket, now: Duration) {
-        self.store.settle(ticket, now, |names| names.fail(ticket));
+        self.store.settle([(ticket, None)], now);
     }
 }
 

@@ -170,23 +170,37 @@ impl<K: GroupKey> Store<K> {
         step
     }
 
+    /// A stream ends many resolutions each time that it has the lock. The resolver takes more, or new names would wait for
+    /// the whole request.
+    pub(super) fn take_endings(&self) -> Vec<Step<K>> {
+        self.state().names.take_endings(4 * LOCKED_NAMES)
+    }
+
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.state().names.deadline()
     }
 
+    /// Stores results, and publishes each of their groups once. `None` is a failure of the resolver.
     pub(super) fn settle(
         &self,
-        ticket: Ticket,
+        results: impl IntoIterator<Item = (Ticket, Option<Resolution>)>,
         now: Duration,
-        settle: impl FnOnce(&mut Names<K>) -> Vec<(TypeUrl, Name)>,
     ) {
+        let mut changed: BTreeMap<K, Vec<_>> = BTreeMap::new();
         let mut state = self.state();
         state.names.set_now(now);
-        let group = state.names.group_of(ticket).cloned();
-        let changed = settle(&mut state.names);
+        for (ticket, result) in results {
+            let Some(group) = state.names.group_of(ticket).cloned() else {
+                continue;
+            };
+            changed.entry(group).or_default().extend(match result {
+                Some(resolution) => state.names.answer(ticket, resolution),
+                None => state.names.fail(ticket),
+            });
+        }
         drop(state);
-        if let Some(group) = group {
-            self.publish(&group, &changed);
+        for (group, keys) in changed {
+            self.publish(&group, &keys);
         }
         self.wake();
     }
