@@ -13,13 +13,13 @@ GROUPS = [("mesh", "web", 9_487), ("api", "web", 500), ("edge", "invalid", 9), (
 RUNS = 5
 # The server answers from its last reading for a second.
 PAUSE = 1.2
-# The time from the start of the navigation to the end of the first frame with rows.
+# The time from the start of the navigation to the end of the first frame with this number of rows.
 FIRST_VIEW = """
 window.firstView = new Promise((resolve) => {
   new MutationObserver(() => {
-    if (document.querySelector("#node-list .row"))
+    if (document.querySelector("#node-list:has(.row)")?.ariaRowCount >= %d)
       requestAnimationFrame(() => setTimeout(() => resolve(performance.now())));
-  }).observe(document, { childList: true, subtree: true });
+  }).observe(document, { attributes: true, childList: true, subtree: true });
 });
 """
 
@@ -45,10 +45,10 @@ def update(fleet: Fleet, group: str) -> float:
     return cpu(fleet, lambda: urllib.request.urlopen(f"{fleet.address}api/v1/fleet").read())
 
 
-def first_view(fleet: Fleet, browser: Browser) -> float:
+def first_view(fleet: Fleet, browser: Browser, rows: int) -> float:
     with browser.new_context(viewport={"width": 1400, "height": 800}) as context:
         page = context.new_page()
-        page.add_init_script(FIRST_VIEW)
+        page.add_init_script(FIRST_VIEW % rows)
         time.sleep(PAUSE)
         page.goto(fleet.address, wait_until="commit")
         time.sleep(PAUSE)
@@ -69,7 +69,8 @@ def main(fleet: Fleet) -> None:
     report("server CPU per update, 500 nodes changed", lambda: update(fleet, "api"))
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=os.environ["CHROMIUM_BIN"])
-        report("first view, with an empty browser cache", lambda: first_view(fleet, browser))
+        report("first view, with an empty browser cache", lambda: first_view(fleet, browser, 1))
+        report("the same until all nodes are listed", lambda: first_view(fleet, browser, 10_000))
 
 
 if __name__ == "__main__":

@@ -89,6 +89,22 @@ class PageTest(unittest.TestCase):
         self.page.clock.fast_forward(31_000)
         self.expect_headline("0 of 1 on the latest; 1 behind for more than 30 s")
 
+    def test_the_first_rows_of_a_large_fleet_precede_the_list_and_keep_their_order(self) -> None:
+        self.fleet.publish("edge", "web")
+        self.fleet.connect(*[f"edge-{number}" for number in range(300)])
+        self.open()
+        self.expect_headline("All 300 nodes are on the latest")
+        nodes, names = self.page.locator("#node-list"), self.rows().locator(".name")
+        expect(nodes).to_have_attribute("aria-rowcount", "300")
+        first = names.all_text_contents()
+        self.page.route("**/api/v1/fleet", lambda route: None)
+        # The server answers from its last reading for a second.
+        self.page.wait_for_timeout(1000)
+        self.page.reload()
+        expect(nodes).to_have_attribute("aria-rowcount", "100")
+        self.expect_headline("All 300 nodes are on the latest")
+        expect(names).to_contain_text(first[:10])
+
     def test_a_click_opens_a_node_and_the_back_button_closes_it(self) -> None:
         self.fleet.publish("edge", "web", "invalid")
         self.fleet.connect("edge-1")

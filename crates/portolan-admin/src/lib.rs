@@ -23,7 +23,7 @@
 //! # Nodes
 //!
 //! `/api/v1/fleet` has a `summary` with the number of nodes in each state. It lists the 10,000 most urgent `nodes`, and counts
-//! the others as `omitted`.
+//! the others as `omitted`. With the parameter `top`, it lists 100.
 //!
 //! | field of a node | meaning |
 //! |---|---|

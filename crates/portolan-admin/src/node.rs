@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use axum::extract::{Path, State as Shared};
+use axum::response::{IntoResponse, Response};
 use portolan_core::{Locality, ResourceTypes};
 use portolan_server::{
     DelayedRemoval, DelayedUpdate, EndedStream, HoldingState, Holdings, Method, NodeStatus,
@@ -24,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub(crate) async fn get(
     Shared(xds): Shared<XdsServer>,
     Path(id): Path<String>,
-) -> Result<Json<NodeDetails>, Problem> {
+) -> Result<Response, Problem> {
     let status = xds.status();
     let holdings = timeout(PATIENCE, status.holdings(&id)).await;
     let holdings = holdings.unwrap_or_default();
@@ -36,34 +37,35 @@ pub(crate) async fn get(
         (None, Some(last)) => NodeState::of_ended(last),
         (None, None) => return Err(Problem::not_found("this node is not connected")),
     };
-    Ok(Json(NodeDetails {
+    let details = NodeDetails {
         id,
         status,
         ended_streams: ended.iter().rev().map(Ended::of).collect(),
-    }))
+    };
+    Ok(Json(details).into_response())
 }
 
 #[derive(Serialize)]
-pub(crate) struct NodeDetails {
+struct NodeDetails<'a> {
     id: String,
     #[serde(flatten)]
-    status: NodeState,
+    status: NodeState<'a>,
     /// Newest first.
     ended_streams: Vec<Ended>,
 }
 
 #[derive(Serialize)]
-struct NodeState {
+struct NodeState<'a> {
     #[serde(flatten)]
-    description: Description,
+    description: Description<'a>,
     #[serde(flatten)]
     verdict: Verdict,
     locality: String,
     streams: Vec<Stream>,
 }
 
-impl NodeState {
-    fn of_ended(stream: &EndedStream) -> Self {
+impl<'a> NodeState<'a> {
+    fn of_ended(stream: &'a EndedStream) -> Self {
         Self {
             description: Description::of_ended(stream),
             verdict: Verdict::of_ended(stream),
@@ -72,7 +74,7 @@ impl NodeState {
         }
     }
 
-    fn of(node: &NodeStatus, holdings: &[(u64, Vec<Holdings>)], types: &ResourceTypes) -> Self {
+    fn of(node: &'a NodeStatus, holdings: &[(u64, Vec<Holdings>)], types: &ResourceTypes) -> Self {
         let stream = |stream: &StreamStatus| {
             let mut of_streams = holdings.iter();
             let held = of_streams.find(|(id, _)| *id == stream.info().id());

@@ -1,7 +1,6 @@
 //! The entry of a node in the list of the fleet.
 
 use std::borrow::Cow;
-use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::ResourceTypes;
@@ -14,16 +13,28 @@ use crate::verdict::{State, Verdict};
 /// How long a node without a stream is listed. After this time, it was probably stopped.
 const MEMORY: Duration = Duration::from_secs(600);
 
-#[derive(Debug, Deserialize, Serialize)]
+/// An encoded entry, with the fields for counting and sorting. It remains for several readings if its node is unchanged.
+#[derive(Debug)]
 pub(super) struct ListedNode {
-    pub(super) id: String,
+    pub(super) id: Box<str>,
+    pub(super) replica: Option<Box<str>>,
+    pub(super) state: State,
+    pub(super) since: SystemTime,
+    connected_at: SystemTime,
+    pub(super) json: Vec<u8>,
+}
+
+/// The JSON of an entry.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Fields<'a> {
+    id: Cow<'a, str>,
     /// The name of the node's replica, unless it is this one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) replica: Option<String>,
+    replica: Option<Box<str>>,
     #[serde(flatten)]
-    description: Description,
+    description: Description<'a>,
     #[serde(flatten)]
-    pub(super) verdict: Verdict,
+    verdict: Verdict,
     /// Number of types to which the node subscribes.
     types: usize,
     /// The types that are not on the latest version.
@@ -33,8 +44,6 @@ pub(super) struct ListedNode {
     publication: Option<u64>,
     #[serde(with = "crate::time")]
     connected_at: SystemTime,
-    #[serde(skip)]
-    json: OnceLock<Vec<u8>>,
 }
 
 impl ListedNode {
@@ -45,29 +54,33 @@ impl ListedNode {
         ended.iter().map(Self::of_ended).collect()
     }
 
-    /// The entry as JSON. An entry that remains for several readings is encoded once.
-    pub(super) fn json(&self) -> &[u8] {
-        self.json.get_or_init(|| {
-            let mut json = Vec::with_capacity(256);
-            serde_json::to_writer(&mut json, self).expect("maps have keys of text");
-            json
-        })
+    fn encode(fields: Fields<'_>) -> Self {
+        let mut json = Vec::with_capacity(256);
+        serde_json::to_writer(&mut json, &fields).expect("maps have keys of text");
+        Self {
+            id: fields.id.into(),
+            replica: fields.replica,
+            state: fields.verdict.state,
+            since: fields.verdict.since,
+            connected_at: fields.connected_at,
+            json,
+        }
     }
 
-    /// Marks a node of another replica. Each replica has its own numbers for publications.
-    pub(super) fn at_replica(self, name: &str) -> Self {
-        Self {
-            replica: Some(name.to_owned()),
+    /// A node of another replica. Each replica has its own numbers for publications.
+    pub(super) fn of_replica(fields: Fields<'_>, name: &str) -> Self {
+        Self::encode(Fields {
+            replica: Some(name.into()),
             publication: None,
-            ..self
-        }
+            ..fields
+        })
     }
 
     /// Of several entries for a node, the one with the greatest value is current. A replica can still have an open
     /// stream of a node that moved, until its keepalive fails.
     pub(super) fn recency(&self) -> (bool, SystemTime) {
-        match self.verdict.state {
-            State::Disconnected => (false, self.verdict.since),
+        match self.state {
+            State::Disconnected => (false, self.since),
             _ => (true, self.connected_at),
         }
     }
@@ -79,8 +92,8 @@ impl ListedNode {
             State::Latest => Vec::new(),
             _ => late_types(node, types),
         };
-        Self {
-            id: node.id().to_owned(),
+        Self::encode(Fields {
+            id: node.id().into(),
             replica: None,
             description: Description::of(node),
             verdict,
@@ -88,13 +101,12 @@ impl ListedNode {
             late,
             publication: publication(node),
             connected_at: connected.min().expect("a connected node has a stream"),
-            json: OnceLock::new(),
-        }
+        })
     }
 
     fn of_ended(stream: &EndedStream) -> Self {
-        Self {
-            id: stream.node().to_owned(),
+        Self::encode(Fields {
+            id: stream.node().into(),
             replica: None,
             description: Description::of_ended(stream),
             verdict: Verdict::of_ended(stream),
@@ -102,8 +114,7 @@ impl ListedNode {
             late: Vec::new(),
             publication: None,
             connected_at: stream.opened(),
-            json: OnceLock::new(),
-        }
+        })
     }
 }
 
@@ -126,22 +137,22 @@ fn publication(node: &NodeStatus) -> Option<u64> {
 
 /// The node's description of itself.
 #[derive(Debug, Default, Deserialize, Serialize)]
-pub(crate) struct Description {
-    cluster: String,
+pub(crate) struct Description<'a> {
+    cluster: Cow<'a, str>,
     /// The group of the newest stream.
-    group: Option<String>,
+    group: Option<Cow<'a, str>>,
     client: String,
 }
 
-impl Description {
-    pub(crate) fn of_ended(stream: &EndedStream) -> Self {
+impl<'a> Description<'a> {
+    pub(crate) fn of_ended(stream: &'a EndedStream) -> Self {
         Self {
-            group: stream.group().map(str::to_owned),
+            group: stream.group().map(Cow::from),
             ..Self::default()
         }
     }
 
-    pub(crate) fn of(status: &NodeStatus) -> Self {
+    pub(crate) fn of(status: &'a NodeStatus) -> Self {
         let node = status.node();
         let groups = status.streams().iter().rev();
         let mut groups = groups.filter_map(|stream| stream.info().group());
@@ -152,8 +163,8 @@ impl Description {
             " "
         };
         Self {
-            cluster: node.cluster().to_owned(),
-            group: groups.next().map(str::to_owned),
+            cluster: node.cluster().into(),
+            group: groups.next().map(Cow::from),
             client: [name, separator, version].concat(),
         }
     }

@@ -29,6 +29,13 @@ const MAX_WAIT: Duration = Duration::from_secs(25);
 /// The number of requests that can wait at the same time.
 const MAX_WAITING: usize = 64;
 
+/// The number of listed nodes of the fleet.
+const MAX_NODES: usize = 10_000;
+/// The number of listed nodes with the parameter `top`. They fill the first view of the page.
+const TOP_NODES: usize = 100;
+
+type Newest = Mutex<Option<Arc<Reading>>>;
+
 /// Reads the status for all requests.
 #[derive(Debug)]
 pub(crate) struct Fleet {
@@ -36,9 +43,10 @@ pub(crate) struct Fleet {
     replica: Option<Arc<str>>,
     replicas: Replicas,
     connected: Mutex<NodeSummaries<ListedNode>>,
-    of_fleet: Mutex<Option<Arc<Reading>>>,
+    of_fleet: Newest,
+    top: Newest,
     /// Has its own lock, because two replicas can read each other at the same time.
-    of_replica: Mutex<Option<Arc<Reading>>>,
+    of_replica: Newest,
     waiting: Semaphore,
 }
 
@@ -50,6 +58,7 @@ impl Fleet {
             replicas,
             connected: Mutex::default(),
             of_fleet: Mutex::default(),
+            top: Mutex::default(),
             of_replica: Mutex::default(),
             waiting: Semaphore::new(MAX_WAITING),
         }
@@ -64,10 +73,15 @@ impl Fleet {
     }
 
     pub(crate) async fn reading(self: &Arc<Self>, scope: Scope) -> Arc<Reading> {
-        let mut newest = match scope {
-            Scope::Fleet => self.of_fleet.lock().await,
-            Scope::Replica => self.of_replica.lock().await,
-        };
+        match scope {
+            Scope::Fleet => self.read(&self.of_fleet, scope, MAX_NODES).await,
+            // Another replica needs all ids to count each node once.
+            Scope::Replica => self.read(&self.of_replica, scope, usize::MAX).await,
+        }
+    }
+
+    async fn read(self: &Arc<Self>, newest: &Newest, scope: Scope, max: usize) -> Arc<Reading> {
+        let mut newest = newest.lock().await;
         if let Some(reading) = newest.as_ref().filter(|read| read.at.elapsed() < PAUSE) {
             return Arc::clone(reading);
         }
@@ -77,7 +91,7 @@ impl Fleet {
         });
         let answers = join_all(answers).await;
         let fleet = Arc::clone(self);
-        let read = move || Reading::new(&fleet, scope, &answers);
+        let read = move || Reading::new(&fleet, max, &answers);
         let reading = tokio::task::spawn_blocking(read).await;
         let reading = reading.expect("reading the status does not panic");
         Arc::clone(newest.insert(Arc::new(reading)))
@@ -111,7 +125,9 @@ pub(crate) async fn get(
     let scope = Scope::of(&headers);
     let known = headers.get(header::IF_NONE_MATCH);
     let wait = Query::of(&uri).seconds("wait")?.min(MAX_WAIT);
+    let is_top = scope == Scope::Fleet && Query::of(&uri).get("top").is_some();
     let reading = match known {
+        _ if is_top => fleet.read(&fleet.top, scope, TOP_NODES).await,
         Some(known) if !wait.is_zero() => {
             let place = fleet.waiting.try_acquire();
             let _place = place.map_err(|_| Problem::busy("too many requests wait for a change"))?;

@@ -1,8 +1,8 @@
 //! Combines the nodes of all replicas into one encoded list.
 
-use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::iter::repeat_n;
 use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
@@ -11,12 +11,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::Fleet;
-use super::listed_node::ListedNode;
-use crate::replica::{Replica, Scope};
+use super::listed_node::{Fields, ListedNode};
+use crate::replica::Replica;
 use crate::verdict::State;
 
-/// The number of listed nodes of the fleet. The most urgent states come first.
-const MAX_NODES: usize = 10_000;
 /// The age from which a node that is behind needs attention. Clusters can take some seconds to warm.
 const LONG: Duration = Duration::from_secs(30);
 
@@ -30,11 +28,11 @@ pub(crate) struct Reading {
     pub(super) tag: HeaderValue,
     pub(super) body: Bytes,
     /// The nodes of other replicas, by id.
-    elsewhere: HashMap<String, Replica>,
+    elsewhere: HashMap<Box<str>, Replica>,
 }
 
 impl Reading {
-    pub(super) fn new(fleet: &Fleet, scope: Scope, answers: &[Answer]) -> Self {
+    pub(super) fn new(fleet: &Fleet, max: usize, answers: &[Answer]) -> Self {
         let (at, now) = (Instant::now(), SystemTime::now());
         let mut others = ListedNode::of_ended_streams(&fleet.xds, now);
         let other_replicas = answers.iter().map(|answer| add(&mut others, answer));
@@ -52,10 +50,14 @@ impl Reading {
             }
         }
         let summary = Summary::of(&nodes, now);
-        // Another replica needs all ids to count each node once.
-        if scope == Scope::Fleet && nodes.len() > MAX_NODES {
-            nodes.sort_by_key(|node| Reverse(node.verdict.state));
-            nodes.truncate(MAX_NODES);
+        if nodes.len() > max {
+            let by_attention = |a: &&ListedNode, b: &&ListedNode| {
+                let by_name = || padded(&a.id).cmp(padded(&b.id));
+                urgency(a, now).cmp(&urgency(b, now)).then_with(by_name)
+            };
+            nodes.select_nth_unstable_by(max, by_attention);
+            nodes.truncate(max);
+            nodes.sort_unstable_by_key(|node| &node.id);
         }
         let listed = Listed {
             generated_at: now,
@@ -79,9 +81,35 @@ impl Reading {
     }
 }
 
+/// The order of the page: by state, and then the problem that has lasted longest.
+fn urgency(node: &ListedNode, now: SystemTime) -> (u8, SystemTime) {
+    match node.state {
+        State::Nacking => (0, node.since),
+        State::Behind if is_long(node, now) => (1, node.since),
+        State::Disconnected => (2, node.since),
+        State::Behind => (3, node.since),
+        State::Latest => (4, now),
+    }
+}
+
+fn is_long(node: &ListedNode, now: SystemTime) -> bool {
+    now.duration_since(node.since).is_ok_and(|age| age > LONG)
+}
+
+/// A name whose numbers have eight digits, so that `edge-9` is before `edge-10`.
+fn padded(name: &str) -> impl Iterator<Item = &u8> {
+    let runs = name
+        .as_bytes()
+        .chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+    runs.flat_map(|run| {
+        let width: usize = if run[0].is_ascii_digit() { 8 } else { 0 };
+        repeat_n(&b'0', width.saturating_sub(run.len())).chain(run)
+    })
+}
+
 /// One entry for each node, ordered by id.
 fn current_entries<'a>(entries: impl Iterator<Item = &'a ListedNode>) -> Vec<&'a ListedNode> {
-    let mut entries: Vec<_> = entries.map(|node| (node.id.as_str(), node)).collect();
+    let mut entries: Vec<_> = entries.map(|node| (&*node.id, node)).collect();
     entries.sort_by(|a, b| a.0.cmp(b.0).then_with(|| b.1.recency().cmp(&a.1.recency())));
     entries.dedup_by_key(|(id, _)| *id);
     entries.into_iter().map(|(_, node)| node).collect()
@@ -91,13 +119,17 @@ fn current_entries<'a>(entries: impl Iterator<Item = &'a ListedNode>) -> Vec<&'a
 fn add<'a>(nodes: &mut Vec<ListedNode>, (replica, body): &'a Answer) -> OtherReplica<'a> {
     #[derive(Deserialize)]
     struct List {
-        nodes: Vec<ListedNode>,
+        nodes: Vec<Fields<'static>>,
     }
     let name = replica.name();
     let added = body.clone().and_then(|body| {
         let list = serde_json::from_slice::<List>(&body);
         let list = list.map_err(|error| format!("invalid list of nodes: {error}"))?;
-        nodes.extend(list.nodes.into_iter().map(|node| node.at_replica(name)));
+        nodes.extend(
+            list.nodes
+                .into_iter()
+                .map(|node| ListedNode::of_replica(node, name)),
+        );
         Ok(())
     });
     OtherReplica {
@@ -133,9 +165,9 @@ impl Listed<'_> {
         let mut json = serde_json::to_vec(self).expect("maps have keys of text");
         json.pop();
         json.extend(b",\"nodes\":[");
-        json.reserve(nodes.iter().map(|node| node.json().len() + 2).sum());
+        json.reserve(nodes.iter().map(|node| node.json.len() + 2).sum());
         for node in nodes {
-            json.extend(node.json());
+            json.extend(&node.json);
             json.push(b',');
         }
         json.pop_if(|last| *last == b',');
@@ -167,14 +199,13 @@ impl Summary {
         let mut summary = Self::default();
         for node in nodes {
             summary.nodes += 1;
-            match node.verdict.state {
+            match node.state {
                 State::Latest => summary.latest += 1,
                 State::Nacking => summary.nacking += 1,
                 State::Disconnected => summary.disconnected += 1,
                 State::Behind => {
-                    let age = now.duration_since(node.verdict.since);
                     summary.behind += 1;
-                    summary.behind_over_30s += usize::from(age.is_ok_and(|age| age > LONG));
+                    summary.behind_over_30s += usize::from(is_long(node, now));
                 }
             }
         }

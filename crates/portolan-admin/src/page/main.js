@@ -18,20 +18,13 @@ const fleet = { nodes: null, summary: null, replica: "", confirmedAt: Date.now()
 let details = null;
 
 follow({
-  changed({ generated_at, replica, other_replicas, summary, nodes }) {
-    clock.set(generated_at);
-    const elsewhere = other_replicas.reduce((sum, other) => sum + other.nodes, 0);
-    const own = { name: replica ?? "this replica", nodes: summary.nodes - elsewhere };
-    Object.assign(fleet, {
-      nodes: prepare(nodes, other_replicas.length > 0 ? own.name : ""),
-      summary,
-      replica,
-      replicas: [own, ...other_replicas],
-      confirmedAt: Date.now(),
-      error: null,
-    });
-    show({ isNew: true });
+  async previewed(answer) {
+    // Filters and other views need all nodes.
+    if (location.hash) return;
+    changed(answer);
+    await afterNextFrame();
   },
+  changed,
   confirmed() {
     clock.resume();
     Object.assign(fleet, { confirmedAt: Date.now(), error: null });
@@ -53,6 +46,21 @@ for (const event of ["hashchange", "popstate", "addresschange"]) {
 }
 listenToKeys();
 setInterval(tick, 1000);
+
+function changed({ generated_at, replica, other_replicas, summary, nodes }) {
+  clock.set(generated_at);
+  const elsewhere = other_replicas.reduce((sum, other) => sum + other.nodes, 0);
+  const own = { name: replica ?? "this replica", nodes: summary.nodes - elsewhere };
+  Object.assign(fleet, {
+    nodes: prepare(nodes, other_replicas.length > 0 ? own.name : ""),
+    summary,
+    replica,
+    replicas: [own, ...other_replicas],
+    confirmedAt: Date.now(),
+    error: null,
+  });
+  show({ isNew: true });
+}
 
 /** Updates durations, and the nodes that have been behind for too long by now. */
 function tick() {

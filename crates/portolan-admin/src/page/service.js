@@ -17,9 +17,9 @@ export async function get(path, signal) {
 
 /**
  * Follows the fleet while the page is visible. Calls `changed` with each new response, `confirmed` if the last one is
- * still valid, and `failed` if the service does not answer.
+ * still valid, and `failed` if the service does not answer. `previewed` receives the most urgent nodes before.
  */
-export function follow({ changed, confirmed, failed }) {
+export function follow({ previewed, changed, confirmed, failed }) {
   let stop = new AbortController();
   const restart = () => {
     stop.abort();
@@ -27,6 +27,7 @@ export function follow({ changed, confirmed, failed }) {
     if (!document.hidden) poll(stop.signal);
   };
   let etag = null;
+  let isFirst = true;
 
   async function poll(stopped) {
     let pause = 500;
@@ -34,7 +35,11 @@ export function follow({ changed, confirmed, failed }) {
       const earliest = delay(1000);
       try {
         const signal = AbortSignal.any([stopped, AbortSignal.timeout(TIMEOUT)]);
-        // Without headers, the first request uses the answer that index.html has preloaded.
+        if (isFirst) {
+          isFirst = false;
+          // index.html has preloaded this answer.
+          await previewed(await get("api/v1/fleet?top", signal));
+        }
         const response = await (etag
           ? fetch(`api/v1/fleet?wait=${HOLD_SECONDS}`, {
               headers: { "If-None-Match": etag },

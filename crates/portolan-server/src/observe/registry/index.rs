@@ -1,18 +1,20 @@
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::SystemTime;
 
-use dashmap::DashMap;
 use portolan_core::Node;
 
 use super::Progress;
 use super::commands::{Commands, Inspection, Mailbox};
 use crate::StreamInfo;
 
-/// The records of all streams by node id.
+/// The records of all streams by node id. A stream locks it only when it opens or closes.
 #[derive(Debug, Default)]
-pub(super) struct Index(DashMap<Box<str>, Vec<Arc<Slot>>>);
+pub(super) struct Index(Mutex<Nodes>);
+
+type Nodes = BTreeMap<Arc<str>, Vec<Arc<Slot>>>;
 
 /// The record of one stream, with its own lock.
 #[derive(Debug)]
@@ -76,35 +78,37 @@ impl Slot {
 impl Index {
     /// Adds the slot of a stream. Returns whether it is the node's only one.
     pub(super) fn add(&self, slot: &Arc<Slot>) -> bool {
-        let mut slots = self.0.entry(slot.node.id().into()).or_default();
+        let mut nodes = self.lock();
+        let slots = nodes.entry(slot.node.id().into()).or_default();
         slots.push(Arc::clone(slot));
         slots.len() == 1
     }
 
     /// Removes the record of this stream. The node may have others.
     pub(super) fn remove(&self, slot: &Arc<Slot>) {
-        self.0.remove_if_mut(slot.node.id(), |_, slots| {
-            slots.retain(|other| !Arc::ptr_eq(other, slot));
-            slots.is_empty()
-        });
+        let (mut nodes, id) = (self.lock(), slot.node.id());
+        let Some(slots) = nodes.get_mut(id) else {
+            return;
+        };
+        if let Some(at) = slots.iter().position(|other| Arc::ptr_eq(other, slot)) {
+            slots.remove(at);
+        }
+        if slots.is_empty() {
+            nodes.remove(id);
+        }
     }
 
     /// The records of a node, ordered by the time of admission.
     pub(super) fn of_node(&self, id: &str) -> Vec<Arc<Slot>> {
-        let slots = self.0.get(id);
-        slots.map(|slots| slots.clone()).unwrap_or_default()
+        self.lock().get(id).cloned().unwrap_or_default()
     }
 
-    /// Visits the records of each node, while a part of the index is locked.
-    pub(super) fn for_each(&self, mut visit: impl FnMut(&[Arc<Slot>])) {
-        self.0.iter().for_each(|slots| visit(&slots));
-    }
-
-    /// The records of each node.
+    /// The records of each node, ordered by id.
     pub(super) fn nodes(&self) -> Vec<Vec<Arc<Slot>>> {
-        let nodes = self.0.iter().map(|slots| slots.clone());
-        let mut nodes: Vec<_> = nodes.collect();
-        nodes.sort_by(|a, b| a[0].node.id().cmp(b[0].node.id()));
-        nodes
+        self.lock().values().cloned().collect()
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Nodes> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,3 +1,4 @@
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use portolan_core::{Generation, Settlement, TypeUrl};
@@ -9,7 +10,8 @@ use super::{RejectionStatus, ResponseStatus, TypeStatus};
 /// of names.
 #[derive(Clone, Debug)]
 pub(super) struct Progress {
-    pub(super) types: Vec<TypeStatus>,
+    /// Shared with copies until the next change.
+    pub(super) types: Arc<[TypeStatus]>,
     /// The last loaded publication.
     pub(super) generation: Option<Generation>,
     pub(super) settlement: Option<Settlement>,
@@ -21,7 +23,7 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new(connected: SystemTime) -> Self {
         Self {
-            types: Vec::new(),
+            types: Arc::default(),
             generation: None,
             settlement: None,
             unsettled_since: Some(connected),
@@ -106,7 +108,8 @@ impl Progress {
             } => {
                 self.settlement = Some(Settlement::new(*generation, *rejecting));
                 if !rejecting {
-                    self.types.iter_mut().for_each(TypeStatus::clear_rejection);
+                    let types = Arc::make_mut(&mut self.types);
+                    types.iter_mut().for_each(TypeStatus::clear_rejection);
                 }
             }
             Event::UpdateDelayed { type_url, .. }
@@ -125,11 +128,11 @@ impl Progress {
     fn of_type(&mut self, url: &TypeUrl, full_state: &FullState<'_>) -> &mut TypeStatus {
         let at = self.types.iter().position(|ty| ty.type_url() == url);
         let at = at.unwrap_or_else(|| {
-            self.types
-                .push(TypeStatus::new(url.clone(), full_state(url)));
+            let new = TypeStatus::new(url.clone(), full_state(url));
+            self.types = self.types.iter().cloned().chain([new]).collect();
             self.types.len() - 1
         });
-        &mut self.types[at]
+        &mut Arc::make_mut(&mut self.types)[at]
     }
 
     fn note_settled(&mut self) {

@@ -1,4 +1,3 @@
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::{NodeStatus, Slot, StatusRegistry};
@@ -16,42 +15,71 @@ use super::{NodeStatus, Slot, StatusRegistry};
 /// }
 /// ```
 #[derive(Debug)]
-pub struct NodeSummaries<T>(HashMap<Revision, Box<T>>);
+pub struct NodeSummaries<T>(Vec<Summary<T>>);
+
+#[derive(Debug)]
+struct Summary<T> {
+    id: Arc<str>,
+    revision: Revision,
+    /// `None` during an update, if the node changed.
+    value: Option<T>,
+}
 
 impl<T> NodeSummaries<T> {
     /// Calls `summarize` for the nodes that connected or changed since the last update. Returns the values of all
-    /// connected nodes, in no particular order.
+    /// connected nodes, ordered by id.
     pub fn update(
         &mut self,
         status: &StatusRegistry,
         mut summarize: impl FnMut(&NodeStatus) -> T,
     ) -> impl Iterator<Item = &T> {
-        let mut current = HashMap::with_capacity(self.0.len());
-        let mut changed = Vec::new();
-        status.index.for_each(|slots| {
-            let revision = Revision::of(slots);
-            match self.0.remove_entry(&revision) {
-                Some(unchanged) => current.extend([unchanged]),
-                None => changed.push((revision, slots.to_vec())),
+        let changed = self.compare(status);
+        let outdated = self.0.iter_mut().filter(|node| node.value.is_none());
+        let mut rest = &changed[..];
+        for node in outdated {
+            let slots = rest.split_off(..node.revision.streams);
+            node.value = slots.and_then(NodeStatus::of).as_ref().map(&mut summarize);
+        }
+        self.0.iter().filter_map(|node| node.value.as_ref())
+    }
+
+    /// Lists the current nodes with their unchanged values. Returns the streams of the other nodes.
+    fn compare(&mut self, status: &StatusRegistry) -> Vec<Arc<Slot>> {
+        // The outdated values are dropped without the lock.
+        let mut previous = std::mem::take(&mut self.0);
+        let mut previous = previous.iter_mut().peekable();
+        let (nodes, mut changed) = (status.index.lock(), Vec::new());
+        // Each node is a cache miss, and the misses only overlap in a short loop.
+        let revisions: Vec<_> = nodes.values().map(|slots| Revision::of(slots)).collect();
+        self.0.reserve_exact(nodes.len());
+        for ((id, slots), revision) in nodes.iter().zip(revisions) {
+            while previous
+                .next_if(|old| !Arc::ptr_eq(&old.id, id) && old.id <= *id)
+                .is_some()
+            {}
+            let old = previous.next_if(|old| Arc::ptr_eq(&old.id, id));
+            let value = old.and_then(|old| old.value.take_if(|_| old.revision == revision));
+            if value.is_none() {
+                changed.extend_from_slice(slots);
             }
-        });
-        self.0 = current;
-        self.0
-            .extend(changed.into_iter().filter_map(|(revision, slots)| {
-                Some((revision, Box::new(summarize(&NodeStatus::of(&slots)?))))
-            }));
-        self.0.values().map(Box::as_ref)
+            self.0.push(Summary {
+                id: Arc::clone(id),
+                revision,
+                value,
+            });
+        }
+        changed
     }
 }
 
 impl<T> Default for NodeSummaries<T> {
     fn default() -> Self {
-        Self(HashMap::new())
+        Self(Vec::new())
     }
 }
 
-/// Identifies a node and its status. Streams are only added at the end, so the last one and their number determine all.
-#[derive(Debug, PartialEq, Eq, Hash)]
+/// Identifies the status of a node. Streams are only added at the end, so the last one and their number determine all.
+#[derive(Debug, PartialEq, Eq)]
 struct Revision {
     last_stream: Option<u64>,
     streams: usize,
