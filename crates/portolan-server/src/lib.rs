@@ -112,6 +112,7 @@ mod notice;
 mod observe;
 mod panics;
 mod peer;
+mod peer_semaphore;
 #[cfg(feature = "reflection")]
 mod reflection;
 mod server;

@@ -1,8 +1,10 @@
+use std::net::SocketAddr;
 use std::thread::available_parallelism;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
+
+use crate::peer_semaphore::PeerSemaphore;
 
 /// The sizes above which work belongs to the next class. Work up to the first one takes a few milliseconds at most.
 const CLASSES: [Size; 4] = [Size(2_000), Size(8_000), Size(32_000), Size(128_000)];
@@ -10,11 +12,11 @@ const CLASSES: [Size; 4] = [Size(2_000), Size(8_000), Size(32_000), Size(128_000
 /// Runs work that can take long, so that it delays no other task.
 ///
 /// Work waits only for work of a similar size and the same stage. So a proxy with 3,000 clusters waits neither for a client
-/// with 200,000 names nor for a storm of reconnects.
+/// with 200,000 names nor for a storm of reconnects. Within a class, addresses and connections take turns.
 #[derive(Debug)]
 pub(crate) struct LongTurns {
     /// One permit per core, for each stage and class.
-    permits: [[Semaphore; CLASSES.len()]; 2],
+    permits: [[PeerSemaphore; CLASSES.len()]; 2],
 }
 
 /// An estimate of work, as a number of names.
@@ -31,18 +33,24 @@ pub(crate) enum Stage {
 impl LongTurns {
     /// Runs large work while another thread takes over the tasks of this one. A runtime with a single thread has no other, so
     /// there they wait.
-    pub(crate) async fn run<T>(&self, stage: Stage, size: Size, work: impl FnOnce() -> T) -> T {
+    pub(crate) async fn run<T>(
+        &self,
+        peer: Option<SocketAddr>,
+        stage: Stage,
+        size: Size,
+        work: impl FnOnce() -> T,
+    ) -> T {
         let Some(permits) = self.permits(stage, size) else {
             return work();
         };
-        let _permit = permits.acquire().await;
+        let _permit = permits.acquire(peer).await;
         match Handle::current().runtime_flavor() {
             RuntimeFlavor::CurrentThread => work(),
             _ => block_in_place(work),
         }
     }
 
-    fn permits(&self, stage: Stage, size: Size) -> Option<&Semaphore> {
+    fn permits(&self, stage: Stage, size: Size) -> Option<&PeerSemaphore> {
         let class = CLASSES.iter().rposition(|class| size > *class)?;
         Some(&self.permits[stage as usize][class])
     }
@@ -52,7 +60,7 @@ impl Default for LongTurns {
     fn default() -> Self {
         let cores = available_parallelism().map_or(1, usize::from);
         Self {
-            permits: std::array::from_fn(|_| CLASSES.map(|_| Semaphore::new(cores))),
+            permits: std::array::from_fn(|_| CLASSES.map(|_| PeerSemaphore::new(cores))),
         }
     }
 }
@@ -73,13 +81,10 @@ mod tests {
 
     #[tokio::test]
     async fn work_waits_only_for_work_of_its_size_and_stage() {
-        let turns = LongTurns::default();
-        turns
-            .permits(Stage::Starting, Size(200_000))
-            .unwrap()
-            .forget_permits(usize::MAX);
+        let mut turns = LongTurns::default();
+        turns.permits[Stage::Starting as usize][CLASSES.len() - 1] = PeerSemaphore::new(0);
         let waits = |stage, names| {
-            let work = pin!(turns.run(stage, Size(names), || ()));
+            let work = pin!(turns.run(None, stage, Size(names), || ()));
             work.poll(&mut Context::from_waker(Waker::noop()))
                 .is_pending()
         };

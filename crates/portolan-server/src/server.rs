@@ -21,7 +21,7 @@ use crate::shutdown::Drain;
 use crate::start_queue::StartQueue;
 use crate::status::Rejection;
 use crate::stream::OpenStreams;
-use crate::transport::{Incoming, Listeners, Serve, tuned};
+use crate::transport::{Incoming, Lenders, Listeners, Serve, tuned};
 use crate::unapplied::Unapplied;
 use crate::unsettled::UnsettledNodes;
 use crate::wire::UnreadBudget;
@@ -50,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) starts: Arc<StartQueue>,
     pub(crate) open_streams: OpenStreams,
     pub(crate) listeners: Listeners,
+    pub(crate) lenders: Lenders,
     pub(crate) observatory: Observatory,
     pub(crate) announcer: Announcer,
     pub(crate) log: ClientLog,
@@ -79,6 +80,7 @@ impl XdsServer {
             starts: StartQueue::new(config.starts),
             open_streams: OpenStreams::default(),
             listeners: Listeners::default(),
+            lenders: Lenders::default(),
             source,
             session,
             config,
@@ -243,6 +245,22 @@ impl XdsServer {
         self.0.open_streams.close(error, is_meant)
     }
 
+    /// Like [`close_streams`](Self::close_streams), but after a delay in which discovery streams only receive requests.
+    /// Clients can ACK the responses in flight, which the server would otherwise re-send after their reconnect.
+    ///
+    /// # Panics
+    /// Panics outside of a Tokio runtime.
+    pub fn close_streams_after(
+        &self,
+        delay: Duration,
+        error: &StreamError,
+        is_meant: impl Fn(&StreamInfo) -> bool,
+    ) -> usize {
+        self.0
+            .open_streams
+            .close_after(delay, error.clone(), is_meant)
+    }
+
     /// The client of a request to another service on the same transport, from the extensions of the request. Returns `None`
     /// if the function of [`with_peer`](XdsServerBuilder::with_peer) panics.
     #[must_use]
@@ -280,6 +298,10 @@ impl XdsServer {
     pub fn drain_within(&self, window: Duration) {
         self.0.condition.send_replace(Condition::Draining);
         self.0.drain.start(window);
+    }
+
+    pub(crate) fn lenders(&self) -> &Lenders {
+        &self.0.lenders
     }
 
     pub(crate) fn drain_window(&self) -> Duration {

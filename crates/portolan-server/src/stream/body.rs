@@ -25,15 +25,21 @@ use http_body::{Body, Frame};
 
 use super::meter::Meter;
 use super::signal::{Flag, Signal};
+use crate::transport::Lender;
 use crate::wire::Framed;
 
 /// Creates the two ends of a response: the task of the stream writes to the first, and the transport reads from the
 /// second.
-pub(super) fn response(signal: &Arc<Signal>, meter: &Arc<Meter>) -> (Outlet, ResponseBody) {
+pub(super) fn response(
+    signal: &Arc<Signal>,
+    meter: &Arc<Meter>,
+    lender: Option<Lender>,
+) -> (Outlet, ResponseBody) {
     let shared = Arc::new(Shared {
         queue: Mutex::default(),
         signal: Arc::clone(signal),
         meter: Arc::clone(meter),
+        lender,
     });
     let outlet = Outlet(Arc::clone(&shared));
     (outlet, ResponseBody(shared))
@@ -44,6 +50,7 @@ struct Shared {
     queue: Mutex<Queue>,
     signal: Arc<Signal>,
     meter: Arc<Meter>,
+    lender: Option<Lender>,
 }
 
 #[derive(Debug, Default)]
@@ -86,10 +93,12 @@ impl Outlet {
     /// Passes a response to the transport.
     pub(super) fn send(&self, message: Framed) {
         let Framed { mut frames, len } = message;
+        let lender = self.0.lender.as_ref();
+        let offered = lender.and_then(|lender| lender.offer(&frames, len));
         let Some(last) = frames.pop() else {
             return;
         };
-        frames.push(self.0.meter.mark(last, len));
+        frames.push(self.0.meter.mark(last, len, offered));
         self.change(|queue| {
             self.0.signal.take(Flag::Writable);
             queue.frames.extend(frames);
@@ -191,7 +200,7 @@ mod tests {
     impl Fixture {
         fn new() -> Self {
             let (signal, meter) = (Arc::default(), Arc::default());
-            let (outlet, body) = response(&signal, &meter);
+            let (outlet, body) = response(&signal, &meter, None);
             Self {
                 signal,
                 meter,

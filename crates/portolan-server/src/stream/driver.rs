@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::events::notify;
 use super::opening::{Opened, admit};
+use super::signal::Flag;
 use super::watched::WatchedView;
 use super::{Call, LINGER, OpenStream, reached};
 use crate::long_turns::{Size, Stage};
@@ -103,6 +104,7 @@ impl<'a> Driver<'a> {
     pub(super) async fn run(mut self: Box<Self>) -> CloseReason {
         let reason = self.serve().await;
         let (server, size) = (Arc::clone(&self.stream.server), self.size());
+        let peer = self.stream.info.peer().address();
         let end = || {
             server
                 .unsettled
@@ -110,7 +112,10 @@ impl<'a> Driver<'a> {
             // The session and the view free each name.
             drop(self);
         };
-        server.long_turns.run(Stage::Starting, size, end).await;
+        server
+            .long_turns
+            .run(peer, Stage::Starting, size, end)
+            .await;
         reason
     }
 
@@ -144,9 +149,10 @@ impl<'a> Driver<'a> {
             None => Stage::Open,
         };
         let server = Arc::clone(&self.stream.server);
+        let peer = self.stream.info.peer().address();
         server
             .long_turns
-            .run(stage, self.size(), || self.turn())
+            .run(peer, stage, self.size(), || self.turn())
             .await
     }
 
@@ -238,7 +244,7 @@ impl<'a> Driver<'a> {
     }
 
     fn respond(&mut self, now: Duration) -> Result<Turn, CloseReason> {
-        if !self.stream.outlet.is_writable() {
+        if !self.stream.outlet.is_writable() || self.stream.signal.is_up(Flag::Muted) {
             return Ok(Turn::Idle);
         }
         let response = self.session.poll_response(now, &self.view);

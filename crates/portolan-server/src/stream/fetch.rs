@@ -19,15 +19,18 @@ use crate::{CloseReason, RequestInfo, ResponseInfo};
 pub(super) async fn fetch(stream: &mut OpenStream, mut opened: Opened) -> CloseReason {
     let (server, size) = (Arc::clone(&stream.server), opened.first.size());
     let turns = &server.long_turns;
+    let peer = stream.info.peer().address();
     let fetch = turns
-        .run(Stage::Starting, size, || subscribe(stream, &mut opened))
+        .run(peer, Stage::Starting, size, || {
+            subscribe(stream, &mut opened)
+        })
         .await;
     let answered = match &fetch {
         Ok(fetch) => answer(stream, &mut opened, fetch).await,
         Err(reason) => Err(reason.clone()),
     };
     turns
-        .run(Stage::Starting, size, || drop((fetch, opened)))
+        .run(peer, Stage::Starting, size, || drop((fetch, opened)))
         .await;
     answered.err().unwrap_or(CloseReason::Fetched)
 }
@@ -115,10 +118,11 @@ async fn newest(
         stream.signal.take(Flag::Changed);
         let published = view.load();
         let look_up = || published.map_or((false, None), |p| (fetch.waits(&p), fetch.answer(&p)));
+        let peer = stream.info.peer().address();
         let (waits, answer) = stream
             .server
             .long_turns
-            .run(Stage::Starting, size, look_up)
+            .run(peer, Stage::Starting, size, look_up)
             .await;
         let due = deadline.is_some_and(|deadline| deadline <= Instant::now());
         if let Some(held) = answer.as_ref().filter(|answer| fetch.has(answer)) {

@@ -29,8 +29,13 @@ impl Default for Meter {
 
 impl Meter {
     /// Wraps `last`, the last piece of a response with `len` bytes. When the transport drops it, the response was
-    /// written or aborted. The bytes are not copied.
-    pub(super) fn mark(self: &Arc<Self>, last: Bytes, len: usize) -> Bytes {
+    /// written or aborted. The bytes are not copied. `offered` exists until then.
+    pub(super) fn mark(
+        self: &Arc<Self>,
+        last: Bytes,
+        len: usize,
+        offered: Option<Arc<Vec<Bytes>>>,
+    ) -> Bytes {
         self.note_progress();
         let len = len as u64;
         self.handed.fetch_add(len, Ordering::Relaxed);
@@ -38,6 +43,7 @@ impl Meter {
             bytes: last,
             len,
             meter: Arc::clone(self),
+            _offered: offered,
         })
     }
 
@@ -65,6 +71,7 @@ struct Mark {
     bytes: Bytes,
     len: u64,
     meter: Arc<Meter>,
+    _offered: Option<Arc<Vec<Bytes>>>,
 }
 
 impl AsRef<[u8]> for Mark {

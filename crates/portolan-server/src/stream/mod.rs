@@ -44,6 +44,7 @@ use self::opening::open;
 use self::signal::Flag;
 pub(crate) use self::signal::Signal;
 use crate::observe::StreamRecord;
+use crate::peer::connection_of;
 use crate::server::Shared;
 use crate::shutdown::DrainWatch;
 use crate::spread::share_of;
@@ -119,7 +120,9 @@ impl OpenStream {
     fn new(server: Arc<Shared>, place: server::Place, call: &Call) -> (Self, ResponseBody) {
         let signal = Arc::new(Signal::new(server.announcer.notices()));
         let meter = Arc::default();
-        let (outlet, body) = body::response(&signal, &meter);
+        let peer = connection_of(&call.head.extensions);
+        let lender = peer.and_then(|peer| Some(server.lenders.get(&peer)?.clone()));
+        let (outlet, body) = body::response(&signal, &meter, lender);
         let info = StreamInfo::new(call.service, call.method, call.peer.clone(), meter);
         server.open_streams.add(&info, &signal);
         let stream = Self {

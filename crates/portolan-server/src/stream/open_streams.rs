@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use dashmap::DashMap;
 use portolan_core::StreamError;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use super::signal::Signal;
+use super::signal::{Flag, Signal};
 use crate::unadmitted::Unadmitted;
 use crate::{CloseReason, StreamInfo};
 
@@ -32,12 +32,31 @@ impl OpenStreams {
         error: &StreamError,
         is_meant: impl Fn(&StreamInfo) -> bool,
     ) -> usize {
+        close(&self.select(is_meant), error)
+    }
+
+    /// Like [`close`](Self::close), but first mutes the streams for this time.
+    pub(crate) fn close_after(
+        &self,
+        delay: Duration,
+        error: StreamError,
+        is_meant: impl Fn(&StreamInfo) -> bool,
+    ) -> usize {
+        let streams = self.select(is_meant);
+        let (len, delay) = (streams.len(), sleep(delay));
+        streams.iter().for_each(|signal| signal.raise(Flag::Muted));
+        tokio::spawn(async move {
+            delay.await;
+            close(&streams, &error);
+        });
+        len
+    }
+
+    fn select(&self, is_meant: impl Fn(&StreamInfo) -> bool) -> Vec<Arc<Signal>> {
         // `is_meant` must not run while the map is locked.
         let all: Vec<_> = self.known.iter().map(|stream| stream.clone()).collect();
-        let meant = all.iter().filter(|(stream, _)| is_meant(stream));
-        meant
-            .filter(|(_, signal)| signal.close(CloseReason::Revoked(error.clone())))
-            .count()
+        let meant = all.into_iter().filter(|(stream, _)| is_meant(stream));
+        meant.map(|(_, signal)| signal).collect()
     }
 
     /// Closes a stream whose first request is late. Returns whether there was one.
@@ -78,6 +97,11 @@ impl OpenStreams {
     fn silent(&self) -> MutexGuard<'_, Unadmitted<(Instant, Arc<Signal>)>> {
         self.silent.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn close(streams: &[Arc<Signal>], error: &StreamError) -> usize {
+    let closes = |signal: &&Arc<Signal>| signal.close(CloseReason::Revoked(error.clone()));
+    streams.iter().filter(closes).count()
 }
 
 fn address(stream: &StreamInfo) -> Option<IpAddr> {

@@ -32,6 +32,8 @@ pub(super) enum Flag {
     Finished = 1 << 2,
     /// The transport dropped the response.
     Disconnected = 1 << 3,
+    /// The stream closes soon, and sends no further response.
+    Muted = 1 << 4,
 }
 
 impl Signal {

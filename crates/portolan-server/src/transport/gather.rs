@@ -1,52 +1,43 @@
 //! Writes many HTTP/2 frames with one system call.
 //!
-//! h2 writes and flushes each DATA frame of 16 KiB by itself. A connection therefore copies large frames into a buffer, and
-//! ignores the flush that directly follows a write. It writes the buffer when that is full, at the next flush or read, and
+//! h2 writes and flushes each DATA frame of 16 KiB by itself. A connection therefore queues the frames of a large response, and
+//! ignores the flush that directly follows a write. It writes the queue when that is full, at the next flush or read, and
 //! at its shutdown. This breaks the contract of `poll_flush`, so only hyper gets such a connection: hyper polls it again after
 //! a wake-up, and shuts it down at its end.
 
+use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
+use bytes::{Buf, Bytes};
 use futures_core::Stream;
+use http::Extensions;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-/// A smaller write is usually a whole response.
-const MIN_WRITE: usize = 8 * 1024;
+use super::bursts::Bursts;
+use super::{Lender, Lenders};
+use crate::peer::connection_of;
 
-/// The size of a buffer. It fits into the second-level cache of a processor.
-const CAPACITY: usize = 192 * 1024;
+/// The longest slice that is copied into the queue. h2 has its own buffer for the heads of frames and for short frames.
+const MAX_COPY: usize = 1024;
 
-/// The number of buffers of a server. If slow clients have all of them, other connections write each frame by itself.
-const BUFFERS: usize = 64;
+/// The length of a full queue. A frame has two slices.
+const MAX_SLICES: usize = 64;
 
-/// The free buffers, the most recently used one last. Each is allocated at its first use.
-#[derive(Clone)]
-struct Pool(Arc<Mutex<Vec<Vec<u8>>>>);
-
-impl Pool {
-    fn new(buffers: usize) -> Self {
-        Self(Arc::new(Mutex::new(vec![Vec::new(); buffers])))
-    }
-
-    fn free(&self) -> MutexGuard<'_, Vec<Vec<u8>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Accepts connections that gather their frames.
+/// Accepts connections that gather their frames, and read [`Bursts`] in batches.
 pub(super) struct Gathering<I> {
     incoming: I,
-    pool: Pool,
+    lenders: Lenders,
 }
 
 impl<I> Gathering<I> {
-    pub(super) fn new(incoming: I) -> Self {
-        let pool = Pool::new(BUFFERS);
-        Self { incoming, pool }
+    pub(super) fn new(incoming: I, lenders: &Lenders) -> Self {
+        let lenders = Arc::clone(lenders);
+        Self { incoming, lenders }
     }
 }
 
@@ -55,58 +46,82 @@ impl<I: Stream<Item = Result<C, E>> + Unpin, C, E> Stream for Gathering<I> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let accepted = Pin::new(&mut self.incoming).poll_next(cx);
-        accepted.map_ok(|connection| Gathered::new(connection, &self.pool))
+        accepted.map_ok(|connection| Gathered::new(connection, &self.lenders))
     }
 }
 
 pub(super) struct Gathered<C> {
     connection: C,
-    pool: Pool,
-    buffer: Option<Vec<u8>>,
-    /// The length of the part of the buffer that the connection has taken.
-    written: usize,
+    bursts: Bursts,
+    lender: Lender,
+    lenders: Lenders,
+    /// The key of this connection in `lenders`.
+    peer: OnceLock<SocketAddr>,
+    queue: VecDeque<Bytes>,
     ignores_flush: bool,
     /// Whether a flush was ignored, and not made up for yet.
     needs_flush: bool,
 }
 
 impl<C> Gathered<C> {
-    fn new(connection: C, pool: &Pool) -> Self {
+    fn new(connection: C, lenders: &Lenders) -> Self {
         Self {
             connection,
-            pool: pool.clone(),
-            buffer: None,
-            written: 0,
+            bursts: Bursts::new(),
+            lender: Lender::default(),
+            lenders: Arc::clone(lenders),
+            peer: OnceLock::new(),
+            queue: VecDeque::new(),
             ignores_flush: false,
             needs_flush: false,
         }
     }
 
-    fn return_buffer(&mut self) {
-        if let Some(mut buffer) = self.buffer.take() {
-            buffer.clear();
-            self.written = 0;
-            self.pool.free().push(buffer);
+    /// Queues the slices of a write, or none of them. A short write does not start a queue, since it is usually a whole
+    /// response.
+    fn enqueue(&mut self, slices: &[IoSlice<'_>]) -> bool {
+        let before = self.queue.len();
+        if before == 0 && slices.iter().all(|slice| slice.len() <= MAX_COPY) {
+            return false;
         }
+        for slice in slices.iter().filter(|slice| !slice.is_empty()) {
+            let bytes = match slice.len() {
+                ..=MAX_COPY => Some(Bytes::copy_from_slice(slice)),
+                _ => self.lender.lend(slice),
+            };
+            let Some(bytes) = bytes else {
+                self.queue.truncate(before);
+                return false;
+            };
+            self.queue.push_back(bytes);
+        }
+        true
     }
 }
 
 impl<C: AsyncWrite + Unpin> Gathered<C> {
-    fn write_buffer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn write_queue(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.ignores_flush = false;
-        let buffer = self.buffer.as_deref().unwrap_or_default();
-        while self.written < buffer.len() {
-            match ready!(Pin::new(&mut self.connection).poll_write(cx, &buffer[self.written..]))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                len => self.written += len,
+        while !self.queue.is_empty() {
+            let slices: Vec<_> = self.queue.iter().map(|bytes| IoSlice::new(bytes)).collect();
+            let mut len = ready!(Pin::new(&mut self.connection).poll_write_vectored(cx, &slices))?;
+            if len == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
+            self.queue.retain_mut(|bytes| {
+                let written = len.min(bytes.len());
+                bytes.advance(written);
+                len -= written;
+                !bytes.is_empty()
+            });
         }
-        self.return_buffer();
+        // An idle connection needs no memory for it.
+        self.queue = VecDeque::new();
         Poll::Ready(Ok(()))
     }
 
     fn flush_now(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.write_buffer(cx))?;
+        ready!(self.write_queue(cx))?;
         ready!(Pin::new(&mut self.connection).poll_flush(cx))?;
         self.needs_flush = false;
         Poll::Ready(Ok(()))
@@ -127,26 +142,16 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let (this, len) = (self.get_mut(), slices.iter().map(|slice| slice.len()).sum());
-        if this
-            .buffer
-            .as_ref()
-            .is_some_and(|buffer| buffer.len() + len > CAPACITY)
-        {
-            ready!(this.write_buffer(cx))?;
+        let this = self.get_mut();
+        if this.queue.len() >= MAX_SLICES {
+            ready!(this.write_queue(cx))?;
         }
-        if this.buffer.is_none() && (MIN_WRITE..CAPACITY).contains(&len) {
-            this.buffer = this.pool.free().pop();
-        }
-        let Some(buffer) = &mut this.buffer else {
+        if !this.enqueue(slices) {
+            ready!(this.write_queue(cx))?;
             return Pin::new(&mut this.connection).poll_write_vectored(cx, slices);
-        };
-        buffer.reserve_exact(CAPACITY - buffer.len());
-        slices
-            .iter()
-            .for_each(|slice| buffer.extend_from_slice(slice));
+        }
         this.ignores_flush = true;
-        Poll::Ready(Ok(len))
+        Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -164,7 +169,7 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.write_buffer(cx))?;
+        ready!(self.write_queue(cx))?;
         Pin::new(&mut self.connection).poll_shutdown(cx)
     }
 }
@@ -179,7 +184,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathered<C> {
             // A full socket wakes the task later, and must not delay requests.
             let _ = self.flush_now(cx)?;
         }
-        Pin::new(&mut self.connection).poll_read(cx, out)
+        let this = self.get_mut();
+        this.bursts.poll_read(&mut this.connection, cx, out)
     }
 }
 
@@ -187,13 +193,21 @@ impl<C: Connected> Connected for Gathered<C> {
     type ConnectInfo = C::ConnectInfo;
 
     fn connect_info(&self) -> C::ConnectInfo {
-        self.connection.connect_info()
+        let (info, mut extensions) = (self.connection.connect_info(), Extensions::new());
+        extensions.insert(info.clone());
+        if let Some(peer) = connection_of(&extensions) {
+            let peer = *self.peer.get_or_init(|| peer);
+            self.lenders.insert(peer, self.lender.clone());
+        }
+        info
     }
 }
 
 impl<C> Drop for Gathered<C> {
     fn drop(&mut self) {
-        self.return_buffer();
+        if let Some(peer) = self.peer.get() {
+            self.lenders.remove(peer);
+        }
     }
 }
 
@@ -204,6 +218,7 @@ mod tests {
     use super::*;
 
     const FRAME: usize = 16 * 1024;
+    const CAPACITY: usize = MAX_SLICES * FRAME;
 
     async fn write_frames(connection: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) {
         for frame in bytes.chunks(FRAME) {
@@ -212,40 +227,43 @@ mod tests {
         }
     }
 
+    /// A connection, and an offered response of one part.
+    fn offering<C>(connection: C, len: usize) -> (Gathered<C>, Arc<Vec<Bytes>>) {
+        let gathered = Gathered::new(connection, &Lenders::default());
+        let part = (0..len).map(|at| (at % 251) as u8).collect();
+        let offered = gathered.lender.offer(&[part], len).unwrap();
+        (gathered, offered)
+    }
+
     #[tokio::test]
-    async fn large_frames_wait_for_a_full_buffer_a_second_flush_or_the_shutdown() {
-        let mut gathered = Gathered::new(Vec::new(), &Pool::new(1));
+    async fn large_frames_wait_for_a_full_queue_a_second_flush_or_the_shutdown() {
+        let (mut gathered, parts) = offering(Vec::new(), CAPACITY + FRAME);
         write_frames(&mut gathered, &[0]).await;
-        write_frames(&mut gathered, &vec![0; CAPACITY + FRAME]).await;
+        write_frames(&mut gathered, &parts[0]).await;
         assert_eq!(gathered.connection.len(), 1 + CAPACITY);
+        assert_eq!(gathered.queue[0].as_ptr(), parts[0][CAPACITY..].as_ptr());
         gathered.flush().await.unwrap();
-        write_frames(&mut gathered, &[0; FRAME]).await;
+        write_frames(&mut gathered, &parts[0][..FRAME]).await;
         assert_eq!(gathered.connection.len(), 1 + CAPACITY + FRAME);
         gathered.shutdown().await.unwrap();
         assert_eq!(gathered.connection.len(), 1 + CAPACITY + 2 * FRAME);
     }
 
     #[tokio::test]
-    async fn a_connection_without_a_free_buffer_writes_directly() {
-        let pool = Pool::new(1);
-        let [mut first, mut second] = [(); 2].map(|()| Gathered::new(Vec::new(), &pool));
-        write_frames(&mut first, &[0; FRAME]).await;
-        write_frames(&mut second, &[0; FRAME]).await;
-        assert_eq!(
-            (first.connection.len(), second.connection.len()),
-            (0, FRAME)
-        );
-        drop(first);
-        assert_eq!(*pool.free(), [[0_u8; 0]]);
+    async fn a_frame_of_another_response_is_written_directly_behind_the_queue() {
+        let (mut gathered, parts) = offering(Vec::new(), FRAME);
+        write_frames(&mut gathered, &parts[0]).await;
+        let frame = [IoSlice::new(b"head"), IoSlice::new(&[7; FRAME])];
+        assert_eq!(gathered.write_vectored(&frame).await.unwrap(), 4 + FRAME);
+        assert!(gathered.connection == [&parts[0][..], &frame[0], &frame[1]].concat());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_client_receives_all_bytes_while_the_server_only_reads() {
-        let sent: Vec<_> = (0..3 * CAPACITY - 5).map(|at| (at % 251) as u8).collect();
         let (server, mut client) = duplex(1000);
         // Like TLS, this layer needs a flush.
-        let mut gathered = Gathered::new(BufWriter::new(server), &Pool::new(1));
-        let bytes = sent.clone();
+        let (mut gathered, parts) = offering(BufWriter::new(server), 2 * CAPACITY - 5);
+        let (sent, bytes) = (&parts[0][..], parts[0].clone());
         tokio::spawn(async move {
             write_frames(&mut gathered, &bytes).await;
             gathered.read_u8().await

@@ -14,7 +14,7 @@ use crate::unadmitted::Unadmitted;
 
 /// The length of the HTTP/2 client preface. A client that sends less has not begun to speak HTTP/2. A TLS client answers the
 /// server's SETTINGS with a record that is longer.
-const PREFACE: usize = 24;
+pub(super) const PREFACE: usize = 24;
 
 /// The listeners of a server. Their handshakes last until the server admits a stream, but have no deadline after the preface.
 #[derive(Debug, Default)]

@@ -8,11 +8,13 @@
 //! - [`XdsServer::serve`](crate::XdsServer::serve) combines both, with a graceful shutdown.
 
 mod accept;
+mod bursts;
 mod connection;
 mod descriptors;
 mod gather;
 mod handshake;
 mod incoming;
+mod lender;
 mod serve;
 mod signal;
 #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
@@ -21,6 +23,7 @@ mod tls;
 pub use self::connection::{Connection, Connections};
 pub(crate) use self::handshake::Listeners;
 pub use self::incoming::Incoming;
+pub(crate) use self::lender::{Lender, Lenders};
 pub use self::serve::Serve;
 pub(crate) use self::serve::tuned;
 pub use self::signal::shutdown_signal;

@@ -137,12 +137,11 @@ impl Serve {
         let router = self.transport.add_routes(routes);
         #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
         if let Some(tls) = self.tls {
-            let incoming = Gathering::new(self.incoming.with_tls(tls));
+            let incoming = Gathering::new(self.incoming.with_tls(tls), self.xds.lenders());
             return router.serve_with_incoming_shutdown(incoming, signal).await;
         }
-        router
-            .serve_with_incoming_shutdown(Gathering::new(self.incoming), signal)
-            .await
+        let incoming = Gathering::new(self.incoming, self.xds.lenders());
+        router.serve_with_incoming_shutdown(incoming, signal).await
     }
 }
 

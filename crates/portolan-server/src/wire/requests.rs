@@ -45,6 +45,7 @@ pub(crate) struct Requests {
 pub(crate) struct Encoded {
     pub(crate) message: Bytes,
     memory: Option<Reservation>,
+    peer: Option<SocketAddr>,
     variant: Variant,
     bounds: Bounds,
     stage: Stage,
@@ -54,7 +55,7 @@ pub(crate) struct Encoded {
 impl Encoded {
     pub(crate) async fn decode(self, turns: &LongTurns) -> Result<Inbound, RequestError> {
         let size = Size::of_bytes(self.message.len());
-        turns.run(self.stage, size, || self.read()).await
+        turns.run(self.peer, self.stage, size, || self.read()).await
     }
 
     fn read(self) -> Result<Inbound, RequestError> {
@@ -101,6 +102,7 @@ impl Requests {
                 return Ok(Some(Encoded {
                     message,
                     memory,
+                    peer: self.peer,
                     variant: self.variant,
                     bounds: self.bounds,
                     stage: std::mem::replace(&mut self.stage, Stage::Open),

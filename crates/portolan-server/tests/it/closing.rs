@@ -48,6 +48,25 @@ async fn a_closed_stream_receives_the_error_and_no_later_publication() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stream_that_closes_after_a_delay_reads_acks_and_sends_nothing() {
+    let source = TestSource::with_clusters(&[("a", b"1")]);
+    let xds = XdsServer::builder(Arc::new(source.clone())).build();
+    let mut client = Client::open(&xds, SOTW).await;
+    client.send(&clusters("n"));
+    let response = client.response().await;
+    let (delay, error) = (Duration::from_secs(1), StreamError::unavailable("moved"));
+    assert_eq!(xds.close_streams_after(delay, &error, |_| true), 1);
+    source.publish(&[("a", b"2")]);
+    client.ack(&response);
+    sleep(delay / 2).await;
+    let node = xds.status().node("n").unwrap();
+    assert!(node.streams()[0].types()[0].accepted().is_some());
+    sleep(delay).await;
+    let ended = client.ended().await;
+    assert_eq!((ended.code, ended.unread), (Code::Unavailable, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn admitted_streams_and_fetch_calls_are_closed_while_they_wait() {
     let xds = XdsServer::builder(Arc::new(TestSource::default()))
         .with_max_starting_streams(1)

@@ -1,0 +1,99 @@
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use portolan_core::{PeerQueue, QueuePlace};
+use tokio::sync::oneshot;
+
+/// A semaphore at which addresses and their connections take turns.
+#[derive(Debug)]
+pub(crate) struct PeerSemaphore(Mutex<State>);
+
+#[derive(Debug)]
+struct State {
+    free: usize,
+    /// Dropping a sender passes a permit to its task.
+    waiting: PeerQueue<oneshot::Sender<()>>,
+}
+
+/// A permit, or a place in the queue.
+#[derive(Debug)]
+pub(crate) struct Permit<'a> {
+    semaphore: &'a PeerSemaphore,
+    place: Option<QueuePlace>,
+}
+
+impl PeerSemaphore {
+    pub(crate) fn new(free: usize) -> Self {
+        let waiting = PeerQueue::default();
+        Self(Mutex::new(State { free, waiting }))
+    }
+
+    pub(crate) async fn acquire(&self, peer: Option<SocketAddr>) -> Permit<'_> {
+        let (place, turn) = self.take_or_queue(peer).unzip();
+        let permit = Permit {
+            semaphore: self,
+            place,
+        };
+        if let Some(turn) = turn {
+            let _ = turn.await;
+        }
+        permit
+    }
+
+    fn take_or_queue(
+        &self,
+        peer: Option<SocketAddr>,
+    ) -> Option<(QueuePlace, oneshot::Receiver<()>)> {
+        let mut state = self.state();
+        if state.free > 0 {
+            state.free -= 1;
+            return None;
+        }
+        let (sender, turn) = oneshot::channel();
+        Some((state.waiting.push(peer, sender), turn))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        let mut state = self.semaphore.state();
+        let own = self.place.and_then(|place| state.waiting.remove(place));
+        let removed = own.or_else(|| state.waiting.pop());
+        state.free += usize::from(removed.is_none());
+        // The next task wakes without the lock.
+        drop(state);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn connections_take_turns_and_a_cancelled_wait_loses_no_permit() {
+        let (semaphore, cx) = (
+            PeerSemaphore::new(1),
+            &mut Context::from_waker(Waker::noop()),
+        );
+        let acquire = |port| Box::pin(semaphore.acquire(Some(([10, 0, 0, 1], port).into())));
+        let first = acquire(1).as_mut().poll(cx);
+        let mut waiting = [1, 1, 1, 2].map(acquire);
+        assert!(
+            waiting
+                .iter_mut()
+                .all(|task| task.as_mut().poll(cx).is_pending())
+        );
+        let [next, cancelled, mut last, mut other] = waiting;
+        drop((cancelled, first, next));
+        assert!(last.as_mut().poll(cx).is_pending());
+        assert!(other.as_mut().poll(cx).is_ready());
+        assert!(last.as_mut().poll(cx).is_ready());
+        assert_eq!(semaphore.state().free, 1);
+    }
+}

@@ -1,0 +1,108 @@
+//! Reads a burst of HTTP/2 frames in batches.
+//!
+//! h2 reads all available frames at once, and each one can start or wake a task. Other connections would then wait behind
+//! the tasks of up to 10,000 streams.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use tokio::time::{Sleep, sleep};
+
+use super::handshake::PREFACE;
+
+/// The length of the head of a frame. It starts with three bytes for the length of the payload.
+const HEAD: usize = 9;
+
+/// The number of bytes that a read can take beyond the current frame. Longer frames do not count for a batch.
+const READ_AHEAD: usize = 1024;
+
+/// The number of short frames after which a connection pauses, unless it had to wait for data in between.
+const BATCH: usize = 32;
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// The position in the frames of a connection. If tonic decrypts the bytes, the lengths are random, and almost never short.
+#[derive(Debug)]
+pub(super) struct Bursts {
+    head: Vec<u8>,
+    payload_left: usize,
+    frames: usize,
+    pause: Option<Pin<Box<Sleep>>>,
+}
+
+impl Bursts {
+    pub(super) fn new() -> Self {
+        Self {
+            head: Vec::with_capacity(HEAD),
+            payload_left: PREFACE,
+            frames: 0,
+            pause: None,
+        }
+    }
+
+    pub(super) fn poll_read(
+        &mut self,
+        connection: impl AsyncRead + Unpin,
+        cx: &mut Context<'_>,
+        out: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.frames >= BATCH {
+            let pause = self.pause.get_or_insert_with(|| Box::pin(sleep(PAUSE)));
+            ready!(pause.as_mut().poll(cx));
+            (self.frames, self.pause) = (0, None);
+        }
+        let mut limited = connection.take((self.payload_left + READ_AHEAD) as u64);
+        let before = out.filled().len();
+        let read = Pin::new(&mut limited).poll_read(cx, out);
+        match read {
+            Poll::Ready(_) => self.count(&out.filled()[before..]),
+            Poll::Pending => self.frames = 0,
+        }
+        read
+    }
+
+    fn count(&mut self, mut bytes: &[u8]) {
+        while let Some([next, rest @ ..]) = bytes.get(self.payload_left..) {
+            (bytes, self.payload_left) = (rest, 0);
+            self.head.push(*next);
+            if let Some(&[a, b, c, ..]) = self.head.first_chunk::<HEAD>() {
+                self.payload_left = u32::from_be_bytes([0, a, b, c]) as usize;
+                self.frames += usize::from(self.payload_left < READ_AHEAD);
+                self.head.clear();
+            }
+        }
+        self.payload_left -= bytes.len();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use tokio::time::Instant;
+
+    use super::*;
+
+    /// The time to read 1,000 frames with this length, in pieces that split their heads.
+    async fn time_to_read(len: u16) -> Duration {
+        let mut frame = vec![0; HEAD + usize::from(len)];
+        frame[1..3].copy_from_slice(&len.to_be_bytes());
+        let sent = [vec![b'P'; PREFACE], frame.repeat(1000)].concat();
+        let (mut bursts, mut rest, start) = (Bursts::new(), &sent[..], Instant::now());
+        while !rest.is_empty() {
+            let read = poll_fn(|cx| {
+                bursts.poll_read(Pin::new(&mut rest), cx, &mut ReadBuf::new(&mut [0; 97]))
+            });
+            read.await.unwrap();
+        }
+        start.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_pauses_after_each_batch_of_short_frames() {
+        assert_eq!(time_to_read(100).await, PAUSE * (1000 / BATCH as u32));
+        assert_eq!(time_to_read(2000).await, Duration::ZERO);
+    }
+}

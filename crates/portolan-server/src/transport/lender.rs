@@ -1,0 +1,50 @@
+//! Lets a connection keep the bytes of a response without a copy.
+//!
+//! h2 passes a frame as a slice that is only valid during the write. The slice points into a part of the response, so the
+//! connection finds this part by its address and takes a reference of its own.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use dashmap::DashMap;
+
+/// A shorter response fits into one frame.
+const MIN_RESPONSE: usize = 16 * 1024;
+
+/// The lenders of a server's connections, by the address of the peer.
+pub(crate) type Lenders = Arc<DashMap<SocketAddr, Lender>>;
+
+/// The newest large response of a connection, until the transport drops it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lender(Arc<Mutex<Response>>);
+
+#[derive(Debug, Default)]
+struct Response {
+    parts: Weak<Vec<Bytes>>,
+    /// The part of the last slice. Frames are written in order.
+    at: usize,
+}
+
+impl Lender {
+    /// Offers the parts of a response with `len` bytes for as long as the result exists.
+    pub(crate) fn offer(&self, parts: &[Bytes], len: usize) -> Option<Arc<Vec<Bytes>>> {
+        let offered = (len >= MIN_RESPONSE).then(|| Arc::new(parts.to_vec()))?;
+        let parts = Arc::downgrade(&offered);
+        *self.response() = Response { parts, at: 0 };
+        Some(offered)
+    }
+
+    /// The same bytes as `slice`, if it points into the offered response.
+    pub(super) fn lend(&self, slice: &[u8]) -> Option<Bytes> {
+        let mut response = self.response();
+        let (parts, inner) = (response.parts.upgrade()?, slice.as_ptr_range());
+        let mut rest = parts[response.at..].iter().map(|part| part.as_ptr_range());
+        response.at += rest.position(|part| part.start <= inner.start && inner.end <= part.end)?;
+        Some(parts[response.at].slice_ref(slice))
+    }
+
+    fn response(&self) -> MutexGuard<'_, Response> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
