@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use portolan_admin::Admin;
-use portolan_core::GroupKey;
+use portolan_core::{GroupKey, LogLimit};
 use portolan_replicas::{Balancer, Replica};
 use portolan_server::XdsServer;
 use portolan_translator::{Follower, Publisher};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use self::readiness::Readiness;
 use self::registration::Registration;
@@ -26,7 +26,8 @@ use crate::{Etcd, EtcdSource};
 /// Each replica registers in etcd, with a lease of 10 s. Every second it reads the load and the lag of the others
 /// directly, so that this also works without etcd. There is no leader.
 ///
-/// - A replica accepts clients after it has published its first model.
+/// - A replica accepts clients after it has published its first model. While another replica is ready, it waits 5 s
+///   longer, so that the clients of its previous process fail over to a replica that knows their versions.
 /// - A [`Balancer`] moves clients to the other replicas.
 /// - If a replica loses its source and another replica does not, it hands over all clients. It accepts none until it
 ///   has caught up, because they would receive older resources.
@@ -120,11 +121,16 @@ impl Membership {
         Box::pin(async move {
             let registrations = EtcdSource::new(&self.etcd, &self.prefix, Registration::read_all);
             let (registered, admins) = (self.registered.clone(), self.admins.clone());
-            let _follower = Follower::spawn("replicas", registrations, move |all| {
+            let replicas = Follower::spawn("replicas", registrations, move |all| {
                 admins.send_replace(all.iter().filter_map(Registration::admin).collect());
                 registered.send_replace(all);
             });
             let ready = watch::Sender::new(false);
+            let balance = async {
+                // The model can have another source, so an outage of etcd must not prevent the start.
+                let _ = timeout(Duration::from_secs(2), replicas.loaded()).await;
+                self.balance(xds, publisher, source, balancer, &ready).await
+            };
             let report = || Report {
                 ready: *ready.borrow(),
                 lag: source.status().lag(),
@@ -134,7 +140,7 @@ impl Membership {
                 _ = signal => {}
                 never = self.own.maintain(&self.etcd, &self.prefix) => match never {},
                 never = Report::serve(&self.reports, report) => match never {},
-                never = self.balance(xds, publisher, source, balancer, &ready) => match never {},
+                never = balance => match never {},
             }
         })
     }
@@ -162,7 +168,10 @@ impl Membership {
                 xds.set_ready(is_ready);
                 match is_ready {
                     true => tracing::info!("replica accepts clients"),
-                    false => tracing::warn!("replica hands over its clients: source is {status}"),
+                    false => tracing::warn!(
+                        source = LogLimit::cut(status),
+                        "replica hands over its clients"
+                    ),
                 }
             }
             let load = |(replica, report): (Replica, Report)| (replica, report.streams);

@@ -7,10 +7,14 @@ use portolan_translator::SourceState;
 /// The number of steps that a replica can be behind. After a common outage, replicas reconnect one after the other.
 const PATIENCE: u8 = 3;
 
+/// The number of steps after a start in which other replicas take the clients. Envoy fails over within this time.
+const START: u8 = 5;
+
 #[derive(Debug)]
 pub(super) struct Readiness {
     max_lag: Duration,
     steps_behind: u8,
+    start_left: u8,
 }
 
 impl Readiness {
@@ -18,6 +22,7 @@ impl Readiness {
         Self {
             max_lag,
             steps_behind: 0,
+            start_left: START,
         }
     }
 
@@ -36,7 +41,9 @@ impl Readiness {
             SourceState::Unavailable(_) if is_behind => self.steps_behind + 1,
             _ => 0,
         };
-        self.steps_behind <= PATIENCE
+        let start_left = others.and_then(|_| self.start_left.checked_sub(1));
+        self.start_left = start_left.unwrap_or(0);
+        start_left.is_none() && self.steps_behind <= PATIENCE
     }
 }
 
@@ -52,6 +59,13 @@ mod tests {
     }
 
     #[test]
+    fn a_new_replica_waits_while_another_one_is_ready() {
+        let (mut readiness, lag) = (Readiness::new(Duration::MAX), Duration::ZERO);
+        let is_ready = |_: &u8| readiness.step(&SourceState::Current, lag, Some(lag));
+        assert_eq!((0..9).find(is_ready), Some(START));
+    }
+
+    #[test]
     fn an_outage_of_all_replicas_moves_no_clients() {
         let mut readiness = Readiness::new(Duration::from_secs(5));
         assert_eq!(outage(&mut readiness, |_| None), None);
@@ -62,6 +76,7 @@ mod tests {
     #[test]
     fn a_replica_that_is_behind_is_not_ready_until_it_has_caught_up() {
         let mut readiness = Readiness::new(Duration::from_secs(5));
+        assert!(readiness.step(&SourceState::Current, Duration::ZERO, None));
         assert_eq!(outage(&mut readiness, |_| Some(0)), Some(9));
         assert_eq!(outage(&mut readiness, |_| None), Some(0));
         assert!(!readiness.step(&SourceState::Invalid("empty".into()), Duration::MAX, None));

@@ -2,17 +2,21 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use portolan_core::Node;
-use portolan_server::XdsServer;
+use portolan_core::{Node, StreamError};
 use portolan_server::transport::Connections;
-use tokio::time::Instant;
+use portolan_server::{StreamInfo, XdsServer};
+use tokio::time::{Instant, sleep};
 
 use self::plan::{Client, Plan, Policy};
 use crate::Replica;
+
+/// The time between the last response on a connection and its end.
+const ACK_TIME: Duration = Duration::from_millis(500);
 
 type GroupOf = dyn Fn(&Node) -> String + Send + Sync;
 
@@ -21,6 +25,8 @@ type GroupOf = dyn Fn(&Node) -> String + Send + Sync;
 /// A server cannot redirect an xDS client. The balancer closes the connection, and the client keeps its configuration
 /// and reconnects. If the client reconnects to this replica, it is not moved again for a minute. All streams of a
 /// connection move together, so do not use a balancer behind a proxy that multiplexes clients.
+///
+/// A client has half a second to ACK its last responses before the connection closes. Steps need a Tokio runtime.
 pub struct Balancer {
     xds: XdsServer,
     connections: Connections,
@@ -75,15 +81,28 @@ impl Balancer {
     }
 
     fn close(&self, peers: &[SocketAddr]) {
-        for peer in peers {
-            self.connections.close_peer(*peer);
+        if peers.is_empty() {
+            return;
         }
-        if !peers.is_empty() {
-            tracing::info!(
-                connections = peers.len(),
-                "moving clients to other replicas"
-            );
-        }
+        let peers = BTreeSet::from_iter(peers.iter().copied());
+        tracing::info!(
+            connections = peers.len(),
+            "moving clients to other replicas"
+        );
+        // The connection closes first, so that the client does not open its next stream on it.
+        let error = StreamError::unavailable("the client moves to another replica");
+        let moves = |stream: &StreamInfo| {
+            let address = stream.peer().address();
+            address.is_some_and(|peer| peers.contains(&peer))
+        };
+        self.xds.close_streams_after(2 * ACK_TIME, &error, moves);
+        let connections = self.connections.clone();
+        tokio::spawn(async move {
+            sleep(ACK_TIME).await;
+            for peer in peers {
+                connections.close_peer(peer);
+            }
+        });
     }
 }
 
