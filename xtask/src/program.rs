@@ -25,11 +25,11 @@ pub(crate) fn command(workspace: &Workspace, name: &str) -> Result<Command> {
 /// Builds a binary of the workspace and returns its path.
 pub(crate) fn binary(workspace: &Workspace, name: &str, profile: Profile) -> Result<PathBuf> {
     let mut cargo = workspace.cargo(["build", "--quiet", "--workspace", "--bin", name]);
-    match profile {
-        // Any test target enables the features of all dev-dependencies. This one is small.
-        Profile::Test => cargo.args(["--test", "publishing_cost"]),
-        Profile::Release => cargo.arg("--release"),
-    };
+    // Any test target enables the features of all dev-dependencies, so that tests share the build. This one is small.
+    cargo.args(["--test", "publishing_cost"]);
+    if let Profile::Release = profile {
+        cargo.arg("--release");
+    }
     let mut programs = Program::build(&mut cargo)?.into_iter();
     let program = programs.find(|program| program.name == name && !program.is_test);
     Ok(program

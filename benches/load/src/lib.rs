@@ -13,7 +13,7 @@ mod response;
 mod server;
 
 pub use fleet::{Fleet, Progress};
-pub use floor::{floor_response, run_floor};
+pub use floor::{FloorResponses, floor_response, run_floor};
 pub use proxy::{Proxy, ProxyStream};
 pub use resources::{assignment, cluster};
 pub use response::Response;

@@ -10,6 +10,7 @@ const RESOURCE: usize = 2;
 const TYPE_URL: usize = 4;
 const NONCE: usize = 5;
 
+const RESOURCE_KEY: u8 = 2 << 3 | 2;
 const GRPC_HEADER: usize = 5;
 
 /// The parts of a response that a client needs for its ACK.
@@ -64,6 +65,7 @@ impl ResponseReader {
                 self.header += 1;
                 continue;
             }
+            self.skip_resources(&mut input);
             if let Position::Content { field, left } = self.position {
                 let content = take(&mut input, left);
                 self.message_left -= content.len();
@@ -81,6 +83,23 @@ impl ResponseReader {
                 self.complete.push_back(std::mem::take(&mut self.current));
             }
         }
+    }
+
+    /// Counts whole resources of a usual size. It leaves at least one byte of the input and of the message.
+    fn skip_resources(&mut self, input: &mut &[u8]) {
+        if !matches!(self.position, Position::Key) || self.shift > 0 || self.keeps_bodies {
+            return;
+        }
+        let (message, mut at) = (&input[..input.len().min(self.message_left)], 0);
+        while let [RESOURCE_KEY, low @ 0x80..=0xff, high @ ..0x80, ..] = message[at..] {
+            let end = at + 3 + usize::from(low & 0x7f) + (usize::from(high) << 7);
+            if end >= message.len() {
+                break;
+            }
+            at = end;
+            self.current.resources += 1;
+        }
+        self.message_left -= take(input, at).len();
     }
 
     fn read_varint(&mut self, byte: u8) {

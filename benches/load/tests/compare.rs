@@ -4,7 +4,11 @@
 #[test]
 fn each_server_of_a_small_comparison_sends_all_responses() {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_compare"))
-        .args(["--clients=3", "--runs=1", "--only=full,eds,groups-delta"])
+        .args([
+            "--clients=3",
+            "--runs=1",
+            "--only=full,eds,groups-delta,publish",
+        ])
         .output()
         .expect("the program was built");
     assert!(output.status.success(), "{output:?}");

@@ -1,7 +1,6 @@
 //! The physical limit: writes one buffer to each connection, without HTTP/2, and reads no ACKs.
 
-use bytes::Bytes;
-use portolan_load::{Error, run_floor};
+use portolan_load::{Error, FloorResponses, run_floor};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -14,10 +13,13 @@ fn main() -> Result<(), Error> {
     })
 }
 
-async fn send(mut socket: TcpStream, mut response: watch::Receiver<Bytes>) -> Result<(), Error> {
+async fn send(
+    mut socket: TcpStream,
+    mut response: watch::Receiver<FloorResponses>,
+) -> Result<(), Error> {
     socket.set_nodelay(true)?;
     loop {
-        let bytes = response.borrow_and_update().clone();
+        let bytes = response.borrow_and_update().change.clone();
         socket.write_all(&bytes).await?;
         response.changed().await?;
     }

@@ -1,10 +1,10 @@
-//! A plain tonic server that sends one encoded response to each stream, and discards the requests.
+//! A plain tonic server that sends encoded responses to each stream, and discards the requests.
 
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes};
-use portolan_load::{Error, run_floor};
+use portolan_load::{Error, FloorResponses, run_floor};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::body::Body;
@@ -24,7 +24,7 @@ fn main() -> Result<(), Error> {
 }
 
 #[derive(Clone)]
-struct Ads(watch::Receiver<Bytes>);
+struct Ads(watch::Receiver<FloorResponses>);
 
 impl Ads {
     async fn answer(
@@ -32,13 +32,16 @@ impl Ads {
         mut requests: Streaming<()>,
         responses: mpsc::Sender<Result<Bytes, Status>>,
     ) -> Result<(), Error> {
-        requests.message().await?;
-        self.0.mark_changed();
+        let first = self.0.borrow_and_update().first.clone();
+        for response in first {
+            requests.message().await?;
+            responses.send(Ok(response)).await?;
+        }
         loop {
             tokio::select! {
                 request = requests.message() => request?.ok_or("the stream has ended")?,
                 Ok(()) = self.0.changed() => {
-                    let response = self.0.borrow().clone();
+                    let response = self.0.borrow().change.clone();
                     responses.send(Ok(response)).await?;
                 }
             }

@@ -209,7 +209,7 @@ impl Shape {
             stream.ask(self.first_request(collection))
         });
         let request = self.first_request(collection);
-        count(
+        let (response, mut stream) = count(
             &format!("{}: connect", self.name),
             Growth::Connection,
             || {
@@ -217,6 +217,13 @@ impl Shape {
                 (stream.ask(request), stream)
             },
         );
+        if self.wants == Wants::Named
+            && let Request::Sotw(mut ack) = Client::new(self.variant).acknowledge(&response)
+        {
+            ack.repeated_names = Some(collection.size());
+            let what = format!("{}: ACK with skipped names", self.name);
+            count(&what, Growth::Flat, || stream.tell(ack.into()));
+        }
     }
 
     fn first_request(&self, collection: &Collection) -> Request {

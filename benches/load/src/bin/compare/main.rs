@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use clap::Parser;
 use portolan_load::Error;
 
-use crate::scenario::{Contender, SCENARIOS};
+use crate::scenario::{Contender, Kind, SCENARIOS};
 
 /// Prints a Markdown table with the medians and ranges of several runs.
 #[derive(Debug, Parser)]
@@ -34,7 +34,8 @@ struct Args {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Error> {
     let (args, own) = (Args::parse(), std::env::current_exe()?);
-    let program = |contender| match contender {
+    let program = |contender, kind| match contender {
+        Contender::Portolan if kind == Kind::Publish => Some(own.with_file_name("plane-server")),
         Contender::Portolan => args
             .server
             .clone()
@@ -55,7 +56,9 @@ async fn main() -> Result<(), Error> {
         // The servers alternate, so that a slow period of the machine affects all of them.
         for _ in 0..args.runs {
             for (contender, samples) in Contender::ALL.into_iter().zip(&mut samples) {
-                if let Some(program) = program(contender).filter(|_| scenario.includes(contender)) {
+                if let Some(program) =
+                    program(contender, scenario.kind).filter(|_| scenario.includes(contender))
+                {
                     let sample = run::measure(&scenario, contender, &program).await;
                     samples.push(
                         sample.map_err(|error| {

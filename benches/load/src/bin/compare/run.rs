@@ -65,7 +65,7 @@ pub(crate) async fn measure(
         let ((), end) = tokio::try_join!(server.command(&command), receive(&fleet, clients))?;
         delays.push(end - start);
         match scenario.kind {
-            Kind::Latency => sleep(Duration::from_millis(2)).await,
+            Kind::Latency | Kind::Publish => sleep(Duration::from_millis(2)).await,
             _ => drop(clock.when_idle(&server).await?),
         }
     }

@@ -20,9 +20,11 @@ pub(crate) enum Kind {
     GroupPerNode,
     /// Many changes on an idle server.
     Latency,
+    /// The same from `publish`, with the translation and the checks of a small model.
+    Publish,
 }
 
-pub(crate) const SCENARIOS: [Scenario; 8] = [
+pub(crate) const SCENARIOS: [Scenario; 9] = [
     Scenario::new("full", Variant::Sotw, 500, 1_000, Kind::Shared),
     Scenario::new("delta", Variant::Delta, 500, 1_000, Kind::Shared),
     Scenario::new("eds", Variant::Sotw, 100, 2_000, Kind::Endpoints),
@@ -37,6 +39,7 @@ pub(crate) const SCENARIOS: [Scenario; 8] = [
     ),
     Scenario::new("latency", Variant::Sotw, 1, 1_000, Kind::Latency),
     Scenario::new("latency-delta", Variant::Delta, 1, 1_000, Kind::Latency),
+    Scenario::new("publish", Variant::Sotw, 1, 10, Kind::Publish),
 ];
 
 impl Scenario {
@@ -56,10 +59,14 @@ impl Scenario {
         }
     }
 
-    /// The servers without xDS can only repeat one response with all clusters.
+    /// The servers without xDS only repeat SotW responses, and raw TCP reads no requests.
     pub(crate) fn includes(&self, contender: Contender) -> bool {
-        matches!(contender, Contender::Portolan | Contender::Go)
-            || (self.variant == Variant::Sotw && self.kind != Kind::Endpoints)
+        match (contender, self.kind) {
+            (Contender::Portolan, _) => true,
+            (_, Kind::Publish) | (Contender::Tcp, Kind::Endpoints) => false,
+            (Contender::Go, _) => true,
+            _ => self.variant == Variant::Sotw,
+        }
     }
 
     pub(crate) fn groups(&self) -> usize {
@@ -71,7 +78,7 @@ impl Scenario {
 
     pub(crate) fn changes(&self, contender: Contender) -> usize {
         match (self.kind, contender) {
-            (Kind::Latency, _) => 300,
+            (Kind::Latency | Kind::Publish, _) => 300,
             // Each change takes seconds.
             (Kind::Shared | Kind::Endpoints, Contender::Go) => 2,
             // More than the history of the cache stores.

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use crate::run::Sample;
-use crate::scenario::{Kind, Scenario};
+use crate::scenario::Scenario;
 
 pub(crate) const HEAD: &str = "\
 | scenario | measure | Portolan | go-control-plane | ratio | plain tonic | ratio | raw TCP | ratio |
@@ -24,7 +24,7 @@ const OF_LATENCY: &[Measure] = &[
 
 /// Prints the rows of a scenario. A ratio is the median of a server divided by that of the first one.
 pub(crate) fn print(scenario: &Scenario, samples: &[Vec<Sample>]) {
-    let measures = if scenario.kind == Kind::Latency {
+    let measures = if scenario.clients == 1 {
         OF_LATENCY
     } else {
         OF_FLEET
