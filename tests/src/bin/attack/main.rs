@@ -80,7 +80,7 @@ async fn run(attack: &Attack, full: bool) -> Result<(), TestError> {
         true => (100, Duration::from_secs(8)),
         false => (10, Duration::from_millis(1_500)),
     };
-    let server = Server::start().await?;
+    let server = Server::start(&[]).await?;
     let others = Bystanders::start(&server, attack.source, Duration::from_millis(50)).await?;
     let target = Target {
         address: server.address(attack.source),

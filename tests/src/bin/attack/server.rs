@@ -128,10 +128,11 @@ impl Log {
 }
 
 impl Server {
-    pub(crate) async fn start() -> Result<Self, TestError> {
+    pub(crate) async fn start(environment: &[(&str, &str)]) -> Result<Self, TestError> {
         let mut process = Command::new("sh")
             .args(["-c", &format!("ulimit -n {FILES}; exec \"$0\" --serve")])
             .arg(std::env::current_exe()?)
+            .envs(environment.iter().copied())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

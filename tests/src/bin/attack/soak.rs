@@ -18,6 +18,7 @@ use crate::attacks::{self, Target};
 use crate::bystander::{Bystanders, connect, summary};
 use crate::server::{Server, Source};
 
+const ARENAS: &str = "MALLOC_ARENA_MAX";
 const STREAMS: usize = 5_000;
 const PER_CONNECTION: usize = 50;
 const GROUPS: usize = 100;
@@ -33,7 +34,10 @@ type Revisions = Arc<[AtomicU64]>;
 
 /// Fails if a stream of the fleet ends or misses a publication, if the log has an error, or if the memory grows.
 pub(crate) async fn run(minutes: u32) -> Result<(), TestError> {
-    let mut server = Server::start().await?;
+    // By default, glibc keeps the peak of each of its arenas resident, which would hide a leak.
+    let arenas = std::env::var(ARENAS).unwrap_or_else(|_| "1".to_owned());
+    println!("{ARENAS}={arenas}");
+    let mut server = Server::start(&[(ARENAS, &arenas)]).await?;
     let address = server.address(Source::Translator);
     let revisions: Revisions = (0..STREAMS).map(|_| AtomicU64::new(0)).collect();
     let mut fleet = JoinSet::new();
