@@ -26,6 +26,9 @@ impl Payload {
         rule: ResponseSplit,
         max: usize,
     ) -> VecDeque<Self> {
+        if rule == ResponseSplit::Never || self.encoded_len(encoding) <= max {
+            return VecDeque::from([self]);
+        }
         let reason = self.reason;
         let resources = encoding.split(self.resources, max).into_iter();
         let resources = resources.filter(|part| !part.is_empty());

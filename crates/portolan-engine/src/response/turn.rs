@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::{
-    Facts, Generation, MissingName, Name, Publication, ResourceSet, ResponseSplit, Selection,
-    Snapshot, TurnEnd, TypeUrl, View,
+    Facts, Generation, MissingName, Name, Publication, ResourceSet, Selection, Snapshot, TurnEnd,
+    TypeUrl, View,
 };
 
 use super::{Context, Outcome, Payload, compose, version};
@@ -341,12 +341,10 @@ impl Turn {
         let (encoding, max) = (client.stream.encoding(), client.max_payload(at));
         let state = &mut client.types[at];
         state.in_flight.begin_parts();
-        let rule = state.resource_type.split();
-        if state.is_whole() || rule == ResponseSplit::Never || payload.encoded_len(encoding) <= max
-        {
+        if state.is_whole() || payload.encoded_len(encoding) <= max {
             return Some(client.send(at, payload, self, now));
         }
-        let mut parts = payload.split(encoding, rule, max);
+        let mut parts = payload.split(encoding, state.resource_type.split(), max);
         let first = parts.pop_front()?;
         let removed = parts.iter().flat_map(|part| &part.removed);
         let by_alias = removed.filter(|name| !state.subscription.covers_name(name));
