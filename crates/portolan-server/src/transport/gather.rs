@@ -214,6 +214,7 @@ impl<C> Drop for Gathered<C> {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter, duplex};
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -247,6 +248,23 @@ mod tests {
         assert_eq!(gathered.connection.len(), 1 + CAPACITY + FRAME);
         gathered.shutdown().await.unwrap();
         assert_eq!(gathered.connection.len(), 1 + CAPACITY + 2 * FRAME);
+    }
+
+    #[tokio::test]
+    async fn a_stream_finds_the_lender_by_its_peer_until_the_connection_ends() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let peer = listener.local_addr().unwrap();
+        let lenders = Lenders::default();
+        let mut gathered = Gathered::new(TcpStream::connect(peer).await.unwrap(), &lenders);
+        gathered.connect_info();
+        let parts = [1, 2].map(|byte| Bytes::from(vec![byte; FRAME]));
+        let _offered = lenders.get(&peer).unwrap().offer(&parts, 2 * FRAME);
+        for part in &parts {
+            write_frames(&mut gathered, part).await;
+        }
+        assert!(gathered.queue == parts);
+        drop(gathered);
+        assert!(lenders.is_empty());
     }
 
     #[tokio::test]
