@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::entry::Entries;
-use super::{Attributes, Inner, Resource, Standing};
+use super::{Attributes, Extras, Inner, Resource, Standing};
 use crate::digest::Digest;
+use crate::name::tag_of;
 use crate::{Name, ResourceError, TypeUrl, Version, xdstp};
 
 /// A [`Resource`] under construction.
@@ -119,7 +120,7 @@ impl ResourceBuilder {
 
     fn equals(&self, resource: &Resource) -> bool {
         resource.is_resource()
-            && self.attributes == resource.0.attributes
+            && self.attributes == resource.extras().attributes
             && self.name == resource.0.name
             && self.type_url == resource.0.type_url
             && self.body[..] == resource.0.entries.bytes[resource.0.entries.body_at..]
@@ -160,13 +161,13 @@ impl ResourceBuilder {
         let glob = self.name.glob();
         Resource(Arc::new(Inner {
             type_url: self.type_url,
+            tag: tag_of(&self.name),
             name: self.name,
             version,
             identity,
             element,
-            attributes: self.attributes,
+            extras: Extras::boxed(self.attributes, standing),
             glob,
-            standing,
             entries,
             facts: OnceLock::new(),
         }))

@@ -68,7 +68,8 @@ impl Entries {
 
 /// Encodes the fields that precede the `Any` in a delta entry.
 fn head(name: &Name, version: &Version, attributes: &Attributes) -> BytesMut {
-    let mut head = BytesMut::new();
+    let mut head =
+        BytesMut::with_capacity(field_len(version.as_str().len()) + field_len(name.len()));
     put_field(field::VERSION, version.as_str().as_bytes(), &mut head);
     put_name(name, &mut head);
     for alias in &attributes.aliases {

@@ -16,6 +16,7 @@ pub(crate) use self::entry::Entries;
 pub(crate) use self::entry::put_name;
 pub use self::entry::{EntryForm, empty_entry};
 use crate::digest::Digest;
+use crate::name::tag_of;
 use crate::well_known::VIRTUAL_HOST;
 use crate::{Facts, Name, References, ResourceError, ResourceFailure, TypeUrl, Version};
 
@@ -45,18 +46,50 @@ use crate::{Facts, Name, References, ResourceError, ResourceFailure, TypeUrl, Ve
 #[derive(Clone)]
 pub struct Resource(Arc<Inner>);
 
+/// An edit and an encoding read the first three fields of each resource in a chunk, so these are next to the reference count.
+#[repr(C)]
 struct Inner {
-    type_url: TypeUrl,
+    extras: Option<Box<Extras>>,
+    tag: u8,
+    entries: Entries,
     name: Name,
+    type_url: TypeUrl,
     version: Version,
     identity: u128,
     element: u128,
-    attributes: Attributes,
     /// The glob collection that contains the resource.
     glob: Option<Name>,
-    standing: Standing,
-    entries: Entries,
     facts: OnceLock<Facts>,
+}
+
+/// The properties for which most resources have the defaults.
+struct Extras {
+    attributes: Attributes,
+    standing: Standing,
+}
+
+static DEFAULTS: Extras = Extras {
+    attributes: Attributes {
+        caller_version: None,
+        ttl: None,
+        aliases: Vec::new(),
+        on_demand: false,
+    },
+    standing: Standing::Resource,
+};
+
+impl Extras {
+    /// Returns `None` for the defaults.
+    fn boxed(attributes: Attributes, standing: Standing) -> Option<Box<Self>> {
+        let is_default =
+            matches!(standing, Standing::Resource) && attributes == DEFAULTS.attributes;
+        (!is_default).then(|| {
+            Box::new(Self {
+                attributes,
+                standing,
+            })
+        })
+    }
 }
 
 /// The kind of an entry in a set.
@@ -144,20 +177,24 @@ impl Resource {
 
     /// Whether this is a resource, and neither an error nor a pending entry.
     #[must_use]
+    #[inline]
     pub fn is_resource(&self) -> bool {
-        matches!(self.0.standing, Standing::Resource)
+        let extras = self.0.extras.as_ref();
+        extras.is_none_or(|extras| matches!(extras.standing, Standing::Resource))
     }
 
     /// Whether the resource is still being looked up.
     #[must_use]
+    #[inline]
     pub fn is_pending(&self) -> bool {
-        matches!(self.0.standing, Standing::Pending)
+        let extras = self.0.extras.as_ref();
+        extras.is_some_and(|extras| matches!(extras.standing, Standing::Pending))
     }
 
     /// The error, if the resource is unavailable.
     #[must_use]
     pub fn failure(&self) -> Option<&ResourceFailure> {
-        match &self.0.standing {
+        match &self.extras().standing {
             Standing::Failed(failure) => Some(failure),
             Standing::Resource | Standing::Pending => None,
         }
@@ -187,14 +224,14 @@ impl Resource {
     /// The server refreshes the resource after half of this time. If it was removed, or the server is down, it expires.
     #[must_use]
     pub fn ttl(&self) -> Option<Duration> {
-        self.0.attributes.ttl
+        self.extras().attributes.ttl
     }
 
     /// Other names that delta clients can subscribe to. Several resources can have the same alias, and an alias can
     /// also be the name of another resource. A subscription then includes all of them.
     #[must_use]
     pub fn aliases(&self) -> &[Name] {
-        &self.0.attributes.aliases
+        &self.extras().attributes.aliases
     }
 
     /// The aliases and the glob collection of the resource. A delta client that subscribes to one of them is subscribed
@@ -214,13 +251,13 @@ impl Resource {
     #[must_use]
     pub fn respelled(&self, written: impl Fn(&Name) -> Option<Name>) -> Option<Self> {
         let respell = |name: &Name| written(name).unwrap_or_else(|| name.clone());
-        let mut attributes = self.0.attributes.clone();
+        let mut attributes = self.extras().attributes.clone();
         attributes
             .aliases
             .iter_mut()
             .for_each(|alias| *alias = respell(alias));
         let name = respell(self.name());
-        if name == *self.name() && attributes == self.0.attributes {
+        if name == *self.name() && attributes == self.extras().attributes {
             return None;
         }
         let inner = &self.0;
@@ -236,13 +273,13 @@ impl Resource {
         };
         Some(Self(Arc::new(Inner {
             type_url: builder.type_url,
+            tag: tag_of(&builder.name),
             name: builder.name,
             version: inner.version.clone(),
             identity: inner.identity,
             element: inner.element,
-            attributes: builder.attributes,
             glob: inner.glob.clone(),
-            standing: inner.standing.clone(),
+            extras: Extras::boxed(builder.attributes, self.extras().standing.clone()),
             entries,
             facts: inner.facts.clone(),
         })))
@@ -258,15 +295,17 @@ impl Resource {
             type_url: self.0.type_url.clone(),
             name: self.0.name.clone(),
             body: self.body(),
-            attributes: self.0.attributes.clone(),
+            attributes: self.extras().attributes.clone(),
         };
         builder.on_demand(true).encode()
     }
 
     /// Whether only clients that subscribe to the name receive the resource. It is not part of a wildcard.
     #[must_use]
+    #[inline]
     pub fn on_demand(&self) -> bool {
-        self.0.attributes.on_demand
+        let extras = self.0.extras.as_ref();
+        extras.is_some_and(|extras| extras.attributes.on_demand)
     }
 
     /// The encoded message.
@@ -333,6 +372,15 @@ impl Resource {
     #[must_use]
     pub fn identity(&self) -> Identity {
         Identity(self.0.identity)
+    }
+
+    /// The [tag](tag_of) of the name.
+    pub(crate) fn tag(&self) -> u8 {
+        self.0.tag
+    }
+
+    fn extras(&self) -> &Extras {
+        self.0.extras.as_deref().unwrap_or(&DEFAULTS)
     }
 
     pub(crate) fn is_same_value(&self, other: &Self) -> bool {

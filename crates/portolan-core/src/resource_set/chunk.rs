@@ -1,9 +1,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::readers::Sharing;
+use super::scratch::Scratch;
+use crate::name::tag_of;
 use crate::{EntryForm, Name, References, Resource, TypeUrl};
 
 /// Maximum number of resources in a chunk. With resources of a few hundred bytes, a chunk has 16 to 64 KiB. This is
@@ -23,6 +25,8 @@ pub fn encoded_chunks() -> u64 {
 /// share their encoded bytes.
 pub(super) struct Chunk {
     resources: Box<[Resource]>,
+    /// The tags of the names. A binary search would wait for the memory twice in each step.
+    tags: [u8; MAX_CHUNK],
     on_demand: usize,
     has_pending: bool,
     lens: EncodedLen,
@@ -35,17 +39,20 @@ impl Chunk {
     pub(super) fn new(resources: Vec<Resource>) -> Self {
         debug_assert!(!resources.is_empty() && resources.len() <= MAX_CHUNK);
         let (mut on_demand, mut has_pending) = (0, false);
+        let mut tags = [0; MAX_CHUNK];
         // One pass, since each resource is a cache miss. Pending entries are on demand.
-        let covered = resources.iter().filter(|r| {
+        let covered = resources.iter().zip(&mut tags).filter_map(|(r, tag)| {
+            *tag = r.tag();
             if r.on_demand() {
                 on_demand += 1;
                 has_pending |= r.is_pending();
             }
-            !r.on_demand()
+            (!r.on_demand()).then_some(r)
         });
         Self {
             lens: EncodedLen::of(covered),
             resources: resources.into_boxed_slice(),
+            tags,
             on_demand,
             has_pending,
             stored: Mutex::default(),
@@ -62,10 +69,12 @@ impl Chunk {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&Resource> {
-        let at = self
-            .resources
-            .binary_search_by(|r| r.name().as_str().cmp(name));
-        at.ok().map(|at| &self.resources[at])
+        self.position(name).map(|at| &self.resources[at])
+    }
+
+    pub(super) fn position(&self, name: &str) -> Option<usize> {
+        let mut candidates = memchr::memchr_iter(tag_of(name), &self.tags[..self.resources.len()]);
+        candidates.find(|&at| self.resources[at].name().as_str() == name)
     }
 
     /// Number of resources that are not part of a wildcard.
@@ -90,17 +99,39 @@ impl Chunk {
         match (&stored, sharing) {
             (Some(bytes), _) => bytes.clone(),
             (None, Sharing::Shared) => stored.insert(self.encode(form)).clone(),
-            (None, Sharing::Single) => self.encode(form),
+            (None, Sharing::Single) => self.encode_once(form),
         }
     }
 
     fn encode(&self, form: EntryForm) -> Bytes {
         ENCODED.fetch_add(1, Ordering::Relaxed);
-        let mut bytes = BytesMut::with_capacity(self.lens.get(form));
-        for resource in self.resources.iter().filter(|r| !r.on_demand()) {
-            bytes.extend_from_slice(resource.entry_slice(form));
-        }
-        bytes.freeze()
+        let mut bytes = Vec::with_capacity(self.lens.get(form));
+        self.entries(form)
+            .for_each(|entry| bytes.extend_from_slice(entry));
+        bytes.into()
+    }
+
+    /// Encodes the chunk for a single stream, whose resources are rarely in the processor's cache.
+    #[inline(never)]
+    fn encode_once(&self, form: EntryForm) -> Bytes {
+        ENCODED.fetch_add(1, Ordering::Relaxed);
+        let mut entries = [&[][..]; MAX_CHUNK];
+        let entries = &mut entries[..self.resources.len() - self.on_demand];
+        entries
+            .iter_mut()
+            .zip(self.entries(form))
+            .for_each(|(slot, entry)| *slot = entry);
+        prefetch(entries);
+        let mut bytes = Scratch::new(self.lens.get(form));
+        entries
+            .iter()
+            .for_each(|entry| bytes.0.extend_from_slice(entry));
+        Bytes::from_owner(bytes)
+    }
+
+    fn entries(&self, form: EntryForm) -> impl Iterator<Item = &[u8]> {
+        let covered = self.resources.iter().filter(|r| !r.on_demand());
+        covered.map(move |resource| resource.entry_slice(form))
     }
 
     /// Frees the stored encodings.
@@ -108,7 +139,7 @@ impl Chunk {
         *self.stored() = Default::default();
     }
 
-    fn stored(&self) -> MutexGuard<'_, [Option<Bytes>; 2]> {
+    pub(super) fn stored(&self) -> MutexGuard<'_, [Option<Bytes>; 2]> {
         self.stored.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -135,6 +166,21 @@ impl Chunk {
             .binary_search_by(|(t, n)| (t.as_str(), n.as_str()).cmp(&(target.as_str(), name)))
             .is_ok()
     }
+}
+
+/// Loads the first cache lines and the last one of each entry. These loads overlap, whereas each copy would wait for the memory.
+fn prefetch(entries: &[&[u8]]) {
+    let mut sum = 0;
+    for entry in entries {
+        for byte in [0, 64, 128, 192, 256]
+            .into_iter()
+            .map_while(|at| entry.get(at))
+        {
+            sum ^= byte;
+        }
+        sum ^= entry.last().unwrap_or(&0);
+    }
+    std::hint::black_box(sum);
 }
 
 /// The encoded length in both forms.

@@ -122,7 +122,7 @@ fn rebuild(chunks: &[Arc<Chunk>], changes: Changes) -> Vec<Arc<Chunk>> {
         if pending.len() >= SPARSE {
             flush(&mut pending, &mut out);
         }
-        merge(chunks[at].resources(), here, &mut pending);
+        merge(&chunks[at], here, &mut pending);
         at += 1;
     }
     pending.extend(changes.filter_map(|(_, resource)| resource));
@@ -132,23 +132,21 @@ fn rebuild(chunks: &[Arc<Chunk>], changes: Changes) -> Vec<Arc<Chunk>> {
 
 /// The index of the chunk for a name: the last one that starts at or before the name, or else the first.
 fn place(chunks: &[Arc<Chunk>], name: &Name) -> usize {
-    let after = chunks.partition_point(|chunk| chunk.first() <= name);
-    after.saturating_sub(1)
+    chunks[1..].partition_point(|chunk| chunk.first() <= name)
 }
 
-/// Appends `held` with `changes` applied. Both are sorted by name.
-fn merge(mut held: &[Resource], changes: Vec<(Name, Option<Resource>)>, out: &mut Vec<Resource>) {
+/// Appends the resources of a chunk with `changes` applied, which are sorted by name.
+fn merge(chunk: &Chunk, changes: Vec<(Name, Option<Resource>)>, out: &mut Vec<Resource>) {
+    let (held, mut from) = (chunk.resources(), 0);
     out.reserve(held.len());
     for (name, new) in changes {
-        let (before, after) = match held.binary_search_by(|r| r.name().cmp(&name)) {
-            Ok(at) => (at, at + 1),
-            Err(at) => (at, at),
-        };
-        out.extend_from_slice(&held[..before]);
+        let found = chunk.position(&name);
+        let at = found.unwrap_or_else(|| from + held[from..].partition_point(|r| *r.name() < name));
+        out.extend_from_slice(&held[from..at]);
         out.extend(new);
-        held = &held[after..];
+        from = at + usize::from(found.is_some());
     }
-    out.extend_from_slice(held);
+    out.extend_from_slice(&held[from..]);
 }
 
 /// Splits the pending resources into chunks of similar size.

@@ -7,6 +7,7 @@ mod edit;
 mod former;
 mod new_references;
 mod readers;
+mod scratch;
 mod selection;
 #[cfg(test)]
 mod tests;
@@ -163,7 +164,8 @@ impl ResourceSet {
     /// Whether both sets contain the same resources in the same versions, the same errors, and the same pending names.
     #[must_use]
     pub fn same_content(&self, other: &Self) -> bool {
-        self.0.id == other.0.id || self.0.version == other.0.version
+        let (own, other) = (&self.0.totals, &other.0.totals);
+        (own.sum, own.len) == (other.sum, other.len)
     }
 
     /// Number of resources.
@@ -326,7 +328,7 @@ impl ResourceSet {
     /// The index of the chunk that contains the name if it exists.
     fn place_of(&self, name: &str) -> Option<usize> {
         let is_before = |chunk: &Arc<Chunk>| chunk.first().as_str() <= name;
-        self.0.chunks.partition_point(is_before).checked_sub(1)
+        Some(self.0.chunks.get(1..)?.partition_point(is_before))
     }
 
     /// The entry with this name, even if it is [pending](Self::is_pending).

@@ -102,15 +102,19 @@ mod tests {
         Selection::wildcard(set).parts(EntryForm::Sotw)
     }
 
-    fn stored(parts: &[Bytes]) -> Vec<bool> {
-        parts.iter().map(|part| !part.is_unique()).collect()
+    fn stored(set: &ResourceSet) -> Vec<bool> {
+        let chunks = set.chunks().iter();
+        chunks
+            .map(|chunk| chunk.stored().iter().any(Option::is_some))
+            .collect()
     }
 
     #[test]
     fn sets_with_one_reader_store_no_encoding() {
         let mut set = three_chunks();
         for body in 1..4 {
-            assert_eq!(stored(&send(&set)), [false; 3]);
+            send(&set);
+            assert_eq!(stored(&set), [false; 3]);
             set = change_second_chunk(&set, body);
         }
     }
@@ -120,7 +124,8 @@ mod tests {
         let set = three_chunks();
         assert_eq!(send(&set), send(&set));
         let later = change_second_chunk(&change_second_chunk(&set, 1), 2);
-        assert_eq!(stored(&send(&later)), [true; 3]);
+        send(&later);
+        assert_eq!(stored(&later), [true; 3]);
     }
 
     #[test]
@@ -128,9 +133,9 @@ mod tests {
         let set = three_chunks();
         let [_, parts] = [send(&set), send(&set)];
         set.release_encodings(&change_second_chunk(&set, 1));
-        assert_eq!(stored(&parts), [true, false, true]);
+        assert_eq!(stored(&set), [true, false, true]);
         set.release_encodings(&three_chunks());
-        assert_eq!(stored(&parts), [false; 3]);
+        assert_eq!(stored(&set), [false; 3]);
         assert_eq!(send(&set), parts);
     }
 }
