@@ -107,7 +107,8 @@ impl Session {
             return Err(error.clone());
         }
         self.client.needs_turn = true;
-        let new_type = self.client.handle(request).inspect_err(|error| {
+        let handled = self.client.handle(request, self.turns.recent());
+        let new_type = handled.inspect_err(|error| {
             self.failed = Some(error.clone());
             self.turns.abort();
         })?;

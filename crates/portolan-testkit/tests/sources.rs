@@ -168,6 +168,30 @@ fn c441_a_secret_is_re_sent_after_the_endpoints_of_a_new_cluster() {
 }
 
 #[test]
+fn c441_a_secret_of_the_first_clusters_is_re_sent_only_if_it_preceded_their_endpoints() {
+    for (variant, has_endpoints) in VARIANTS.into_iter().flat_map(|v| [(v, false), (v, true)]) {
+        let source = TestSource::new();
+        source.put([
+            fixture::cluster("a").uses_secret("c").source(1),
+            fixture::secret("c"),
+        ]);
+        source.put(has_endpoints.then(|| fixture::endpoints("a", 1)));
+        let mut pair = Pair::new(PlainClient::new(variant), &source);
+        for (type_url, name) in [(CLUSTER, "*"), (ENDPOINT, "a"), (SECRET, "c")] {
+            pair.client.subscribe(&type_url, [name]);
+            pair.drive();
+        }
+        source.put([fixture::endpoints("a", 2)]);
+        let expected: &[_] = if has_endpoints {
+            &["EDS"]
+        } else {
+            &["EDS", "SDS"]
+        };
+        assert_eq!(sent(&mut pair), expected, "{variant:?}");
+    }
+}
+
+#[test]
 fn a_hundred_clusters_with_a_new_source_re_send_their_secret_once() {
     for variant in VARIANTS {
         let (source, mut pair) = client(&KINDS[1], variant);

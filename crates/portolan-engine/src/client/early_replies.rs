@@ -36,6 +36,13 @@ impl EarlyReplies {
         self.types[at].1.add(name);
     }
 
+    /// Adds names, and stops reading them when they count as all.
+    pub(crate) fn extend<'a>(&mut self, type_url: &TypeUrl, names: impl Iterator<Item = &'a Name>) {
+        names
+            .take(MAX_NAMES + 1)
+            .for_each(|name| self.add(type_url, name));
+    }
+
     /// Removes the names of a type, at its first request.
     pub(crate) fn take(&mut self, type_url: &TypeUrl) -> EarlyNames {
         let at = self.types.iter().position(|(of, _)| of == type_url);

@@ -1,7 +1,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use portolan_core::{Name, ResourceType, Version};
+use portolan_core::{Name, ResourceType, Snapshot, Version};
 
 use super::NewType;
 use crate::client::{
@@ -14,6 +14,7 @@ use crate::{DeltaRequest, ProtocolError};
 pub(super) fn handle(
     client: &mut Client,
     request: DeltaRequest,
+    published: Option<&Snapshot>,
 ) -> Result<Option<NewType>, ProtocolError> {
     let (at, is_first) = client.requested_type(&request.type_url)?;
     if !is_first {
@@ -29,10 +30,17 @@ pub(super) fn handle(
     let legacy_wildcard = is_first && client.has_legacy_wildcard(at);
     let state = &mut client.types[at];
     let had_wildcard = state.subscription.is_wildcard();
-    let change =
+    let (subscribe, unsubscribe) = (&request.subscribe, &request.unsubscribe);
+    let change = if is_first
+        && unsubscribe.is_empty()
+        && let Some(all) = state.start_with_all(subscribe, published)
+    {
+        Ok(all)
+    } else {
         state
             .subscription
-            .apply_delta(&request.subscribe, &request.unsubscribe, legacy_wildcard);
+            .apply_delta(subscribe, unsubscribe, legacy_wildcard)
+    };
     let change = change.map_err(|invalid| state.invalid_name(invalid))?;
     state.forget_nacked(&change, had_wildcard);
     state.update_delivered(&change, had_wildcard);

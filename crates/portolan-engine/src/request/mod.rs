@@ -8,7 +8,8 @@ mod sotw;
 
 use alloc::vec::Vec;
 
-use portolan_core::{Name, ResourceType, ResourceTypes};
+use bytes::Bytes;
+use portolan_core::{Name, ResourceType, ResourceTypes, Snapshot};
 
 use self::escape::escape;
 pub(crate) use self::limits::Load;
@@ -24,14 +25,18 @@ const MAX_ECHO: usize = 256;
 type NewType = (usize, Claim);
 
 impl Client {
-    /// Reads a request.
+    /// Reads a request. `published` is any recent snapshot, whose names a subscription can share.
     ///
     /// # Errors
     /// The client broke the protocol, so that its stream must end.
-    pub(crate) fn handle(&mut self, request: Request) -> Result<Option<NewType>, ProtocolError> {
+    pub(crate) fn handle(
+        &mut self,
+        request: Request,
+        published: Option<&Snapshot>,
+    ) -> Result<Option<NewType>, ProtocolError> {
         match (self.stream.variant, request) {
-            (Variant::Sotw, Request::Sotw(request)) => sotw::handle(self, request),
-            (Variant::Delta, Request::Delta(request)) => delta::handle(self, request),
+            (Variant::Sotw, Request::Sotw(request)) => sotw::handle(self, request, published),
+            (Variant::Delta, Request::Delta(request)) => delta::handle(self, request, published),
             (expected, request) => Err(ProtocolError::WrongVariant {
                 expected,
                 found: match request {
@@ -50,6 +55,9 @@ impl Client {
         }
         let stream = &self.stream;
         let resource_type = resolve(&stream.scope, stream.config.types(), type_url)?;
+        if resource_type.per_source() {
+            self.read_first_references();
+        }
         let (at, is_first) = self.request_type(resource_type)?;
         if is_first {
             let state = &self.types[at];
@@ -100,6 +108,15 @@ impl Client {
 }
 
 impl TypeState {
+    fn start_with_all(
+        &mut self,
+        names: &[Bytes],
+        published: Option<&Snapshot>,
+    ) -> Option<SubscriptionUpdate> {
+        let set = published?.set(self.url())?;
+        self.subscription.start_with_all(names, set)
+    }
+
     fn invalid_name(&self, InvalidName(field): InvalidName) -> ProtocolError {
         ProtocolError::InvalidText {
             type_url: self.url().clone(),

@@ -1,5 +1,7 @@
 use alloc::string::String;
 
+use portolan_core::Snapshot;
+
 use super::NewType;
 use crate::client::{Client, InitialReply, ReplyReason, TypeState, UnackedResources};
 use crate::subscription::SubscriptionUpdate;
@@ -12,6 +14,7 @@ const MAX_VERSION: usize = 256;
 pub(super) fn handle(
     client: &mut Client,
     request: SotwRequest,
+    published: Option<&Snapshot>,
 ) -> Result<Option<NewType>, ProtocolError> {
     let (at, is_first) = client.requested_type(&request.type_url)?;
     // A nonce of another stream is meaningless (C-091). An empty nonce after a response means that the client starts over
@@ -35,9 +38,12 @@ pub(super) fn handle(
     let legacy_wildcard = client.has_legacy_wildcard(at);
     let state = &mut client.types[at];
     let had_wildcard = state.subscription.is_wildcard();
-    let change = match names {
-        Some(names) => state.subscription.apply_sotw(names, legacy_wildcard),
-        None => Ok(SubscriptionUpdate::default()),
+    let change = if is_first && let Some(all) = state.start_with_all(&request.names, published) {
+        Ok(all)
+    } else if let Some(names) = names {
+        state.subscription.apply_sotw(names, legacy_wildcard)
+    } else {
+        Ok(SubscriptionUpdate::default())
     };
     let change = change.map_err(|invalid| state.invalid_name(invalid))?;
     state.forget_nacked(&change, had_wildcard);

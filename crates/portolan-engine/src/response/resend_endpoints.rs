@@ -18,7 +18,7 @@ impl Client {
             .flat_map(|resource| resource.facts(config.references()).references_to(&child));
         let Some(place) = self.position(&child) else {
             if self.stream.variant == Variant::Delta {
-                names.for_each(|name| self.early_replies.add(&child, name));
+                self.early_replies.extend(&child, names);
             }
             return;
         };

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use portolan_core::{Name, Reference, Resource, Selection, Snapshot, SourceId, TypeUrl};
 
 use super::Payload;
-use crate::client::Client;
+use crate::client::{Client, TypeState};
 
 /// Most resources that wait for endpoints. Further ones are re-sent at once, which is too early for some clients.
 const MAX_WAITING: usize = 1024;
@@ -16,6 +16,8 @@ const MAX_WAITING: usize = 1024;
 pub(crate) struct SourceResends {
     /// Resources that follow the endpoints of a cluster.
     waiting: Vec<SourceResend>,
+    /// The types of first responses whose references were not read yet. Many clients never request a type that needs them.
+    unread: Vec<TypeUrl>,
     /// The resources of the last turn, if the client holds a type once per `ConfigSource`.
     pub(super) last_turn: Option<Snapshot>,
 }
@@ -38,11 +40,83 @@ impl SourceResend {
     }
 }
 
+impl TypeState {
+    /// Whether the client has the resource, and does not wait for it again.
+    fn was_sent(&self, name: &Name) -> bool {
+        !self.replies.is_initial()
+            && !self.replies.names().contains_key(name)
+            && self.subscription.covers_name(name)
+            && self.delivered.holds_name(name, &self.subscription)
+    }
+}
+
 impl Client {
     /// The resources to re-send because the new and changed resources of a response refer to them.
     ///
     /// Call this before the response is noted as delivered: it compares the response with the client's earlier resources.
-    pub(super) fn new_source_resends(&self, at: usize, payload: &Payload) -> Vec<SourceResend> {
+    /// A complete first response is left to [`read_first_references`](Self::read_first_references) if possible.
+    pub(super) fn new_source_resends(
+        &mut self,
+        at: usize,
+        payload: &Payload,
+        is_complete: bool,
+    ) -> Vec<SourceResend> {
+        let state = &self.types[at];
+        if state.delivered.base().is_none()
+            && state.delivered.is_empty()
+            && is_complete
+            && !self.has_per_source_type()
+        {
+            let unread = &mut self.source_resends.unread;
+            if !unread.contains(state.url()) {
+                unread.reserve_exact(1);
+                unread.push(state.url().clone());
+            }
+            return Vec::new();
+        }
+        // The client may still be warming resources of the first response that this one replaces.
+        if !state.in_flight.is_settled() {
+            self.read_first_references();
+        }
+        self.source_resends_of(at, payload.fresh.iter())
+    }
+
+    /// Whether the client requested a type that it holds once per `ConfigSource`.
+    #[inline]
+    pub(super) fn has_per_source_type(&self) -> bool {
+        self.types
+            .iter()
+            .any(|state| state.resource_type.per_source())
+    }
+
+    /// Reads the references of the first responses. Call it before the state of a type per `ConfigSource` is created.
+    pub(crate) fn read_first_references(&mut self) {
+        for url in core::mem::take(&mut self.source_resends.unread) {
+            let Some(at) = self.position(&url) else {
+                continue;
+            };
+            let state = &self.types[at];
+            let Some(set) = state.delivered.base() else {
+                continue;
+            };
+            let mut resends = self.source_resends_of(at, state.subscription.select(set).iter());
+            let child = state.resource_type.resent_child();
+            if let Some(endpoints) = child.and_then(|url| self.state(url)) {
+                for resend in &mut resends {
+                    if resend.endpoints.iter().any(|name| endpoints.was_sent(name)) {
+                        resend.endpoints.clear();
+                    }
+                }
+            }
+            self.resend_sources(at, resends, &Selection::none());
+        }
+    }
+
+    fn source_resends_of<'a>(
+        &self,
+        at: usize,
+        parents: impl Iterator<Item = &'a Resource>,
+    ) -> Vec<SourceResend> {
         let config = &self.stream.config;
         if !config.resends() {
             return Vec::new();
@@ -55,7 +129,7 @@ impl Client {
         // Thousands of clusters may refer to one secret: each name and source is looked up once.
         let mut found = BTreeMap::new();
         let mut previous = None;
-        for parent in payload.fresh.iter() {
+        for parent in parents {
             let references = parent.facts(config.references()).references();
             let awaited = references.iter();
             let awaited =

@@ -20,6 +20,8 @@ pub(crate) struct Turns {
     current: Option<Turn>,
     /// The last reported publication that the client settled on, and whether it NACKed a part of it.
     settled: Option<(Generation, bool)>,
+    /// The snapshot of the last turn, until the client first settles. Envoy requests its endpoints before.
+    initial: Option<Snapshot>,
 }
 
 /// One pass over the types of a stream.
@@ -77,11 +79,22 @@ impl Turns {
             let loaded = turn.publication.snapshot();
             view.turn_ended(&TurnEnd::new(loaded, &turn.snapshot, nacked.as_deref()));
             let generation = turn.generation();
+            if self.settled.is_none() {
+                self.initial = Some(turn.snapshot.clone());
+            }
             self.current = None;
             if let Some(nacked) = nacked.filter(|_| !planner.is_delaying()) {
                 self.report_settled(client, generation, !nacked.is_empty());
             }
         }
+    }
+
+    /// A recently sent snapshot, if one is at hand.
+    pub(crate) fn recent(&self) -> Option<&Snapshot> {
+        self.current
+            .as_ref()
+            .map(Turn::snapshot)
+            .or(self.initial.as_ref())
     }
 
     /// Ends the current turn, because the stream failed.
@@ -91,6 +104,7 @@ impl Turns {
 
     /// Reports that the client has answered everything of a publication.
     fn report_settled(&mut self, client: &mut Client, generation: Generation, rejecting: bool) {
+        self.initial = None;
         if self.settled.replace((generation, rejecting)) != Some((generation, rejecting)) {
             client.events.push_back(Event::Settled {
                 generation,
@@ -157,8 +171,7 @@ impl Turn {
 
     fn end(&self, client: &mut Client, planner: &mut Planner, now: Duration) {
         client.needs_turn |= planner.end_turn(&client.types, &self.snapshot, self.paced.any, now);
-        let mut types = client.types.iter();
-        let has_sources = types.any(|state| state.resource_type.per_source());
+        let has_sources = client.has_per_source_type();
         client.source_resends.last_turn = has_sources.then(|| self.snapshot.clone());
         let waits = client.stream.config.nack_retry();
         for state in &mut client.types {
@@ -245,7 +258,7 @@ impl Turn {
             {
                 client.events.push_back(event);
             }
-            client.new_source_resends(at, sent)
+            client.new_source_resends(at, sent, is_complete)
         });
         let state = &mut client.types[at];
         state.note_delivered(&set, payload.as_ref(), is_complete, encoding.timed, now);

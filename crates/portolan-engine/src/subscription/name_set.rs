@@ -4,7 +4,7 @@ use core::iter;
 use portolan_core::{Name, Overlay, OverlayEntry, Resource, ResourceSet};
 
 /// Up to this many names are stored one by one, even if a set has them all.
-const FEW: usize = 32;
+pub(super) const FEW: usize = 32;
 
 /// The names that a client subscribes to: those of a published set, with exceptions.
 ///
@@ -19,6 +19,15 @@ pub(crate) struct NameSet {
 }
 
 impl NameSet {
+    /// The names of a set, which have this length together.
+    pub(super) fn all_of(set: &ResourceSet, bytes: usize) -> Self {
+        Self {
+            overlay: Overlay::on(set.clone()),
+            len: set.entries_len(),
+            bytes,
+        }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.len
     }

@@ -5,22 +5,22 @@ const FEW: usize = 32;
 ///
 /// Names often have a long common prefix. Comparing the next bytes as a number decides most of their order, and is several
 /// times faster than comparing the names.
-pub(super) fn sort_names<S: AsRef<str> + Ord>(names: &mut [S]) {
+pub(super) fn sort_names<S: Ord>(names: &mut [S], bytes: impl Fn(&S) -> &[u8]) {
     if names.len() <= FEW {
         return names.sort_unstable();
     }
     if names.is_sorted() {
         return;
     }
-    let mut prefix = names[0].as_ref().as_bytes();
-    for name in names.iter().map(|name| name.as_ref().as_bytes()) {
+    let mut prefix = bytes(&names[0]);
+    for name in names.iter().map(&bytes) {
         if !name.starts_with(prefix) {
             prefix = &prefix[..prefix.iter().zip(name).take_while(|(a, b)| a == b).count()];
         }
     }
     let skipped = prefix.len();
     let key = |name: &S| {
-        let rest = &name.as_ref().as_bytes()[skipped..];
+        let rest = &bytes(name)[skipped..];
         let padded = || core::array::from_fn(|at| rest.get(at).copied().unwrap_or(0));
         u64::from_be_bytes(rest.first_chunk().copied().unwrap_or_else(padded))
     };
@@ -50,7 +50,7 @@ mod tests {
                 )
             };
             let mut names: Vec<_> = (0..216).map(name).collect();
-            sort_names(&mut names);
+            sort_names(&mut names, |name| name.as_bytes());
             assert!(names.is_sorted());
         }
     }

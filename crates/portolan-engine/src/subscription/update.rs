@@ -4,11 +4,13 @@ use alloc::vec::Vec;
 use core::str;
 
 use bytes::Bytes;
-use portolan_core::Name;
+use portolan_core::{Name, Resource, ResourceSet};
 
 use super::fingerprint::Fingerprint;
+use super::name_set::{FEW, NameSet};
 use super::sort::sort_names;
 use super::{Subscription, Wildcard};
+use crate::Variant;
 
 const WILDCARD: &str = "*";
 
@@ -19,7 +21,7 @@ pub(crate) struct SubscriptionUpdate {
     pub(crate) added: Vec<Name>,
     /// Names that are no longer subscribed.
     pub(crate) removed: Vec<Name>,
-    /// Names that a delta request subscribed to, new or not (C-154).
+    /// Names that a delta request subscribed to, new or not (C-154). Can be empty for the first request.
     pub(crate) requested: Vec<Name>,
     /// Whether the client subscribed to `*`, perhaps again, or the legacy wildcard started.
     pub(crate) wildcard_requested: bool,
@@ -46,6 +48,36 @@ struct Listed {
 }
 
 impl Subscription {
+    /// Reads the names of a first request if they are exactly those of `set`, like Envoy's names of endpoints. This copies no
+    /// name. Returns `None` and has no effect in other cases.
+    pub(crate) fn start_with_all(
+        &mut self,
+        names: &[Bytes],
+        set: &ResourceSet,
+    ) -> Option<SubscriptionUpdate> {
+        if names.len() <= FEW || names.len() != set.entries_len() {
+            return None;
+        }
+        let mut sorted: Vec<&[u8]> = names.iter().map(AsRef::as_ref).collect();
+        sort_names(&mut sorted, |name| name);
+        let mut added = Vec::with_capacity(names.len());
+        for (name, requested) in set.entries().map(Resource::name).zip(sorted) {
+            // A URL can be a glob, and has spellings.
+            if name.as_bytes() != requested || name.is_url() || name.as_str() == WILDCARD {
+                return None;
+            }
+            added.push(name.clone());
+        }
+        self.names = NameSet::all_of(set, names.iter().map(Bytes::len).sum());
+        if self.variant == Variant::Sotw {
+            (self.ever_named, self.fingerprint) = (true, Some(Fingerprint::of(names)));
+        }
+        Some(SubscriptionUpdate {
+            added,
+            ..SubscriptionUpdate::default()
+        })
+    }
+
     /// Reads the names of a SotW request, which replace the subscription (C-051).
     pub(crate) fn apply_sotw(
         &mut self,
@@ -60,7 +92,7 @@ impl Subscription {
         for name in names {
             texts.push(Name::canonical(text(name, "resource_names")?));
         }
-        sort_names(&mut texts);
+        sort_names(&mut texts, |text| text.as_bytes());
         texts.dedup();
         let star = texts.binary_search_by(|text| (**text).cmp(WILDCARD));
         self.ever_named |= !names.is_empty();
@@ -161,7 +193,7 @@ impl Listed {
             }
             listed.names.push(name);
         }
-        sort_names(&mut listed.names);
+        sort_names(&mut listed.names, |name| name.as_bytes());
         listed.names.dedup();
         Ok(listed)
     }
