@@ -8,6 +8,7 @@ mod repeated;
 mod request;
 mod requests;
 mod response;
+mod spare;
 mod unread;
 
 pub(crate) use node::{NodeWatch, parse_node};

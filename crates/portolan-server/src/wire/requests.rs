@@ -92,12 +92,19 @@ impl Requests {
     /// Returns the next request, or `None` if the client has closed its side. Dropping the future loses no data.
     pub(crate) async fn next(&mut self) -> Result<Option<Encoded>, CloseReason> {
         loop {
+            let size = self.buffer.capacity();
             if let Some(message) = self.take_message()? {
                 let arriving = self.arriving.take();
                 let memory = arriving.and_then(|arriving| arriving.into_reservation());
                 if memory.is_some() {
                     // Copy the remaining bytes, because they would keep the memory of the message alive.
-                    self.buffer = BytesMut::from(&self.buffer[..]);
+                    let rest = BytesMut::from(&self.buffer[..]);
+                    self.budget
+                        .spare
+                        .put(std::mem::replace(&mut self.buffer, rest), size);
+                } else if self.buffer.is_empty() {
+                    // Frees the memory after the message was processed.
+                    self.buffer = BytesMut::new();
                 }
                 return Ok(Some(Encoded {
                     message,
@@ -127,13 +134,14 @@ impl Requests {
         }
         let new = || Box::new(Arriving::new(&self.budget, self.stage));
         let arriving = self.arriving.get_or_insert_with(new);
-        let Some((&[_, ref len @ ..], rest)) = self.buffer.split_first_chunk::<GRPC_HEADER>()
-        else {
+        let Some(&[_, len @ ..]) = self.buffer.first_chunk::<GRPC_HEADER>() else {
             return Ok(());
         };
-        let (len, received) = (u32::from_be_bytes(*len) as usize, rest.len());
+        let len = u32::from_be_bytes(len) as usize;
         if arriving.reserve(self.peer, len).await? {
-            self.buffer.reserve(len - received);
+            let mut buffer = self.budget.spare.take(GRPC_HEADER + len);
+            buffer.extend_from_slice(&self.buffer);
+            self.buffer = buffer;
         }
         Ok(())
     }
@@ -181,12 +189,7 @@ impl Requests {
             return Ok(None);
         }
         self.buffer.advance(GRPC_HEADER);
-        let message = self.buffer.split_to(len).freeze();
-        if self.buffer.is_empty() {
-            // Frees the memory after the message was processed.
-            self.buffer = BytesMut::new();
-        }
-        Ok(Some(message))
+        Ok(Some(self.buffer.split_to(len).freeze()))
     }
 }
 

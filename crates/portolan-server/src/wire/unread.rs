@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::spare::SpareBuffers;
 use crate::RequestError;
 use crate::long_turns::Stage;
 
@@ -43,6 +44,7 @@ pub(crate) struct UnreadBudget {
     /// Requests that wait for other connections.
     waiting: AtomicUsize,
     connections: Mutex<HashMap<Option<SocketAddr>, Usage>>,
+    pub(super) spare: SpareBuffers,
 }
 
 /// The part of one connection.
@@ -65,6 +67,7 @@ impl UnreadBudget {
             per_connection: max_request.max(bytes / 4),
             waiting: AtomicUsize::new(0),
             connections: Mutex::default(),
+            spare: SpareBuffers::default(),
         }
     }
 
