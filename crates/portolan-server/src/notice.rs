@@ -1,6 +1,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Wake, Waker};
 
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// The times at which a source notified the announcer of changes.
@@ -8,7 +9,10 @@ use tokio::time::Instant;
 /// The announcer wakes the streams in batches, which takes some time. The age of a change is measured from the
 /// notification, not from the moment when a stream was woken.
 #[derive(Debug, Default)]
-pub(crate) struct Notices(Mutex<Rounds>);
+pub(crate) struct Notices {
+    rounds: Mutex<Rounds>,
+    announcer: Notify,
+}
 
 #[derive(Debug, Default)]
 struct Rounds {
@@ -45,33 +49,29 @@ impl Notices {
     }
 
     /// Returns a waker that records the time and wakes the announcer.
-    pub(crate) fn waker(self: &Arc<Self>, announcer: &Waker) -> Waker {
-        Waker::from(Arc::new(NotingWaker {
-            notices: Arc::clone(self),
-            announcer: announcer.clone(),
-        }))
+    pub(crate) fn waker(self: &Arc<Self>) -> Waker {
+        Waker::from(Arc::clone(self))
+    }
+
+    /// Waits for a notification after the last wait. Only the announcer can use this.
+    pub(crate) async fn notified(&self) {
+        self.announcer.notified().await;
     }
 
     fn rounds(&self) -> MutexGuard<'_, Rounds> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-#[derive(Debug)]
-struct NotingWaker {
-    notices: Arc<Notices>,
-    announcer: Waker,
-}
-
-impl Wake for NotingWaker {
+impl Wake for Notices {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
         let now = Instant::now();
-        self.notices.rounds().next.get_or_insert(now);
-        self.announcer.wake_by_ref();
+        self.rounds().next.get_or_insert(now);
+        self.announcer.notify_one();
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn streams_are_woken_for_the_first_notification() {
         let notices = Arc::new(Notices::default());
-        let waker = notices.waker(Waker::noop());
+        let waker = notices.waker();
         let first = Instant::now();
         waker.wake_by_ref();
         advance(Duration::from_secs(1)).await;

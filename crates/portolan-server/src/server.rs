@@ -298,6 +298,7 @@ impl XdsServer {
     pub fn drain_within(&self, window: Duration) {
         self.0.condition.send_replace(Condition::Draining);
         self.0.drain.start(window);
+        self.0.open_streams.wake_all();
     }
 
     pub(crate) fn lenders(&self) -> &Lenders {

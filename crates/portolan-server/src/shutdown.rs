@@ -1,6 +1,8 @@
 //! Closes all streams during a time window, so that their clients do not all reconnect at once.
 
 use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -10,7 +12,10 @@ use crate::spread::share_of;
 
 /// Notifies the streams of a shutdown.
 #[derive(Debug)]
-pub(crate) struct Drain(watch::Sender<Option<Window>>);
+pub(crate) struct Drain {
+    window: watch::Sender<Option<Window>>,
+    started: Arc<AtomicBool>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Window {
@@ -20,17 +25,22 @@ struct Window {
 
 impl Drain {
     pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(None))
+        Self {
+            window: watch::Sender::new(None),
+            started: Arc::default(),
+        }
     }
 
     pub(crate) fn start(&self, length: Duration) {
         let start = Instant::now();
-        self.0.send_replace(Some(Window { start, length }));
+        self.window.send_replace(Some(Window { start, length }));
+        self.started.store(true, Ordering::Release);
     }
 
     pub(crate) fn watch(&self, stream: u64) -> DrainWatch {
         DrainWatch {
-            window: self.0.subscribe(),
+            window: self.window.subscribe(),
+            started: Arc::clone(&self.started),
             stream,
         }
     }
@@ -40,14 +50,24 @@ impl Drain {
 #[derive(Debug)]
 pub(crate) struct DrainWatch {
     window: watch::Receiver<Option<Window>>,
+    started: Arc<AtomicBool>,
     stream: u64,
 }
 
 impl DrainWatch {
+    /// The time at which this stream has to end, if the server drains.
+    pub(crate) fn turn(&self) -> Option<Instant> {
+        // A lock would make all cores write to the same memory in each turn.
+        let window = self
+            .started
+            .load(Ordering::Acquire)
+            .then(|| *self.window.borrow())??;
+        Some(window.turn_of(self.stream))
+    }
+
     /// Whether this stream has to end now.
     pub(crate) fn is_due(&self) -> bool {
-        let window = *self.window.borrow();
-        window.is_some_and(|window| window.turn_of(self.stream) <= Instant::now())
+        self.turn().is_some_and(|turn| turn <= Instant::now())
     }
 
     /// Waits until this stream has to end. A new window replaces the current one.

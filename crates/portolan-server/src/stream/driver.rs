@@ -322,13 +322,11 @@ impl<'a> Driver<'a> {
             return Ok(());
         }
         let (goes_on, deadline) = (self.ending.is_none(), self.deadline());
-        let OpenStream { signal, drain, .. } = &mut *self.stream;
         let request = tokio::select! {
             biased;
             request = self.requests.next(), if goes_on => Some(request?),
-            () = signal.raised() => None,
+            () = self.stream.signal.raised() => None,
             () = reached(deadline) => None,
-            () = drain.due(), if goes_on => None,
         };
         self.stream.signal.check_open()?;
         if self.stream.is_stalled() {
@@ -364,7 +362,12 @@ impl<'a> Driver<'a> {
         let session = self.session.poll_timeout().map(|due| self.epoch + due);
         let end = match &self.ending {
             Some(ending) => Some(ending.latest),
-            None => self.stream.expires,
+            None => self
+                .stream
+                .expires
+                .into_iter()
+                .chain(self.stream.drain.turn())
+                .min(),
         };
         let start = self.start.as_ref().map(|start| start.until);
         let deadlines = [session, end, start, self.stream.stalls_at()];

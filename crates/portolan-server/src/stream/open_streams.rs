@@ -52,6 +52,13 @@ impl OpenStreams {
         len
     }
 
+    /// Makes the streams with a node compute their deadlines again.
+    pub(crate) fn wake_all(&self) {
+        self.select(|_| true)
+            .iter()
+            .for_each(|signal| signal.interrupt());
+    }
+
     fn select(&self, is_meant: impl Fn(&StreamInfo) -> bool) -> Vec<Arc<Signal>> {
         // `is_meant` must not run while the map is locked.
         let all: Vec<_> = self.known.iter().map(|stream| stream.clone()).collect();

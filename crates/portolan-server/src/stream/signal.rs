@@ -78,10 +78,15 @@ impl Signal {
         self.notify.notified().await;
     }
 
+    /// Ends the current or next wait without a flag.
+    pub(super) fn interrupt(&self) {
+        self.notify.notify_one();
+    }
+
     /// Makes the task close the stream. Returns whether this is the first reason.
     pub(super) fn close(&self, reason: CloseReason) -> bool {
         let is_first = self.closed.set(Box::new(reason)).is_ok();
-        self.notify.notify_one();
+        self.interrupt();
         is_first
     }
 
@@ -138,7 +143,7 @@ mod tests {
         let source = Waker::from(Arc::clone(&signal));
 
         let notified_at = Instant::now();
-        notices.waker(Waker::noop()).wake();
+        notices.waker().wake();
         advance(Duration::from_secs(1)).await;
         notices.begin_round();
         source.wake_by_ref();

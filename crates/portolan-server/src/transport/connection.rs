@@ -3,13 +3,14 @@ use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use dashmap::DashMap;
+use futures_util::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, watch};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::handshake::{Handshake, Handshakes, Layers};
@@ -18,42 +19,53 @@ use super::handshake::{Handshake, Handshakes, Layers};
 #[derive(Clone, Debug)]
 pub struct Connections(Arc<Shared>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Shared {
-    open: watch::Sender<usize>,
-    closed: watch::Sender<bool>,
-    /// Closes the connection from an address.
-    peers: DashMap<SocketAddr, Arc<Notify>>,
+    open: AtomicUsize,
+    closed: AtomicBool,
+    /// A peer can have one connection for each local address.
+    peers: DashMap<Option<SocketAddr>, Vec<Arc<Closer>>>,
     handshakes: Arc<Handshakes>,
+}
+
+/// Closes one connection from outside of its task.
+#[derive(Debug, Default)]
+struct Closer {
+    closed: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Closer {
+    fn close(&self) {
+        self.closed.store(true, Ordering::Release);
+        self.task.wake();
+    }
 }
 
 impl Connections {
     pub(super) fn new() -> Self {
-        Self(Arc::new(Shared {
-            open: watch::Sender::new(0),
-            closed: watch::Sender::new(false),
-            peers: DashMap::new(),
-            handshakes: Arc::default(),
-        }))
+        Self(Arc::default())
     }
 
     /// Number of open connections.
     #[must_use]
     pub fn open(&self) -> usize {
-        *self.0.open.borrow()
+        self.0.open.load(Ordering::Acquire)
     }
 
     /// Closes all current and future connections. Clients lose pending responses, and their calls end without a status,
     /// so use it as a last resort.
     pub fn close(&self) {
-        self.0.closed.send_replace(true);
+        self.0.closed.store(true, Ordering::Release);
+        let all: Vec<_> = self.0.peers.iter().flat_map(|peer| peer.clone()).collect();
+        all.iter().for_each(|closer| closer.close());
     }
 
     /// Closes the connection from this address and port, if there is one. Its calls end without a status. Unlike after the
     /// end of a stream, the client can then reach another replica behind a load balancer.
     pub fn close_peer(&self, peer: SocketAddr) {
-        if let Some((_, close)) = self.0.peers.remove(&peer) {
-            close.notify_one();
+        if let Some((_, closers)) = self.0.peers.remove(&Some(peer)) {
+            closers.iter().for_each(|closer| closer.close());
         }
     }
 
@@ -70,48 +82,48 @@ impl Connections {
         if self.open() >= max && !shared.handshakes.cancel_one() {
             return None;
         }
-        shared.open.send_modify(|open| *open += 1);
-        let (peer, close) = (stream.peer_addr().ok(), Arc::default());
-        if let Some(peer) = peer {
-            shared.peers.insert(peer, Arc::clone(&close));
+        shared.open.fetch_add(1, Ordering::AcqRel);
+        let (peer, closer) = (stream.peer_addr().ok(), Arc::<Closer>::default());
+        shared
+            .peers
+            .entry(peer)
+            .or_default()
+            .push(Arc::clone(&closer));
+        // This check follows the insertion, so a concurrent `close` cannot miss the connection.
+        if shared.closed.load(Ordering::Acquire) {
+            closer.close();
         }
         Some(Connection {
             stream,
-            closed: self.closed(close),
             handshake: Some(shared.handshakes.start(peer, handshake_timeout, layers)),
-            _open: Open(self.clone(), peer),
+            open: Open {
+                all: self.clone(),
+                peer,
+                closer,
+            },
         })
     }
 
     pub(crate) fn handshakes(&self) -> &Arc<Handshakes> {
         &self.0.handshakes
     }
-
-    fn closed(&self, close: Arc<Notify>) -> Closed {
-        let mut closed = self.0.closed.subscribe();
-        Box::pin(async move {
-            tokio::select! {
-                biased;
-                // This cannot fail, because the connection contains the sender.
-                _ = closed.wait_for(|closed| *closed) => {}
-                () = close.notified() => {}
-            }
-        })
-    }
 }
-
-type Closed = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Counts a connection until it is dropped.
 #[derive(Debug)]
-struct Open(Connections, Option<SocketAddr>);
+struct Open {
+    all: Connections,
+    peer: Option<SocketAddr>,
+    closer: Arc<Closer>,
+}
 
 impl Drop for Open {
     fn drop(&mut self) {
-        if let Some(peer) = &self.1 {
-            self.0.0.peers.remove(peer);
-        }
-        self.0.0.open.send_modify(|open| *open -= 1);
+        self.all.0.peers.remove_if_mut(&self.peer, |_, closers| {
+            closers.retain(|closer| !Arc::ptr_eq(closer, &self.closer));
+            closers.is_empty()
+        });
+        self.all.0.open.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
@@ -120,10 +132,9 @@ impl Drop for Open {
 /// tonic treats it like its own connections, so the peer's address and TLS certificates are available in the same way.
 pub struct Connection {
     stream: TcpStream,
-    closed: Closed,
     /// `None` after it was completed.
     handshake: Option<Handshake>,
-    _open: Open,
+    open: Open,
 }
 
 impl Connection {
@@ -135,9 +146,9 @@ impl Connection {
 
     /// Returns the TCP stream, unless the connection was closed. Closing it wakes the waiting task.
     fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
-        if *self._open.0.0.closed.borrow() || self.closed.as_mut().poll(cx).is_ready() {
-            // A completed future must not be polled again.
-            self.closed = Box::pin(std::future::ready(()));
+        let closer = &self.open.closer;
+        closer.task.register(cx.waker());
+        if closer.closed.load(Ordering::Acquire) {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         if let Some(handshake) = &mut self.handshake
