@@ -24,11 +24,13 @@ pub struct FloorResponses {
 }
 
 /// Runs a server that only sends bytes, to measure the cost of its transport. It has the commands `load`, `cluster` and
-/// `endpoints` of a [`Server`](crate::Server). `serve` receives the responses, and a notification for each change.
+/// `endpoints` of a [`Server`](crate::Server). `prepare` converts each encoded response once. `serve` receives the results, and a
+/// notification for each change.
 ///
 /// # Errors
 /// The address or a command is invalid.
 pub fn run_floor<F>(
+    prepare: fn(Bytes) -> Bytes,
     serve: impl FnOnce(TcpListener, watch::Receiver<FloorResponses>) -> F,
 ) -> Result<(), Error>
 where
@@ -49,15 +51,18 @@ where
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["load", _, clusters] => {
                 size = clusters.parse()?;
-                let change = floor_response(size);
+                let change = prepare(floor_response(size));
                 response.send_replace(FloorResponses {
                     first: vec![change.clone()],
                     change,
                 });
             }
             ["endpoints", "0"] => response.send_modify(|responses| {
-                let endpoints =
-                    |len| encode(&ENDPOINT, len, |index| Any::pack(&assignment(index, 0)));
+                let endpoints = |len| {
+                    prepare(encode(&ENDPOINT, len, |index| {
+                        Any::pack(&assignment(index, 0))
+                    }))
+                };
                 responses.first.push(endpoints(size));
                 responses.change = endpoints(1);
             }),

@@ -1,4 +1,4 @@
-//! The client's side of an HTTP/2 connection with one call, without I/O.
+//! An HTTP/2 connection with one call, without I/O: the client's side, and prepared frames for a server.
 
 use std::collections::VecDeque;
 use std::io;
@@ -138,7 +138,7 @@ impl Call {
     }
 
     fn end_frame(&mut self) -> io::Result<()> {
-        let frame = std::mem::take(&mut self.frame);
+        let mut frame = std::mem::take(&mut self.frame);
         let mut rest = &frame[3..];
         let (kind, flags, stream) = (rest.get_u8(), rest.get_u8(), rest.get_u32());
         match kind {
@@ -160,6 +160,8 @@ impl Call {
             }
             _ => {}
         }
+        frame.clear();
+        self.frame = frame;
         Ok(())
     }
 
@@ -168,11 +170,35 @@ impl Call {
     }
 
     fn put(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
-        self.output.put_uint(payload.len() as u64, 3);
-        self.output.put_slice(&[kind, flags]);
-        self.output.put_u32(stream);
-        self.output.put_slice(payload);
+        put_frame(&mut self.output, kind, flags, stream, payload);
     }
+}
+
+/// The first frames of a server, with windows that last for a whole run.
+#[must_use]
+pub fn server_preface() -> Bytes {
+    let (mut out, window) = (BytesMut::new(), (1_u32 << 30).to_be_bytes());
+    let settings = [&INITIAL_WINDOW_SIZE.to_be_bytes()[..], &window].concat();
+    put_frame(&mut out, SETTINGS, 0, CONNECTION, &settings);
+    put_frame(&mut out, WINDOW_UPDATE, 0, CONNECTION, &window);
+    out.freeze()
+}
+
+/// The DATA frames of a server for a part of the response.
+#[must_use]
+pub fn server_frames(data: &[u8]) -> Bytes {
+    let mut out = BytesMut::new();
+    for payload in data.chunks(MAX_FRAME) {
+        put_frame(&mut out, DATA, 0, STREAM, payload);
+    }
+    out.freeze()
+}
+
+fn put_frame(out: &mut BytesMut, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+    out.put_uint(payload.len() as u64, 3);
+    out.put_slice(&[kind, flags]);
+    out.put_u32(stream);
+    out.put_slice(payload);
 }
 
 /// Removes at most `max` bytes from the start of `input`.

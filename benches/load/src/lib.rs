@@ -14,6 +14,7 @@ mod server;
 
 pub use fleet::{Fleet, Progress};
 pub use floor::{FloorResponses, floor_response, run_floor};
+pub use http2::{server_frames, server_preface};
 pub use proxy::{Proxy, ProxyStream};
 pub use resources::{assignment, cluster};
 pub use response::Response;

@@ -92,12 +92,17 @@ impl ResponseReader {
         }
         let (message, mut at) = (&input[..input.len().min(self.message_left)], 0);
         while let [RESOURCE_KEY, low @ 0x80..=0xff, high @ ..0x80, ..] = message[at..] {
-            let end = at + 3 + usize::from(low & 0x7f) + (usize::from(high) << 7);
-            if end >= message.len() {
+            let len = 3 + usize::from(low & 0x7f) + (usize::from(high) << 7);
+            // In a run of equal lengths, no load waits for the previous one. The client shares the cores with the server.
+            let entries = message[at..message.len() - 1].chunks_exact(len);
+            let run = entries
+                .take_while(|entry| entry[..3] == [RESOURCE_KEY, low, high])
+                .count();
+            if run == 0 {
                 break;
             }
-            at = end;
-            self.current.resources += 1;
+            at += run * len;
+            self.current.resources += run;
         }
         self.message_left -= take(input, at).len();
     }

@@ -1,12 +1,14 @@
 //! The physical limit: writes one buffer to each connection, without HTTP/2, and reads no ACKs.
 
+use std::convert::identity;
+
 use portolan_load::{Error, FloorResponses, run_floor};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 fn main() -> Result<(), Error> {
-    run_floor(|listener, response| async move {
+    run_floor(identity, |listener, response| async move {
         loop {
             tokio::spawn(send(listener.accept().await?.0, response.clone()));
         }

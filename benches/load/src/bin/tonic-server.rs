@@ -1,6 +1,6 @@
 //! A plain tonic server that sends encoded responses to each stream, and discards the requests.
 
-use std::convert::Infallible;
+use std::convert::{Infallible, identity};
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes};
@@ -16,7 +16,7 @@ use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
 fn main() -> Result<(), Error> {
-    run_floor(|listener, response| async {
+    run_floor(identity, |listener, response| async {
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         let server = Server::builder().add_service(Ads(response));
         Ok(server.serve_with_incoming(incoming).await?)

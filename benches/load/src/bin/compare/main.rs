@@ -29,6 +29,9 @@ struct Args {
     /// Use at most this number of clients.
     #[arg(long, value_name = "N", default_value_t = u16::MAX, value_parser = clap::value_parser!(u16).range(1..))]
     clients: u16,
+    /// Publish this number of changes in each run, instead of the scenario's own.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    changes: Option<u16>,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -59,7 +62,10 @@ async fn main() -> Result<(), Error> {
                 if let Some(program) =
                     program(contender, scenario.kind).filter(|_| scenario.includes(contender))
                 {
-                    let sample = run::measure(&scenario, contender, &program).await;
+                    let changes = args
+                        .changes
+                        .map_or_else(|| scenario.changes(contender), usize::from);
+                    let sample = run::measure(&scenario, contender, &program, changes).await;
                     samples.push(
                         sample.map_err(|error| {
                             format!("{}, {contender:?}: {error}", scenario.name)

@@ -27,6 +27,7 @@ pub(crate) async fn measure(
     scenario: &Scenario,
     contender: Contender,
     program: &Path,
+    changes: usize,
 ) -> Result<Sample, Error> {
     let Scenario {
         clients, clusters, ..
@@ -59,7 +60,7 @@ pub(crate) async fn measure(
     }
 
     let mut delays = Vec::new();
-    for revision in 1..=scenario.changes(contender) {
+    for revision in 1..=changes {
         fleet.reset();
         let (command, start) = (format!("{change} {revision}"), Instant::now());
         let ((), end) = tokio::try_join!(server.command(&command), receive(&fleet, clients))?;
