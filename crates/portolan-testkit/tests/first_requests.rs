@@ -133,3 +133,17 @@ fn most_references_of_the_first_clusters_are_read_at_the_first_request_for_secre
         assert_eq!(stream.read.0.load(Ordering::Relaxed), LEN);
     }
 }
+
+#[test]
+fn the_references_of_unacked_first_clusters_are_read_before_one_is_replaced() {
+    for mut stream in [Variant::Sotw, Variant::Delta].map(Stream::new) {
+        let mut next = stream.view.0.snapshot().edit();
+        next.upsert(fixture::cluster("99").revision(2).into())
+            .unwrap();
+        stream.view = Fixed(stream.view.0.next(next.build()));
+        stream.session.handle_change();
+        let response = stream.session.poll_response(Duration::ZERO, &stream.view);
+        assert!(response.is_some());
+        assert_eq!(stream.read.0.load(Ordering::Relaxed), LEN + 1);
+    }
+}
