@@ -10,6 +10,7 @@
 //! Each iteration processes all inputs, regardless of which one ended the wait. A client that sends many requests
 //! therefore still receives responses, and cannot delay a shutdown.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use super::opening::{Opened, admit};
 use super::signal::Flag;
 use super::watched::WatchedView;
 use super::{Call, LINGER, OpenStream, reached};
-use crate::long_turns::{Size, Stage};
+use crate::long_turns::{LongTurns, Size, Stage};
 use crate::observe::Commands;
 use crate::start_queue::Start;
 use crate::text::{MAX_LOGGED, cut};
@@ -102,9 +103,11 @@ impl<'a> Driver<'a> {
 
     /// Serves the stream until it ends, and returns the reason.
     pub(super) async fn run(mut self: Box<Self>) -> CloseReason {
-        let reason = self.serve().await;
-        let (server, size) = (Arc::clone(&self.stream.server), self.size());
+        // All cores share this reference count, so the turns do not change it.
+        let server = Arc::clone(&self.stream.server);
         let peer = self.stream.info.peer().address();
+        let reason = self.serve(&server.long_turns, peer).await;
+        let size = self.size();
         let end = || {
             server
                 .unsettled
@@ -119,9 +122,11 @@ impl<'a> Driver<'a> {
         reason
     }
 
-    async fn serve(&mut self) -> CloseReason {
+    async fn serve(&mut self, turns: &LongTurns, peer: Option<SocketAddr>) -> CloseReason {
         loop {
-            match self.bounded_turn().await {
+            // On a stream with many names a turn can take long, so then other streams do not wait for this thread.
+            let (stage, size) = self.next_work();
+            match turns.run(peer, stage, size, || self.turn()).await {
                 Ok(Turn::Sent) => {}
                 Ok(Turn::Idle) => {
                     self.end_start();
@@ -139,8 +144,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Takes a turn. On a stream with many names it can take long, so then other streams do not wait for this thread.
-    async fn bounded_turn(&mut self) -> Result<Turn, CloseReason> {
+    /// Estimates the work of the next turn.
+    fn next_work(&mut self) -> (Stage, Size) {
         if let Some(inbound) = &self.inbound {
             self.largest_request = self.largest_request.max(inbound.size());
         }
@@ -148,12 +153,7 @@ impl<'a> Driver<'a> {
             Some(_) => Stage::Starting,
             None => Stage::Open,
         };
-        let server = Arc::clone(&self.stream.server);
-        let peer = self.stream.info.peer().address();
-        server
-            .long_turns
-            .run(peer, stage, self.size(), || self.turn())
-            .await
+        (stage, self.size())
     }
 
     fn size(&self) -> Size {
