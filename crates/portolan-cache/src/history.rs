@@ -33,12 +33,14 @@ impl History {
     pub(crate) fn after(&self, held: &Snapshot, next: &Snapshot) -> Self {
         let mut after = self.clone();
         let is_past = |(url, set): &(&TypeUrl, &ResourceSet)| {
-            let same = |next: &ResourceSet| next.same_content(set);
-            is_remembered(url) && !next.set(url).is_some_and(same)
+            !next.set(url).is_some_and(|next| next.same_content(set))
         };
         for (url, set) in held.sets().filter(is_past) {
+            // A past publication can keep the sets of all types.
             set.release_encodings(&next.set(url).cloned().unwrap_or_default());
-            after.note(url, set);
+            if is_remembered(url) {
+                after.note(url, set);
+            }
         }
         after
     }
@@ -83,12 +85,14 @@ mod tests {
 
     #[test]
     fn former_sets_have_no_encoded_chunks() {
-        let held = snapshot(b"1");
-        let all = Selection::wildcard(held.set(&CLUSTER).unwrap());
-        let [_, parts] = [(); 2].map(|()| all.parts(EntryForm::Sotw));
-        assert!(!parts[0].is_unique());
-        let _history = History::bounded(2).after(&held, &snapshot(b"2"));
-        assert!(parts[0].is_unique());
+        for url in [CLUSTER, ENDPOINT] {
+            let held = snapshot(b"1");
+            let all = Selection::wildcard(held.set(&url).unwrap());
+            let [_, parts] = [(); 2].map(|()| all.parts(EntryForm::Sotw));
+            assert!(!parts[0].is_unique());
+            let _history = History::bounded(2).after(&held, &snapshot(b"2"));
+            assert!(parts[0].is_unique());
+        }
     }
 
     #[test]

@@ -58,8 +58,7 @@ impl Ledger {
     /// Changed content or TTLs result in a new publication. A changed label is stored without a new generation. Costs
     /// O(types), or O(resources) if equal content is a different value.
     pub(crate) fn enter(&self, snapshot: Snapshot) -> (Option<Self>, Published) {
-        let mut history = self.history.clone();
-        let publication = match self.publication() {
+        let (history, publication) = match self.publication() {
             Some(held) if is_equal_for_clients(held.snapshot(), &snapshot) => {
                 let unchanged = Published::Unchanged(held.generation());
                 let next = (!same_labels(held.snapshot(), &snapshot)).then(|| Self {
@@ -68,11 +67,14 @@ impl Ledger {
                 });
                 return (next, unchanged);
             }
-            Some(held) => {
-                history = history.after(held.snapshot(), &snapshot);
-                held.next(snapshot)
-            }
-            None => Publication::first_after(self.last, snapshot),
+            Some(held) => (
+                self.history.after(held.snapshot(), &snapshot),
+                held.next(snapshot),
+            ),
+            None => (
+                self.history.clone(),
+                Publication::first_after(self.last, snapshot),
+            ),
         };
         let next = Self {
             last: publication.generation(),

@@ -1,4 +1,4 @@
-use std::fmt;
+use std::fmt::{self, Write};
 use std::sync::Arc;
 
 /// The version of a resource or of a set of resources, as sent to clients.
@@ -14,6 +14,23 @@ impl Version {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// The hash in 32 hexadecimal digits.
+    pub(crate) fn of_hash(hash: u128) -> Self {
+        Self::written(format_args!("{hash:032x}"))
+    }
+
+    /// The sum of the hashes of a set's entries, and their number.
+    pub(crate) fn of_set(sum: u128, len: usize) -> Self {
+        Self::written(format_args!("{sum:032x}-{len}"))
+    }
+
+    /// Unlike `format!`, this does not grow its buffer several times.
+    fn written(text: fmt::Arguments<'_>) -> Self {
+        let mut version = String::with_capacity(48);
+        version.write_fmt(text).expect("a string has room");
+        version.into()
     }
 }
 

@@ -1,4 +1,5 @@
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -14,8 +15,8 @@ pub enum Event {
     SubscriptionChanged {
         /// The type.
         type_url: TypeUrl,
-        /// Newly subscribed names.
-        added: Vec<Name>,
+        /// Newly subscribed names, sorted. Streams can share the list.
+        added: Arc<[Name]>,
         /// Unsubscribed names.
         removed: Vec<Name>,
         /// Whether the client is subscribed to all resources of the type.

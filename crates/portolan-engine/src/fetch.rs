@@ -76,7 +76,7 @@ impl Fetch {
         Ok(Self {
             resource_type,
             subscription,
-            wanted: change.added,
+            wanted: change.added.to_vec(),
             version: request.version.clone(),
             ttl: config.ttl(),
             features,

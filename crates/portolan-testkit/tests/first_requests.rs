@@ -88,7 +88,7 @@ impl Stream {
         }
         while let Some(event) = self.session.poll_event() {
             if let Event::SubscriptionChanged { added, .. } = event {
-                names.extend(added);
+                names.extend_from_slice(&added);
             }
         }
         (names, sent)

@@ -3,6 +3,7 @@ use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
+use foldhash::fast::FixedState;
 use portolan_core::{Generation, Name, Publication, Resource, ResourceSet, ViewId};
 
 use super::watched::Watched;
@@ -33,7 +34,8 @@ pub(super) struct Streams(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     ledger: Ledger,
-    seats: HashMap<ViewId, Seat>,
+    /// Clients cannot choose the ids, so a fast hash is sufficient.
+    seats: HashMap<ViewId, Seat, FixedState>,
     /// Streams that are affected by every change.
     broad: Sleepers,
     /// Streams that are affected by changes of their subscribed names.

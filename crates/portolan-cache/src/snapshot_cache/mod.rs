@@ -113,7 +113,7 @@ impl<H: NodeHash> SnapshotCache<H> {
     /// version of its resources, so the server needs the set with this version. For a delta client, the server needs
     /// the earlier resources to find their references.
     ///
-    /// A stored set uses memory for the resources that were replaced since, about 1 KiB for each of their chunks of at
+    /// A stored set uses memory for the resources that were replaced since, up to 2 KiB for each of their chunks of at
     /// most 128 resources, and 8 bytes for each chunk. Types without references, such as endpoints and secrets, are
     /// not stored.
     pub fn with_history(mut self, sets: usize) -> Self {

@@ -130,7 +130,7 @@ impl ResourceBuilder {
         let content = self.content_hash();
         let version = match &self.attributes.caller_version {
             Some(version) => version.clone(),
-            None => Version::from(format!("{content:032x}")),
+            None => Version::of_hash(content),
         };
         let entries = self.entries(&version);
         self.finish(version, content, entries, Standing::Resource)

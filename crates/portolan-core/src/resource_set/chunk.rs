@@ -3,6 +3,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 
+use super::pages::Pages;
 use super::readers::Sharing;
 use super::scratch::Scratch;
 use crate::name::tag_of;
@@ -24,7 +25,7 @@ pub fn encoded_chunks() -> u64 {
 /// A run of resources sorted by name. Never empty. Different versions of a set share unchanged chunks, and all streams
 /// share their encoded bytes.
 pub(super) struct Chunk {
-    resources: Box<[Resource]>,
+    resources: Pages,
     /// The tags of the names. A binary search would wait for the memory twice in each step.
     tags: [u8; MAX_CHUNK],
     on_demand: usize,
@@ -33,6 +34,7 @@ pub(super) struct Chunk {
     /// By form.
     stored: Mutex<[Option<Bytes>; 2]>,
     referenced: OnceLock<Box<[(TypeUrl, Name)]>>,
+    has_references_or_empty: OnceLock<bool>,
 }
 
 impl Chunk {
@@ -51,16 +53,39 @@ impl Chunk {
         });
         Self {
             lens: EncodedLen::of(covered),
-            resources: resources.into_boxed_slice(),
+            resources: Pages::new(resources),
             tags,
             on_demand,
             has_pending,
             stored: Mutex::default(),
             referenced: OnceLock::new(),
+            has_references_or_empty: OnceLock::new(),
         }
     }
 
-    pub(super) fn resources(&self) -> &[Resource] {
+    /// The chunk after `changes`, if each one replaces a resource that is part of a wildcard with another such resource. It does
+    /// not read the other resources.
+    pub(super) fn replaced(&self, changes: &[(Name, Option<Resource>)]) -> Option<Self> {
+        let (mut resources, mut lens) = (self.resources.clone(), self.lens);
+        for (name, new) in changes {
+            let (new, at) = (new.as_ref()?, self.position(name)?);
+            let old = resources.replace(at, new.clone());
+            if old.on_demand() || new.on_demand() {
+                return None;
+            }
+            lens.replace(&old, new);
+        }
+        Some(Self {
+            resources,
+            lens,
+            stored: Mutex::default(),
+            referenced: OnceLock::new(),
+            has_references_or_empty: OnceLock::new(),
+            ..*self
+        })
+    }
+
+    pub(super) fn resources(&self) -> &Pages {
         &self.resources
     }
 
@@ -117,10 +142,9 @@ impl Chunk {
         ENCODED.fetch_add(1, Ordering::Relaxed);
         let mut entries = [&[][..]; MAX_CHUNK];
         let entries = &mut entries[..self.resources.len() - self.on_demand];
-        entries
-            .iter_mut()
-            .zip(self.entries(form))
-            .for_each(|(slot, entry)| *slot = entry);
+        self.entries(form)
+            .enumerate()
+            .for_each(|(at, entry)| entries[at] = entry);
         prefetch(entries);
         let mut bytes = Scratch::new(self.lens.get(form));
         entries
@@ -141,6 +165,14 @@ impl Chunk {
 
     pub(super) fn stored(&self) -> MutexGuard<'_, [Option<Bytes>; 2]> {
         self.stored.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether a resource in this chunk has a reference, or is [empty](crate::Facts::is_empty).
+    pub(super) fn has_references_or_empty(&self, references: &dyn References) -> bool {
+        *self.has_references_or_empty.get_or_init(|| {
+            let mut facts = self.resources.iter().map(|r| r.facts(references));
+            facts.any(|facts| facts.is_empty() || !facts.references().is_empty())
+        })
     }
 
     /// Whether a resource in this chunk refers to `name` of type `target`.
@@ -198,6 +230,12 @@ impl EncodedLen {
             lens.delta += resource.entry_len(EntryForm::Delta);
         }
         lens
+    }
+
+    fn replace(&mut self, old: &Resource, new: &Resource) {
+        let after = |len, form| len - old.entry_len(form) + new.entry_len(form);
+        self.sotw = after(self.sotw, EntryForm::Sotw);
+        self.delta = after(self.delta, EntryForm::Delta);
     }
 
     pub(super) fn get(self, form: EntryForm) -> usize {

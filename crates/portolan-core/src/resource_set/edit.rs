@@ -68,8 +68,11 @@ impl ResourceSet {
         }
         let mut totals = self.0.totals;
         let mut aliases = AliasChanges::default();
+        let mut name_index = self.0.name_index.get();
         for (name, new) in &changes {
-            if let Some(old) = self.held(name) {
+            let old = self.held(name);
+            name_index = name_index.filter(|_| is_entry(old) == is_entry(new.as_ref()));
+            if let Some(old) = old {
                 totals.take_out(old);
                 aliases.take_out(old);
             }
@@ -89,8 +92,16 @@ impl ResourceSet {
         if let Some(diff) = diff {
             changed.remember(self, diff);
         }
+        if let Some(index) = name_index {
+            changed.0.name_index.get_or_init(|| Arc::clone(index));
+        }
         changed
     }
+}
+
+/// Whether the name counts for [`ResourceSet::entries`].
+fn is_entry(held: Option<&Resource>) -> bool {
+    held.is_some_and(|held| !held.is_pending())
 }
 
 /// The chunks after `changes`. Chunks between two changes are copied without reading them.
@@ -122,7 +133,13 @@ fn rebuild(chunks: &[Arc<Chunk>], changes: Changes) -> Vec<Arc<Chunk>> {
         if pending.len() >= SPARSE {
             flush(&mut pending, &mut out);
         }
-        merge(&chunks[at], here, &mut pending);
+        if pending.is_empty()
+            && let Some(replaced) = chunks[at].replaced(&here)
+        {
+            out.push(Arc::new(replaced));
+        } else {
+            merge(&chunks[at], here, &mut pending);
+        }
         at += 1;
     }
     pending.extend(changes.filter_map(|(_, resource)| resource));
@@ -137,16 +154,16 @@ fn place(chunks: &[Arc<Chunk>], name: &Name) -> usize {
 
 /// Appends the resources of a chunk with `changes` applied, which are sorted by name.
 fn merge(chunk: &Chunk, changes: Vec<(Name, Option<Resource>)>, out: &mut Vec<Resource>) {
-    let (held, mut from) = (chunk.resources(), 0);
+    let (held, mut from) = (Vec::from_iter(chunk.resources().iter()), 0);
     out.reserve(held.len());
     for (name, new) in changes {
         let found = chunk.position(&name);
         let at = found.unwrap_or_else(|| from + held[from..].partition_point(|r| *r.name() < name));
-        out.extend_from_slice(&held[from..at]);
+        out.extend(held[from..at].iter().copied().cloned());
         out.extend(new);
         from = at + usize::from(found.is_some());
     }
-    out.extend_from_slice(&held[from..]);
+    out.extend(held[from..].iter().copied().cloned());
 }
 
 /// Splits the pending resources into chunks of similar size.
@@ -207,5 +224,68 @@ impl ResourceSetEdit {
     #[must_use]
     pub fn finish(self) -> ResourceSet {
         self.base.apply(self.changes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::well_known::CLUSTER;
+    use crate::{EntryForm, Selection};
+
+    const LEN: usize = 2 * MAX_CHUNK;
+
+    /// A resource with a body of `len` bytes. The lengths 0 and 1 result in the other kinds of entries.
+    fn entry(number: usize, len: usize) -> Resource {
+        let name = format!("{number:03}");
+        let entry = match len {
+            0 => Resource::pending(CLUSTER, name),
+            _ => Resource::builder(CLUSTER, name, vec![0; len])
+                .on_demand(len == 1)
+                .build(),
+        };
+        entry.unwrap()
+    }
+
+    #[test]
+    fn a_replacement_shares_most_of_its_chunk() {
+        let old = ResourceSet::new((0..MAX_CHUNK).map(|number| entry(number, 2))).unwrap();
+        let mut edit = old.edit();
+        edit.upsert(entry(MAX_CHUNK - 1, 3));
+        let new = edit.finish();
+        let copied = old
+            .iter()
+            .zip(new.iter())
+            .filter(|(a, b)| !std::ptr::eq(*a, *b));
+        assert_eq!(copied.count(), 16);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
+        fn a_set_with_replacements_equals_a_new_set(rounds in vec(vec((0..LEN / 17, 0..8usize), 1..5), 1..12)) {
+            let mut model = Vec::from_iter((0..LEN).map(|number| entry(number, 2)));
+            let mut set = ResourceSet::new(model.clone()).unwrap();
+            for round in rounds {
+                let mut edit = set.edit();
+                for (step, len) in round {
+                    model[17 * step] = entry(17 * step, len);
+                    edit.upsert(model[17 * step].clone());
+                }
+                set = edit.finish();
+                let expected = ResourceSet::new(model.clone()).unwrap();
+                prop_assert!(set.pending().eq(expected.pending()));
+                prop_assert!(model.iter().all(|r| set.held(r.name()).unwrap().is_same_value(r)));
+                let [all, expected] = [&set, &expected].map(Selection::wildcard);
+                for form in [EntryForm::Sotw, EntryForm::Delta] {
+                    prop_assert_eq!(all.encoded_len(form), expected.encoded_len(form));
+                    prop_assert_eq!(all.parts(form).concat(), expected.parts(form).concat());
+                }
+            }
+        }
     }
 }

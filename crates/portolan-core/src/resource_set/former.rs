@@ -8,7 +8,7 @@ const MEMO_SLOTS: usize = 4;
 
 /// The last few mixed sets that were requested, newest first.
 #[derive(Debug, Default)]
-pub(super) struct Mixtures([Option<Mixture>; MEMO_SLOTS]);
+pub(super) struct Mixtures(Vec<Mixture>);
 
 #[derive(Debug)]
 struct Mixture {
@@ -19,23 +19,21 @@ struct Mixture {
 
 impl Mixtures {
     fn get(&mut self, former: ValueId, names: &[Name]) -> Option<ResourceSet> {
-        let is_asked = |slot: &Option<Mixture>| {
-            let mixture = slot.as_ref();
-            mixture.is_some_and(|m| m.former == former && *m.names == *names)
-        };
+        let is_asked = |mixture: &Mixture| mixture.former == former && *mixture.names == *names;
         let at = self.0.iter().position(is_asked)?;
         self.0[..=at].rotate_right(1);
-        self.0[0].as_ref().map(|mixture| mixture.mixed.clone())
+        Some(self.0[0].mixed.clone())
     }
 
     fn put(&mut self, former: ValueId, names: &[Name], mixed: ResourceSet) {
         let names = names.into();
-        self.0.rotate_right(1);
-        self.0[0] = Some(Mixture {
+        let newest = Mixture {
             former,
             names,
             mixed,
-        });
+        };
+        self.0.truncate(MEMO_SLOTS - 1);
+        self.0.insert(0, newest);
     }
 }
 
@@ -79,7 +77,7 @@ impl ResourceSet {
             return Some(self.clone());
         }
         let mixtures = self.mixtures();
-        let mut mixtures = mixtures.0.iter().flatten();
+        let mut mixtures = mixtures.0.iter();
         let found = mixtures.find(|mixture| *mixture.mixed.version() == version);
         found.map(|mixture| mixture.mixed.clone())
     }

@@ -5,7 +5,10 @@ mod chunk;
 mod diff;
 mod edit;
 mod former;
+mod joined;
+mod name_index;
 mod new_references;
+mod pages;
 mod readers;
 mod scratch;
 mod selection;
@@ -14,7 +17,7 @@ mod tests;
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
 use self::aliases::Aliases;
 use self::chunk::Chunk;
@@ -23,6 +26,8 @@ pub use self::diff::Diff;
 use self::diff::Memo;
 pub use self::edit::ResourceSetEdit;
 use self::former::Mixtures;
+use self::joined::Joined;
+use self::name_index::NameIndex;
 pub use self::new_references::NewReference;
 use self::readers::Readers;
 pub use self::selection::{Selection, coalesce};
@@ -81,8 +86,10 @@ struct Inner {
     aliases: Option<Aliases>,
     version: Version,
     readers: Readers,
+    joined: Joined,
     memo: Mutex<Memo>,
     mixtures: Mutex<Mixtures>,
+    name_index: OnceLock<Arc<NameIndex>>,
 }
 
 /// Aggregated properties of all entries.
@@ -141,10 +148,12 @@ impl ResourceSet {
             chunks: chunks.into_boxed_slice(),
             totals,
             aliases,
-            version: Version::from(format!("{sum:032x}-{len}")),
+            version: Version::of_set(sum, len),
             readers,
+            joined: Joined::default(),
             memo: Mutex::default(),
             mixtures: Mutex::default(),
+            name_index: OnceLock::new(),
         }))
     }
 
@@ -249,7 +258,7 @@ impl ResourceSet {
             false => &[],
         };
         let waiting = chunks.iter().filter(|chunk| chunk.has_pending());
-        let all = waiting.flat_map(|chunk| chunk.resources());
+        let all = waiting.flat_map(|chunk| chunk.resources().iter());
         all.filter(|r| r.is_pending()).map(Resource::name)
     }
 
@@ -285,7 +294,7 @@ impl ResourceSet {
     /// The resources with this name or a greater one.
     fn from<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Resource> {
         let chunks = &self.chunks()[self.place_of(name).unwrap_or(0)..];
-        let resources = chunks.iter().flat_map(|chunk| chunk.resources());
+        let resources = chunks.iter().flat_map(|chunk| chunk.resources().iter());
         let resources = resources.filter(|r| !r.is_pending());
         resources.skip_while(move |r| r.name().as_str() < name)
     }
@@ -344,7 +353,7 @@ impl ResourceSet {
 
     /// All entries, sorted by name.
     fn all(&self) -> impl Iterator<Item = &Resource> + Clone {
-        self.0.chunks.iter().flat_map(|c| c.resources())
+        self.0.chunks.iter().flat_map(|c| c.resources().iter())
     }
 
     fn chunks(&self) -> &[Arc<Chunk>] {

@@ -3,13 +3,16 @@
 //! Such a buffer only exists until the response is written. The last used one is still in the processor's cache, whereas the
 //! allocator would give its memory to small values and map new pages for the next response.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::cell::RefCell;
 
-/// The limits for the unused buffers of the process: their number, and the size of each in bytes.
-const MAX_BUFFERS: usize = 32;
+/// The limits for the unused buffers of a thread: their number, and the size of each in bytes.
+const MAX_BUFFERS: usize = 16;
 const MAX_SIZE: usize = 128 * 1024;
 
-static UNUSED: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
+thread_local! {
+    /// Oldest first. A buffer of another thread would be in the cache of another core.
+    static UNUSED: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
+}
 
 /// A buffer that is stored for reuse when it is dropped.
 pub(super) struct Scratch(pub(super) Vec<u8>);
@@ -17,12 +20,8 @@ pub(super) struct Scratch(pub(super) Vec<u8>);
 impl Scratch {
     /// An empty buffer for at least `len` bytes, and at most twice as many.
     pub(super) fn new(len: usize) -> Self {
-        let mut unused = unused();
-        let at = unused
-            .iter()
-            .rposition(|buffer| (len..=2 * len).contains(&buffer.capacity()));
-        let reused = at.map(|at| unused.remove(at));
-        drop(unused);
+        let fits = |buffer: &Vec<u8>| (len..=2 * len).contains(&buffer.capacity());
+        let reused = with_unused(|unused| Some(unused.remove(unused.iter().rposition(fits)?)));
         Self(reused.unwrap_or_else(|| Vec::with_capacity(len)))
     }
 }
@@ -39,17 +38,18 @@ impl Drop for Scratch {
             return;
         }
         self.0.clear();
-        let mut unused = unused();
-        unused.push(std::mem::take(&mut self.0));
-        if unused.len() > MAX_BUFFERS {
-            // The oldest one is freed without the lock.
-            self.0 = unused.remove(0);
-        }
+        with_unused(|unused| {
+            unused.push(std::mem::take(&mut self.0));
+            (unused.len() > MAX_BUFFERS).then(|| unused.remove(0))
+        });
     }
 }
 
-fn unused() -> MutexGuard<'static, Vec<Vec<u8>>> {
-    UNUSED.lock().unwrap_or_else(PoisonError::into_inner)
+/// Returns the buffer that `take` removes. A thread that is ending has none.
+fn with_unused(take: impl FnOnce(&mut Vec<Vec<u8>>) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
+    UNUSED
+        .try_with(|unused| take(&mut unused.borrow_mut()))
+        .ok()?
 }
 
 #[cfg(test)]
@@ -57,25 +57,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unused_buffers_are_empty_and_limited() {
-        let filled = |len| {
-            let mut scratch = Scratch::new(len);
-            scratch.0.push(1);
-            scratch
-        };
-        drop(Vec::from_iter(
-            [MAX_SIZE, MAX_SIZE + 1]
-                .repeat(2 * MAX_BUFFERS)
-                .into_iter()
-                .map(filled),
-        ));
-        assert!(Scratch::new(10).0.capacity() <= 20);
-        let unused = unused();
-        assert!((1..=MAX_BUFFERS).contains(&unused.len()));
-        assert!(
-            unused
-                .iter()
-                .all(|buffer| buffer.is_empty() && buffer.capacity() <= MAX_SIZE)
+    fn a_buffer_is_reused_for_a_similar_length() {
+        Scratch::new(1_000).0.push(1);
+        let buffers = [499, 1_001, 500, 500].map(Scratch::new);
+        assert!(buffers.iter().all(|buffer| buffer.0.is_empty()));
+        assert_eq!(
+            buffers.map(|buffer| buffer.0.capacity()),
+            [499, 1_001, 1_000, 500]
         );
+    }
+
+    #[test]
+    fn unused_buffers_are_limited() {
+        let lens = [MAX_SIZE, MAX_SIZE + 1].repeat(2 * MAX_BUFFERS);
+        drop(Vec::from_iter(lens.into_iter().map(Scratch::new)));
+        let unused = UNUSED.take();
+        assert!(unused.iter().map(Vec::capacity).eq([MAX_SIZE; MAX_BUFFERS]));
     }
 }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::chunk::Chunk;
+use super::joined::MAX_JOINED;
+use super::readers::Sharing;
 use super::{Diff, ResourceSet};
-use crate::{EntryForm, Resource};
+use crate::{EntryForm, References, Resource};
 
 /// Minimum size of a separate piece. For smaller pieces, HTTP/2 frames cost more than copying.
 const MIN_PART: usize = 16 * 1024;
@@ -51,12 +53,26 @@ impl Selection {
 
     /// The resources, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = &Resource> {
+        self.iter_in(|_| true)
+    }
+
+    /// Like [`iter`](Self::iter), but can skip resources that have no references and are not [empty](crate::Facts::is_empty).
+    /// For most endpoints, all streams after the first one skip whole chunks without reading them.
+    pub fn iter_referring_or_empty<'a>(
+        &'a self,
+        references: &'a dyn References,
+    ) -> impl Iterator<Item = &'a Resource> {
+        self.iter_in(|chunk| chunk.has_references_or_empty(references))
+    }
+
+    fn iter_in(&self, is_read: impl Fn(&Chunk) -> bool) -> impl Iterator<Item = &Resource> {
         let listed = match &self.0 {
             Picked::Chunks(..) => &[][..],
             Picked::Diff(diff) => diff.upserts(),
             Picked::Some(resources) => &resources[..],
         };
-        let covered = self.chunks().iter().flat_map(|c| c.resources());
+        let chunks = self.chunks().iter().filter(move |chunk| is_read(chunk));
+        let covered = chunks.flat_map(|chunk| chunk.resources().iter());
         covered.filter(|r| !r.on_demand()).chain(listed)
     }
 
@@ -134,16 +150,27 @@ impl Selection {
                 if !range.is_empty() {
                     set.0.readers.add();
                 }
-                let (sharing, mut parts) =
-                    (set.0.readers.sharing(), Vec::with_capacity(range.len()));
-                for chunk in self.chunks().iter().filter(|c| c.lens().get(form) > 0) {
-                    parts.push(chunk.encoded(form, sharing));
+                let parts = || self.encoded_chunks(form, set.0.readers.sharing());
+                let is_joined = set.0.readers.are_many()
+                    && range.len() > 1
+                    && range.len() == set.chunks().len()
+                    && self.encoded_len(form) <= MAX_JOINED;
+                match is_joined {
+                    true => set.0.joined.pieces(form, parts),
+                    false => parts(),
                 }
-                parts
             }
             Picked::Diff(diff) => diff.parts(form).to_vec(),
             Picked::Some(resources) => coalesce(resources.iter().map(|r| r.entry(form))),
         }
+    }
+
+    fn encoded_chunks(&self, form: EntryForm, sharing: Sharing) -> Vec<Bytes> {
+        let mut parts = Vec::with_capacity(self.chunks().len());
+        for chunk in self.chunks().iter().filter(|c| c.lens().get(form) > 0) {
+            parts.push(chunk.encoded(form, sharing));
+        }
+        parts
     }
 
     /// Total length of [`parts`](Self::parts) in bytes.
@@ -253,4 +280,44 @@ fn joined(run: &mut Vec<Bytes>) -> Option<Bytes> {
     let joined = run.concat();
     run.clear();
     Some(joined.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::well_known::ENDPOINT;
+    use crate::{Facts, ReadyWhen, Reference, TypeUrl};
+
+    /// The body `r` has a reference, and the body `e` is empty.
+    #[derive(Debug)]
+    struct ByBody;
+
+    impl References for ByBody {
+        fn facts(&self, url: &TypeUrl, body: &Bytes) -> Facts {
+            let reference = (*body == "r").then(|| Reference::new(url, "other", "field"));
+            Facts::new(Vec::from_iter(reference), ReadyWhen::Acked).with_empty(*body == "e")
+        }
+    }
+
+    #[test]
+    fn only_chunks_without_references_and_empty_resources_are_skipped() {
+        let resource = |number: usize, body: &'static str| {
+            let builder = Resource::builder(ENDPOINT, format!("{number:03}"), body);
+            builder.build().unwrap()
+        };
+        let read = |selection: Selection| {
+            let resources = selection.iter_referring_or_empty(&ByBody);
+            Vec::from_iter(resources.map(|resource| resource.name().to_string()))
+        };
+        let plain = ResourceSet::new((0..270).map(|number| resource(number, "x"))).unwrap();
+        assert!(read(Selection::wildcard(&plain)).is_empty());
+        for body in ["r", "e"] {
+            let mut edit = plain.edit();
+            edit.upsert(resource(100, body));
+            let set = edit.finish();
+            let second_chunk = Vec::from_iter((90..180).map(|number| format!("{number:03}")));
+            assert_eq!(read(Selection::wildcard(&set)), second_chunk);
+            assert_eq!(read(Selection::upserts(&set.diff_from(&plain))), ["100"]);
+        }
+    }
 }

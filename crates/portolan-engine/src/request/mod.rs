@@ -99,7 +99,7 @@ impl Client {
         if change.wildcard_changed || !added.is_empty() || !removed.is_empty() {
             self.events.push_back(Event::SubscriptionChanged {
                 type_url: type_url.clone(),
-                added,
+                added: added.into_shared(),
                 removed,
                 wildcard: subscription.is_wildcard(),
             });

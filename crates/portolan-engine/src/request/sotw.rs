@@ -96,7 +96,7 @@ impl TypeState {
         }
         let removed = change.removed.iter();
         removed.for_each(|name| self.replies.remove(name));
-        for name in &change.added {
+        for name in change.added.iter() {
             self.replies.add(name.clone(), ReplyReason::Subscribed);
         }
     }

@@ -88,7 +88,7 @@ impl Client {
     fn note_introduced(&mut self, fresh: &Selection, nonce: Nonce) {
         let references = self.stream.config.references();
         let references = fresh
-            .iter()
+            .iter_referring_or_empty(references)
             .flat_map(|resource| resource.facts(references).references());
         let types = &self.types;
         let is_new = |reference: &&Reference| {

@@ -4,14 +4,12 @@
 //! reconnects with a wildcard, that version must not prove that it has all resources. So a response to a wildcard has a marked
 //! version. The caller's labels are sent unmarked, and never prove anything.
 
-use alloc::format;
-
 use portolan_core::{ResourceSet, Snapshot, Version};
 
 use crate::Variant;
 use crate::client::TypeState;
 
-const MARK: char = '*';
+const MARK: &str = "*";
 
 /// The version of a response with resources of this snapshot: the caller's label, or else the version of the content.
 pub(crate) fn of(state: &TypeState, snapshot: &Snapshot) -> Version {
@@ -20,7 +18,7 @@ pub(crate) fn of(state: &TypeState, snapshot: &Snapshot) -> Version {
     let is_marked = subscription.variant() == Variant::Sotw && subscription.is_pure_wildcard();
     match snapshot.set(state.url()) {
         Some(set) if is_marked && shown == *set.version() => {
-            Version::from(format!("{}{MARK}", set.version()))
+            Version::from([set.version().as_str(), MARK].concat())
         }
         _ => shown,
     }

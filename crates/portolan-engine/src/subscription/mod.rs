@@ -214,6 +214,27 @@ mod tests {
     }
 
     #[test]
+    fn only_the_plain_names_of_a_whole_set_start_without_a_copy() {
+        let url = "xdstp://a/envoy.config.cluster.v3.Cluster/x";
+        let names = |last: &str| (0..100).map(|i| format!("{i}")).chain([last.into()]);
+        for (published, requested, starts) in [
+            ("x", "x", true),
+            ("x", "y", false),
+            ("x", "0", false),
+            ("*", "*", false),
+            (url, url, false),
+        ] {
+            let cluster = |name| Resource::builder(CLUSTER, name, &b"x"[..]).build().unwrap();
+            let set = ResourceSet::new(names(published).map(cluster)).unwrap();
+            let names: Vec<_> = names(requested).map(Bytes::from).collect();
+            let mut subscription = Subscription::new(Variant::Delta);
+            let update = subscription.start_with_all(&names, &set);
+            assert_eq!(update.is_some(), starts, "{requested}");
+            assert_eq!(subscription.len(), if starts { names.len() } else { 0 });
+        }
+    }
+
+    #[test]
     fn unsubscribing_forgets_the_spelling_of_a_name() {
         let mut subscription = Subscription::new(Variant::Delta);
         let written = "xdstp://a/envoy.config.cluster.v3.Cluster/x?b=2&a=1";

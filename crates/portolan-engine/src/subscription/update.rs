@@ -1,10 +1,12 @@
 //! Reads the names of requests.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Deref;
 use core::str;
 
 use bytes::Bytes;
-use portolan_core::{Name, Resource, ResourceSet};
+use portolan_core::{Name, ResourceSet};
 
 use super::fingerprint::Fingerprint;
 use super::name_set::{FEW, NameSet};
@@ -18,7 +20,7 @@ const WILDCARD: &str = "*";
 #[derive(Debug, Default)]
 pub(crate) struct SubscriptionUpdate {
     /// Names that were not subscribed before.
-    pub(crate) added: Vec<Name>,
+    pub(crate) added: AddedNames,
     /// Names that are no longer subscribed.
     pub(crate) removed: Vec<Name>,
     /// Names that a delta request subscribed to, new or not (C-154). Can be empty for the first request.
@@ -29,6 +31,28 @@ pub(crate) struct SubscriptionUpdate {
     pub(crate) wildcard_changed: bool,
     /// Whether the legacy wildcard ended because the client subscribed to a name.
     pub(crate) legacy_dropped: bool,
+}
+
+/// Sorted names. Streams that start with all names of a set share the list, and an ACK needs none.
+#[derive(Debug, Default)]
+pub(crate) struct AddedNames(Option<Arc<[Name]>>);
+
+impl AddedNames {
+    fn new(names: Vec<Name>) -> Self {
+        Self((!names.is_empty()).then(|| names.into()))
+    }
+
+    pub(crate) fn into_shared(self) -> Arc<[Name]> {
+        self.0.unwrap_or_default()
+    }
+}
+
+impl Deref for AddedNames {
+    type Target = [Name];
+
+    fn deref(&self) -> &[Name] {
+        self.0.as_deref().unwrap_or_default()
+    }
 }
 
 /// A field with a name that is not UTF-8.
@@ -55,19 +79,10 @@ impl Subscription {
         names: &[Bytes],
         set: &ResourceSet,
     ) -> Option<SubscriptionUpdate> {
-        if names.len() <= FEW || names.len() != set.entries_len() {
+        if names.len() <= FEW || set.entry(WILDCARD).is_some() {
             return None;
         }
-        let mut sorted: Vec<&[u8]> = names.iter().map(AsRef::as_ref).collect();
-        sort_names(&mut sorted, |name| name);
-        let mut added = Vec::with_capacity(names.len());
-        for (name, requested) in set.entries().map(Resource::name).zip(sorted) {
-            // A URL can be a glob, and has spellings.
-            if name.as_bytes() != requested || name.is_url() || name.as_str() == WILDCARD {
-                return None;
-            }
-            added.push(name.clone());
-        }
+        let added = AddedNames(Some(set.names_if_exactly(names)?));
         self.names = NameSet::all_of(set, names.iter().map(Bytes::len).sum());
         if self.variant == Variant::Sotw {
             (self.ever_named, self.fingerprint) = (true, Some(Fingerprint::of(names)));
@@ -105,7 +120,8 @@ impl Subscription {
             Err(_) => Wildcard::No,
         });
         change.wildcard_requested = change.wildcard_changed && self.is_wildcard();
-        (change.added, change.removed) = self.names.replace(&texts);
+        let (added, removed) = self.names.replace(&texts);
+        (change.added, change.removed) = (AddedNames::new(added), removed);
         self.fingerprint = Some(fingerprint);
         Ok(change)
     }
@@ -135,8 +151,8 @@ impl Subscription {
         });
         change.wildcard_requested = requested.star && !unsubscribed.star;
         change.legacy_dropped = false;
-        change.added = self.names.insert_all(&requested.names);
-        self.globs += change.added.iter().filter(|name| name.is_glob()).count();
+        let mut added = self.names.insert_all(&requested.names);
+        self.globs += added.iter().filter(|name| name.is_glob()).count();
         change.requested = requested.names;
         for (name, text) in written {
             self.spellings.note(&name, text);
@@ -149,11 +165,12 @@ impl Subscription {
             }
             self.globs -= usize::from(name.is_glob());
             self.spellings.forget(name);
-            if change.added.binary_search(name).is_err() {
+            if added.binary_search(name).is_err() {
                 change.removed.push(name.clone());
             }
         }
-        change.added.retain(|name| !is_unsubscribed(name));
+        added.retain(|name| !is_unsubscribed(name));
+        change.added = AddedNames::new(added);
         change.requested.retain(|name| !is_unsubscribed(name));
         Ok(change)
     }

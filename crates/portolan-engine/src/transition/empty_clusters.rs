@@ -19,7 +19,7 @@ pub(super) fn emptied(
 ) -> Option<Event> {
     let mut names = BTreeSet::new();
     for empty in assignments
-        .iter()
+        .iter_referring_or_empty(references)
         .filter(|r| r.facts(references).is_empty())
     {
         let users = snapshot.referrers(references, empty.type_url(), empty.name());
