@@ -7,7 +7,7 @@ use crate::workspace::{Workspace, succeed};
 
 /// Runs a program of `benches/load`. Without Go or its modules, its table does not include go-control-plane.
 pub(crate) fn run(workspace: &Workspace, program: &str, arguments: &[&str]) -> Result<()> {
-    let package = ["--quiet", "--release", "-p", "portolan-load"];
+    let package = ["--quiet", "--profile=lto", "-p", "portolan-load"];
     // The program starts other ones of the package.
     succeed(workspace.cargo(["build"]).args(package))?;
     let mut cargo = workspace.cargo(["run"]);

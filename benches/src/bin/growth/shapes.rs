@@ -1,5 +1,6 @@
 //! The kinds of streams, and the measured steps for each.
 
+use bytes::Bytes;
 use portolan_benches::{Client, Collection, Linear, Mux, Stream, Wants};
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT};
@@ -151,6 +152,32 @@ pub(crate) fn union(mux: &mut Mux) {
 pub(crate) fn connections(collection: &Collection) {
     let shapes = SHAPES.iter().filter(|shape| shape.wants != Wants::Glob);
     shapes.for_each(|shape| shape.connect(collection));
+    for (name, variant) in [("delta", Variant::Delta), ("SotW", Variant::Sotw)] {
+        // The first clients encode the resources for all others.
+        for _ in 0..2 {
+            envoy(collection, variant)();
+        }
+        let what = format!("{name}, like Envoy: connect");
+        count(&what, Growth::Connection, envoy(collection, variant));
+    }
+}
+
+/// The start of an Envoy. It requests the endpoints of all clusters before it ACKs the clusters.
+fn envoy(collection: &Collection, variant: Variant) -> impl FnOnce() -> Stream {
+    let mut client = Client::new(variant);
+    let clusters = client.also(&CLUSTER, Wants::Wildcard.names(collection));
+    let endpoints = client.also(&ENDPOINT, shuffled(collection.names()));
+    move || {
+        let mut stream = Stream::open(collection, variant);
+        stream.ask(clusters);
+        assert_eq!(stream.ask(endpoints).resources.len(), collection.size());
+        stream
+    }
+}
+
+fn shuffled(names: &[Bytes]) -> Vec<Bytes> {
+    let name = |i: usize| names[i * 7919 % names.len()].clone();
+    (0..names.len()).map(name).collect()
 }
 
 impl Shape {
@@ -227,9 +254,7 @@ impl Shape {
     }
 
     fn first_request(&self, collection: &Collection) -> Request {
-        let names = self.wants.names(collection);
-        let shuffled = (0..names.len()).map(|i| names[i * 7919 % names.len()].clone());
-        Client::new(self.variant).also(&self.url, shuffled.collect())
+        Client::new(self.variant).also(&self.url, shuffled(&self.wants.names(collection)))
     }
 
     fn open(
