@@ -1,6 +1,7 @@
 """Tests of the fleet page in a real browser. `cargo xtask page` runs them."""
 
 import os
+import re
 import unittest
 
 from fleet import Fleet
@@ -85,6 +86,13 @@ class PageTest(unittest.TestCase):
         self.fleet.publish("edge", "slow")
         self.fleet.connect("edge-1")
         self.open()
+        self.expect_headline("0 of 1 on the latest; 1 updating")
+        # Each response resets the page's clock to the server's time. The first long poll follows the last response.
+        long_poll = re.compile(r"/api/v1/fleet\?wait=")
+        self.page.route(long_poll, lambda route: None)
+        self.page.goto("about:blank")
+        with self.page.expect_request(long_poll):
+            self.open()
         self.expect_headline("0 of 1 on the latest; 1 updating")
         self.page.clock.fast_forward(31_000)
         self.expect_headline("0 of 1 on the latest; 1 behind for more than 30 s")
