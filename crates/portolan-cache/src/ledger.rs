@@ -13,6 +13,8 @@ pub(crate) struct Ledger {
     publication: Option<Arc<Publication>>,
     last: Generation,
     history: History,
+    /// Number of ledgers before this one.
+    revision: u64,
 }
 
 impl Ledger {
@@ -36,6 +38,15 @@ impl Ledger {
             publication: None,
             last: self.last,
             history: self.history.cleared(),
+            revision: self.revision + 1,
+        }
+    }
+
+    /// Returns the next ledger, with the same data. Writers that copied this one then have to prepare theirs again.
+    pub(crate) fn confirmed(&self) -> Self {
+        Self {
+            revision: self.revision + 1,
+            ..self.clone()
         }
     }
 
@@ -63,7 +74,7 @@ impl Ledger {
                 let unchanged = Published::Unchanged(held.generation());
                 let next = (!same_labels(held.snapshot(), &snapshot)).then(|| Self {
                     publication: Some(Arc::new(held.redecorated(snapshot))),
-                    ..self.clone()
+                    ..self.confirmed()
                 });
                 return (next, unchanged);
             }
@@ -80,19 +91,15 @@ impl Ledger {
             last: publication.generation(),
             publication: Some(Arc::new(publication)),
             history,
+            revision: self.revision + 1,
         };
         let changed = Published::Changed(next.last);
         (Some(next), changed)
     }
 
-    /// Whether both have the same publication, with no change in between.
+    /// Whether two ledgers of one group are the same, with no write in between.
     pub(crate) fn is(&self, other: &Self) -> bool {
-        let same_publication = match (self.publication(), other.publication()) {
-            (Some(mine), Some(theirs)) => Arc::ptr_eq(mine, theirs),
-            (None, None) => true,
-            _ => false,
-        };
-        same_publication && self.last() == other.last()
+        self.revision == other.revision
     }
 }
 
@@ -122,7 +129,7 @@ mod tests {
     fn a_publication_that_was_cleared_meanwhile_counts_as_a_change() {
         let seen = Ledger::default();
         let (given, _) = seen.enter(Snapshot::empty());
-        let cleared = Ledger::starting_after(given.unwrap().last());
+        let cleared = given.unwrap().cleared();
         assert!(cleared.publication().is_none());
         assert!(!cleared.is(&seen), "a generation would be used twice");
         assert!(cleared.is(&cleared.clone()));

@@ -87,17 +87,17 @@ impl<K: GroupKey> Names<K> {
         }
     }
 
-    /// Adds a subscription to a name. Returns the published names that change.
+    /// Adds a subscription to a name. Returns the names to publish before the subscriber loads the snapshot.
     pub(super) fn subscribe(&mut self, requested: RequestedName<K>, in_base: bool) -> Vec<Key> {
         let key = (requested.type_url.clone(), requested.name.clone());
         let group = self.groups.entry(requested.group.clone()).or_default();
         if let Some(entry) = group.entries.get_mut(&key) {
             entry.subscribers += 1;
-            let (ticket, was_idle) = (entry.ticket, entry.subscribers == 1);
-            if was_idle {
-                self.idle.remove(ticket);
+            if entry.subscribers == 1 {
+                self.idle.remove(entry.ticket);
             }
-            return Vec::new();
+            // The thread that changed the entry may not have published it yet.
+            return Vec::from_iter(entry.shown.is_some().then_some(key));
         }
         self.given += 1;
         let ticket = Ticket(self.given);
@@ -177,6 +177,13 @@ impl<K: GroupKey> Names<K> {
         let mut all = requested_names.iter().filter_map(shown);
         // The same resource may have been requested by name and by alias.
         all.clone().find(|r| r.is_resource()).or_else(|| all.next())
+    }
+
+    /// The name of the resource that a requested name is an alias of.
+    pub(super) fn aliased(&self, group: &K, url: &TypeUrl, name: &Name) -> Option<&Name> {
+        let entries = &self.groups.get(group)?.entries;
+        let shown = entries.get(&(url.clone(), name.clone()))?.shown.as_ref()?;
+        Some(shown.name()).filter(|shown| *shown != name)
     }
 
     /// All entries that are published for a group in addition to its base.

@@ -110,11 +110,14 @@ impl<K: GroupKey> Group<K> {
             publications,
             ..
         } = &mut *state;
-        let oldest = ledger.publication().and_then(|next| publications.add(next));
+        let dropped = match ledger.publication() {
+            Some(next) => (publications.add(next), None),
+            None => (None, Some(publications.cleared())),
+        };
         let enqueue = !state.queued && state.has_outdated();
         state.queued |= enqueue;
         drop(state);
-        drop((old, oldest));
+        drop((old, dropped));
         Some(enqueue)
     }
 

@@ -59,7 +59,8 @@ impl<K: GroupKey> Store<K> {
                 self.forget(&group);
                 continue;
             };
-            if let Some(published) = self.enter(&group, &seen, snapshot.clone()) {
+            let (next, published) = seen.enter(snapshot.clone());
+            if next.is_none_or(|next| self.replace(&group, &seen, next)) {
                 return published;
             }
         }
@@ -84,6 +85,28 @@ impl<K: GroupKey> Store<K> {
             let published = self.enter(&group, &seen, builder.build());
             if published.is_some() {
                 return Ok(published);
+            }
+        }
+    }
+
+    pub(super) fn derive(
+        &self,
+        key: &K,
+        mut derive: impl FnMut(Option<&Snapshot>) -> Option<Snapshot>,
+    ) -> Option<Published> {
+        loop {
+            let group = self.groups.get_or_create(key);
+            let Some(seen) = group.ledger() else {
+                self.forget(&group);
+                continue;
+            };
+            if let Some(snapshot) = derive(seen.publication().map(|held| held.snapshot())) {
+                if let Some(published) = self.enter(&group, &seen, snapshot) {
+                    return Some(published);
+                }
+            } else if self.replace(&group, &seen, seen.cleared()) {
+                self.free_if_vacant(&group);
+                return None;
             }
         }
     }
@@ -139,15 +162,23 @@ impl<K: GroupKey> Store<K> {
         self.announcer.announce(budget)
     }
 
-    /// Publishes a snapshot, or returns `None` if the ledger is no longer `seen`.
+    /// Publishes the result of a closure, or returns `None` if the ledger is no longer `seen`.
+    ///
+    /// An unchanged snapshot also replaces the ledger. A concurrent closure may have read older data of the caller, and its
+    /// result would otherwise remain published.
     fn enter(&self, group: &Arc<Group<K>>, seen: &Ledger, snapshot: Snapshot) -> Option<Published> {
         let (next, published) = seen.enter(snapshot);
-        if let Some(next) = next
-            && group.replace(seen, next)?
-        {
+        let next = next.unwrap_or_else(|| seen.confirmed());
+        self.replace(group, seen, next).then_some(published)
+    }
+
+    /// Replaces the ledger, or returns `false` if it is no longer `seen`.
+    fn replace(&self, group: &Arc<Group<K>>, seen: &Ledger, next: Ledger) -> bool {
+        let enqueue = group.replace(seen, next);
+        if enqueue == Some(true) {
             self.announcer.enqueue(Arc::clone(group));
         }
-        Some(published)
+        enqueue.is_some()
     }
 
     /// Sends pending notifications to the observers, and frees the group if it is no longer in use.

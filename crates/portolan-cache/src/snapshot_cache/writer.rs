@@ -1,7 +1,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::{GroupKey, Published, Snapshot, SnapshotBuilder, SnapshotWriter};
+use portolan_core::{Generation, GroupKey, Published, Snapshot, SnapshotBuilder, SnapshotWriter};
 
 use super::PastPublication;
 use super::store::Store;
@@ -31,8 +31,9 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
     /// Edits the snapshot of a group and publishes the result like [`set`](Self::set). Returns `None` if the group has
     /// no snapshot, because clients would delete all resources that the edit does not add.
     ///
-    /// No lock is held while `edit` runs. If another publication happens in the meantime, `edit` is called again with
-    /// the new snapshot. Its result must therefore not depend on earlier calls.
+    /// No lock is held while `edit` runs. If another publication or update happens in the meantime, `edit` is called
+    /// again with the current snapshot. Its result must therefore not depend on earlier calls. This includes updates that
+    /// change nothing, so `edit` can copy data that other threads change before their own updates.
     ///
     /// ```
     /// use portolan_cache::SnapshotCache;
@@ -61,6 +62,21 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
         edit: impl FnMut(&mut SnapshotBuilder) -> Result<(), E>,
     ) -> Result<Option<Published>, E> {
         self.store.update(group, edit)
+    }
+
+    /// Like [`update`](Self::update), but can also create and delete the snapshot of the group. Returns `None` if `derive`
+    /// deleted it.
+    pub(crate) fn derive(
+        &self,
+        group: &K,
+        derive: impl FnMut(Option<&Snapshot>) -> Option<Snapshot>,
+    ) -> Option<Published> {
+        self.store.derive(group, derive)
+    }
+
+    /// The generation of the group's snapshot.
+    pub(crate) fn generation(&self, group: &K) -> Option<Generation> {
+        Some(self.store.groups().get(group)?.publication()?.generation())
     }
 
     /// The last published snapshot of the group.

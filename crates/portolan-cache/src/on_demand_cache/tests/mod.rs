@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, VIRTUAL_HOST};
 use portolan_core::{
-    Lookup, Name, Node, NodeId, Peer, Resource, ResourceFailure, Snapshot, Source,
+    Lookup, Name, Node, NodeId, Peer, Published, Resource, ResourceFailure, Snapshot, Source,
     SubscriptionChange, TypeUrl, View,
 };
 
@@ -340,6 +340,15 @@ fn names_in_the_base_are_not_resolved() {
     assert_eq!(a.sees("od"), "?");
     drop(a);
     assert!(bed.writer.store_is_empty());
+}
+
+#[test]
+fn the_first_base_of_a_group_is_reported_as_a_change() {
+    let writer = bed(OnDemandLimits::default()).writer;
+    let set = || writer.set(&"x".to_owned(), Snapshot::empty());
+    let first = set();
+    assert!(matches!(first, Published::Changed(_)), "{first:?}");
+    assert_eq!(set(), Published::Unchanged(first.generation()));
 }
 
 #[test]

@@ -159,8 +159,12 @@ impl Task {
                 self.stream.unsubscribe(&[name]);
             }
         }
-        // From here on, the name is pending and must not be reported as missing.
         self.look();
+        for (name, seen) in NAMES.iter().zip(&self.seen) {
+            if self.requested.contains(name) && *name != "absent" {
+                assert_ne!(seen, "-", "{name} is missing instead of pending");
+            }
+        }
     }
 }
 

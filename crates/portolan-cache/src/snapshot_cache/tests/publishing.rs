@@ -1,3 +1,5 @@
+use std::cell::Cell;
+
 use std::time::Duration;
 
 use portolan_core::{NodeHash, Published, ResourceError, SnapshotWriter, StreamErrorKind};
@@ -201,6 +203,26 @@ fn an_update_is_repeated_if_another_publication_was_first() {
     assert_eq!(calls, 2);
     let held = writer.get(&key("a")).unwrap();
     assert_eq!((body(&held).as_str(), held.len()), ("2", 2));
+}
+
+#[test]
+fn an_update_that_changes_nothing_repeats_a_concurrent_one_with_older_data() {
+    let (writer, _) = cache();
+    let _ = writer.set(&key("a"), snapshot("1"));
+    let data = Cell::new("2");
+    let copy = |builder: &mut SnapshotBuilder| {
+        builder.upsert(Resource::builder(CLUSTER, "c", data.get().as_bytes()))?;
+        Ok::<_, ResourceError>(())
+    };
+    let overtaken = writer.update(&key("a"), |builder| {
+        copy(builder)?;
+        if data.replace("1") == "2" {
+            writer.update(&key("a"), copy)?;
+        }
+        Ok::<_, ResourceError>(())
+    });
+    assert_eq!(body(&writer.get(&key("a")).unwrap()), "1");
+    assert!(matches!(overtaken, Ok(Some(Published::Unchanged(_)))));
 }
 
 #[test]

@@ -1,12 +1,11 @@
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
-use std::fmt;
 use std::sync::{Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
+use std::{fmt, iter};
 
 use portolan_core::{
-    Generation, GroupKey, Lookup, Name, Published, Resource, Snapshot, SnapshotBuilder, TypeUrl,
+    GroupKey, Lookup, Name, Published, Resource, Snapshot, SnapshotBuilder, TypeUrl,
 };
 
 use super::limits::OnDemandLimits;
@@ -16,6 +15,9 @@ use super::resolutions::{Step, Ticket};
 use crate::SnapshotCacheWriter;
 use crate::contain::contain;
 use crate::lock::lock;
+
+#[cfg(test)]
+mod tests;
 
 /// Number of names that are processed before the lock is released for others. A client can subscribe to very many names at
 /// once.
@@ -27,7 +29,8 @@ const PUBLISHED_NAMES: usize = 256;
 /// The state that the handles of a cache share.
 ///
 /// The published snapshots are derived only from this state. Each change of the state is followed by publishing the
-/// affected names in their current state. If two changes happen at once, the update of the snapshot is repeated.
+/// affected names in their current state. If two threads publish at once, the slower one reads the state again, even if
+/// the faster one changed nothing. No thread waits for the publication of another one.
 pub(super) struct Store<K: GroupKey> {
     published: SnapshotCacheWriter<K>,
     types: BTreeSet<TypeUrl>,
@@ -42,10 +45,18 @@ struct State<K: GroupKey> {
     names: Names<K>,
     bases: BTreeMap<K, Snapshot>,
     views: BTreeMap<K, usize>,
+    /// The groups whose base is not published yet, with the number of its change. Every thread that publishes for such a
+    /// group includes the new base, because the entries of `names` do not fit the former one.
+    rebased: BTreeMap<K, u64>,
+    base_changes: u64,
 }
 
-/// The group has no base.
-struct NoBase;
+impl<K: GroupKey> State<K> {
+    fn mark_rebased(&mut self, group: &K) {
+        self.base_changes += 1;
+        self.rebased.insert(group.clone(), self.base_changes);
+    }
+}
 
 impl<K: GroupKey> Store<K> {
     pub(super) fn new(
@@ -62,6 +73,8 @@ impl<K: GroupKey> Store<K> {
                 names: Names::new(limits),
                 bases: BTreeMap::new(),
                 views: BTreeMap::new(),
+                rebased: BTreeMap::new(),
+                base_changes: 0,
             }),
             turnstile: Mutex::default(),
             resolver: Mutex::default(),
@@ -80,10 +93,8 @@ impl<K: GroupKey> Store<K> {
         let mut state = self.state();
         let views = state.views.entry(group.clone()).or_default();
         *views += 1;
-        let is_first = *views == 1;
-        drop(state);
-        if is_first && self.fallback.is_some() {
-            self.reconcile(group);
+        if *views == 1 {
+            self.reconcile_fallback(state, group);
         }
     }
 
@@ -96,14 +107,11 @@ impl<K: GroupKey> Store<K> {
         });
         if is_last {
             state.views.remove(group);
-        }
-        drop(state);
-        if is_last && self.fallback.is_some() {
-            self.reconcile(group);
+            self.reconcile_fallback(state, group);
         }
     }
 
-    /// Changes the subscription of a stream in the group.
+    /// Changes the subscription of a stream in the group. Afterwards, the snapshot lacks an added name only if it is missing.
     pub(super) fn subscription_changed(
         &self,
         group: &K,
@@ -119,12 +127,17 @@ impl<K: GroupKey> Store<K> {
                 changed.extend(state.names.unsubscribe(&of(name)));
             }
         }
+        let mut is_rebased = false;
         for names in added.chunks(LOCKED_NAMES) {
             let mut state = self.state();
+            is_rebased |= state.rebased.contains_key(group);
             for name in names {
                 let in_base = self.is_in_base(&state, group, url, name);
                 changed.extend(state.names.subscribe(of(name), in_base));
             }
+        }
+        if is_rebased {
+            self.reconcile(group, &[]);
         }
         for keys in changed.chunks(PUBLISHED_NAMES) {
             self.publish(group, keys);
@@ -137,17 +150,22 @@ impl<K: GroupKey> Store<K> {
     }
 
     pub(super) fn set_base(&self, group: &K, base: Snapshot) -> Published {
+        let before = self.published.generation(group);
         let former = self.replace_base(group, Some(base));
         drop(former);
         self.wake();
-        self.publish_whole(group)
+        // Another thread may publish the base first.
+        match self.reconcile(group, &[]).map(Published::generation) {
+            Some(after) if Some(after) != before => Published::Changed(after),
+            _ => Published::Unchanged(before.unwrap_or_default()),
+        }
     }
 
     pub(super) fn clear_base(&self, group: &K) {
         let former = self.replace_base(group, None);
         drop(former);
         self.wake();
-        self.reconcile(group);
+        self.reconcile(group, &[]);
     }
 
     pub(super) fn revise(&self, requested: &RequestedName<K>, resolution: Resolution) -> bool {
@@ -209,7 +227,8 @@ impl<K: GroupKey> Store<K> {
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         let state = self.state();
-        state.bases.is_empty() && state.views.is_empty() && state.names.is_empty()
+        let no_bases = state.bases.is_empty() && state.rebased.is_empty();
+        no_bases && state.views.is_empty() && state.names.is_empty()
     }
 
     /// A mutex is not fair: a thread with many names would lock it again before a waiting thread wakes. So the waiting
@@ -229,6 +248,7 @@ impl<K: GroupKey> Store<K> {
         state
             .names
             .rebase(group, |url, name| has(base.as_ref(), url, name));
+        state.mark_rebased(group);
         former
     }
 
@@ -236,56 +256,80 @@ impl<K: GroupKey> Store<K> {
         has(state.bases.get(group).or(self.fallback.as_ref()), url, name)
     }
 
-    /// Publishes the current entries for some names of a group, if the group has a publication.
+    /// Publishes or deletes the fallback, after the first stream of a group opened or the last one closed.
+    fn reconcile_fallback(&self, mut state: MutexGuard<'_, State<K>>, group: &K) {
+        if self.fallback.is_some() && !state.bases.contains_key(group) {
+            state.mark_rebased(group);
+            drop(state);
+            self.reconcile(group, &[]);
+        }
+    }
+
     fn publish(&self, group: &K, keys: &[(TypeUrl, Name)]) {
-        if keys.is_empty() {
-            return;
+        if !keys.is_empty() {
+            self.reconcile(group, keys);
         }
-        let edit = |builder: &mut SnapshotBuilder| {
-            for keys in keys.chunks(LOCKED_NAMES) {
+    }
+
+    /// Publishes the current base of a group, and the current entries for some names. Without a base, deletes the
+    /// publication and returns `None`.
+    fn reconcile(&self, group: &K, keys: &[(TypeUrl, Name)]) -> Option<Published> {
+        let mut base_change = None;
+        let published = self.published.derive(group, |held| {
+            let edited = held.and_then(|held| self.edited(group, held, keys));
+            let builder = edited.or_else(|| {
                 let state = self.state();
-                let base = state.bases.get(group).or(self.fallback.as_ref());
-                for (url, name) in keys {
-                    let of_base = base.map(|base| base.lookup(url, name));
-                    if matches!(of_base, Some(Lookup::Present(_) | Lookup::Error(_))) {
-                        continue;
-                    }
-                    builder.remove(url, name);
-                    if let Some(entry) = state.names.at(group, url, name) {
-                        put(builder, entry);
-                    }
-                }
+                base_change = state.rebased.get(group).copied();
+                self.merged(&state, group)
+            });
+            builder.map(SnapshotBuilder::build)
+        });
+        if let Some(base_change) = base_change {
+            let mut state = self.state();
+            if state.rebased.get(group) == Some(&base_change) {
+                state.rebased.remove(group);
             }
-            Ok::<(), Infallible>(())
-        };
-        let Ok(_) = self.published.update(group, edit);
+        }
+        published
     }
 
-    /// Publishes the base of a group with all resolved entries.
-    fn publish_whole(&self, group: &K) -> Published {
-        let edit = |builder: &mut SnapshotBuilder| {
-            *builder = self.merged(group).ok_or(NoBase)?;
-            Ok(())
-        };
-        for _ in 0..2 {
-            match self.published.update(group, edit) {
-                Ok(Some(published)) => return published,
-                Err(NoBase) => break,
-                // The second iteration adds changes that happened before the group had a publication.
-                Ok(None) => {
-                    let Some(first) = self.merged(group) else {
-                        break;
-                    };
-                    let _ = self.published.set(group, first.build());
+    /// The published snapshot with the current entries for some names, or `None` if its base is outdated.
+    fn edited(
+        &self,
+        group: &K,
+        held: &Snapshot,
+        keys: &[(TypeUrl, Name)],
+    ) -> Option<SnapshotBuilder> {
+        let mut builder = held.edit();
+        // The base is also checked if there are no names.
+        for keys in keys
+            .chunks(LOCKED_NAMES)
+            .chain(keys.is_empty().then_some(keys))
+        {
+            let state = self.state();
+            if state.rebased.contains_key(group) {
+                return None;
+            }
+            let base = self.target(&state, group)?;
+            for (url, name) in keys {
+                // The pending entry of an alias must not be removed before its resource is added.
+                let aliased = state.names.aliased(group, url, name);
+                for name in iter::once(name).chain(aliased) {
+                    if matches!(base.lookup(url, name), Lookup::Absent) {
+                        builder.remove(url, name);
+                        if let Some(entry) = state.names.at(group, url, name) {
+                            put(&mut builder, entry);
+                        }
+                    }
                 }
             }
         }
-        Published::Unchanged(Generation::default())
+        Some(builder)
     }
 
-    fn merged(&self, group: &K) -> Option<SnapshotBuilder> {
-        let state = self.state();
-        let base = self.target(&state, group)?;
+    /// The base of a group with all its entries.
+    fn merged(&self, state: &State<K>, group: &K) -> Option<SnapshotBuilder> {
+        let base = self.target(state, group)?;
         let mut builder = base.edit();
         for entry in state.names.all(group) {
             if matches!(base.lookup(entry.type_url(), entry.name()), Lookup::Absent) {
@@ -300,22 +344,6 @@ impl<K: GroupKey> Store<K> {
         match state.bases.get(group) {
             None if state.views.contains_key(group) => self.fallback.as_ref(),
             own => own,
-        }
-    }
-
-    /// Publishes the base of a group, or deletes its publication if there is none.
-    fn reconcile(&self, group: &K) {
-        loop {
-            let has_target = || self.target(&self.state(), group).is_some();
-            if has_target() {
-                let _ = self.publish_whole(group);
-                return;
-            }
-            self.published.clear(group);
-            // A stream that joined in the meantime may have seen the publication before it was deleted.
-            if !has_target() {
-                return;
-            }
         }
     }
 
