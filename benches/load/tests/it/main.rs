@@ -1,0 +1,4 @@
+//! Short runs of the load programs.
+
+mod compare;
+mod storm;

@@ -1,0 +1,34 @@
+//! The protocol in the simulation, with virtual time.
+
+mod aliases;
+mod deletion;
+mod endpoints_after_clusters;
+mod envoy_model;
+mod faults;
+mod first_requests;
+mod grpc;
+mod identifiers;
+mod invalid_resources;
+mod limits;
+mod model;
+mod nack_retry;
+mod nacks;
+mod nonces;
+mod on_demand;
+mod order;
+mod pacing;
+mod publication;
+mod reconnect;
+mod replay;
+mod seeded;
+mod settled;
+mod snapshot_cache;
+mod sotw_subscriptions;
+mod source;
+mod sources;
+mod splitting;
+mod transitions;
+mod ttl;
+mod unsubscribing;
+mod untrusted_versions;
+mod virtual_hosts;

@@ -1,0 +1,441 @@
+//! Safe transitions work in the same way after a reconnect, also if the server was restarted.
+
+use std::time::Duration;
+
+use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
+use portolan_testkit::{EnvoyMux, Pair, TestSource, fixture};
+
+use crate::transitions::harness::*;
+
+/// The responses on the newest stream.
+fn responses(pair: &Pair<CheckedEnvoy>) -> Vec<&str> {
+    let lines = pair.transcript().lines();
+    let from = lines.iter().rposition(|l| l.starts_with("-- stream"));
+    let lines = lines[from.unwrap_or(0)..].iter().map(String::as_str);
+    lines.filter(|line| line.starts_with('<')).collect()
+}
+
+#[test]
+fn b25_b26_b30_a_reconnected_client_gets_a_moved_route_after_its_endpoints() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        pair.disconnect();
+        let mut next = routed_to("b");
+        let late = next.remove(1);
+        publish(&source, next);
+        pair.connect();
+        pair.advance(secs(10));
+        assert_eq!(pair.client.envoy.routes()["r"], "to=a", "{kind:?}");
+        source.put([late]);
+        pair.drive();
+        assert_eq!(pair.client.envoy.routes()["r"], "to=b", "{kind:?}");
+        assert_eq!(clusters(&pair), ["a", "b"], "{kind:?}");
+        pair.advance(times().grace_period() + secs(1));
+        assert_eq!(clusters(&pair), ["b"], "{}", pair.transcript());
+        expect_no_faults(&pair);
+        assert_eq!(timeouts(&pair.take_events()), 0);
+    }
+}
+
+/// In delta, `initial_resource_versions` is enough: the server does not need the content of these resources.
+#[test]
+fn b26_b30_a_delta_client_of_a_restarted_server_gets_a_moved_route_after_its_endpoints() {
+    let (_, mut pair) = serving(EnvoyMux::Delta, routed_to("a"));
+    let restarted = TestSource::new();
+    let mut next = routed_to("b");
+    let late = next.remove(1);
+    publish(&restarted, next);
+    pair.connect_to(&restarted);
+    pair.advance(secs(10));
+    assert_eq!(pair.client.envoy.routes()["r"], "to=a");
+    assert_eq!(clusters(&pair), ["a"]);
+    restarted.put([late]);
+    pair.drive();
+    assert_eq!(pair.client.envoy.routes()["r"], "to=b");
+    pair.advance(times().grace_period() + secs(1));
+    assert_eq!(clusters(&pair), ["b"], "{}", pair.transcript());
+    expect_no_faults(&pair);
+    assert_eq!(timeouts(&pair.take_events()), 0);
+}
+
+/// After a restart, the server does not know which endpoints the removed cluster `b` uses. When it removes them, the endpoints
+/// of `a` are still in use.
+#[test]
+fn a_changed_cluster_keeps_its_endpoints_when_a_cluster_of_an_earlier_server_is_removed() {
+    let other = [fixture::cluster("b"), fixture::endpoints("b", "1")];
+    let first = routed_to("a").into_iter().chain(other);
+    let (_, mut pair) = serving(EnvoyMux::Delta, first);
+    let restarted = TestSource::new();
+    publish(&restarted, routed_to("c"));
+    pair.connect_to(&restarted);
+    pair.advance(Duration::from_millis(100));
+    // The new revision has no endpoints.
+    let mut next = routed_to("a");
+    next[0] = fixture::cluster("a").revision(2);
+    drop(next.remove(1));
+    publish(&restarted, next);
+    pair.advance(secs(10));
+    assert_eq!(clusters(&pair), ["a"], "{}", pair.transcript());
+    expect_no_faults(&pair);
+}
+
+/// Only a server that published a version knows its content. Others have no reason to delay a change.
+#[test]
+fn a_sotw_client_with_an_unknown_version_gets_changes_without_delay() {
+    for kind in [EnvoyMux::Legacy, EnvoyMux::Unified] {
+        let (_, mut pair) = serving(kind, routed_to("a"));
+        let restarted = TestSource::new();
+        publish(&restarted, routed_to("b"));
+        pair.connect_to(&restarted);
+        pair.drive();
+        assert_eq!(pair.client.envoy.routes()["r"], "to=b", "{kind:?}");
+        assert_eq!(clusters(&pair), ["b"], "{kind:?}");
+    }
+}
+
+/// Versions depend only on the content, so they are the same on each replica and after each restart.
+#[test]
+fn a_restarted_server_that_published_the_version_of_a_client_moves_its_route_safely() {
+    for kind in EnvoyMux::ALL {
+        let (_, mut pair) = serving(kind, routed_to("a"));
+        let restarted = TestSource::new();
+        publish(&restarted, routed_to("a"));
+        publish(&restarted, routed_to("b"));
+        pair.connect_to(&restarted);
+        pair.advance(secs(20));
+        assert_eq!(clusters(&pair), ["b"], "{kind:?}\n{}", pair.transcript());
+        expect_no_faults(&pair);
+    }
+}
+
+#[test]
+fn a_client_that_reconnects_to_unchanged_resources_gets_no_response_and_no_delays() {
+    let (source, mut pair) = serving(EnvoyMux::Delta, routed_to("a"));
+    pair.connect();
+    pair.advance(secs(2));
+    assert_eq!(responses(&pair), [""; 0], "{}", pair.transcript());
+    // A removal without other changes is not delayed.
+    source.put([fixture::static_cluster("spare")]);
+    pair.drive();
+    source.remove(&CLUSTER, ["spare"]);
+    pair.drive();
+    assert_eq!(clusters(&pair), ["a"]);
+}
+
+/// The client disconnects during a transition, so its resources are not those of any published snapshot.
+#[test]
+fn b30_a_transition_continues_after_a_reconnect() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        publish(&source, routed_to("b"));
+        pair.drive();
+        assert_eq!(clusters(&pair), ["a", "b"]);
+        publish(&source, routed_to("c"));
+        pair.connect();
+        pair.advance(Duration::from_millis(100));
+        assert_eq!(
+            clusters(&pair),
+            ["a", "b", "c"],
+            "{kind:?}\n{}",
+            pair.transcript()
+        );
+        assert_eq!(pair.client.envoy.routes()["r"], "to=c", "{kind:?}");
+        pair.advance(secs(20));
+        assert_eq!(clusters(&pair), ["c"], "{kind:?}");
+        expect_no_faults(&pair);
+    }
+}
+
+/// The second replica has the same publications, but no stream that built the client's set of clusters.
+#[test]
+fn a_transition_continues_on_another_replica() {
+    for kind in EnvoyMux::ALL {
+        let (_second, mut pair) = failing_over(kind, &["a", "b", "c", "d"]);
+        pair.advance(Duration::from_millis(100));
+        assert_eq!(clusters(&pair), ["a", "b", "c", "d"], "{kind:?}");
+        pair.advance(secs(20));
+        assert_eq!(clusters(&pair), ["d"], "{kind:?}");
+        expect_no_faults(&pair);
+    }
+}
+
+/// Envoy has the clusters `a`, `b` and `c`, routes to `c`, and fails over to a replica with these publications.
+fn failing_over(kind: EnvoyMux, published: &[&str]) -> (TestSource, Pair<CheckedEnvoy>) {
+    let (first, mut pair) = serving(kind, routed_to("a"));
+    for cluster in ["b", "c"] {
+        publish(&first, routed_to(cluster));
+        pair.drive();
+    }
+    let second = TestSource::new();
+    for cluster in published {
+        publish(&second, routed_to(cluster));
+    }
+    pair.connect_to(&second);
+    (second, pair)
+}
+
+#[test]
+fn a_transition_continues_on_a_replica_that_missed_publications() {
+    for kind in EnvoyMux::ALL {
+        let (_second, mut pair) = failing_over(kind, &["unused", "c", "d"]);
+        pair.advance(secs(1));
+        assert!(
+            clusters(&pair).ends_with(&["c".into(), "d".into()]),
+            "{kind:?}"
+        );
+        pair.advance(secs(20));
+        assert_eq!(clusters(&pair), ["d"], "{kind:?}");
+        expect_no_faults(&pair);
+    }
+}
+
+#[test]
+fn a_transition_continues_on_a_replica_that_publishes_half_a_second_later() {
+    for kind in EnvoyMux::ALL {
+        let (second, mut pair) = failing_over(kind, &["a", "b"]);
+        pair.advance(Duration::from_millis(500));
+        publish(&second, routed_to("c"));
+        pair.advance(secs(20));
+        assert_eq!(clusters(&pair), ["c"], "{kind:?}");
+        expect_no_faults(&pair);
+    }
+}
+
+/// If a cluster is warming, Envoy requests endpoints first after a reconnect, and clusters last.
+#[test]
+fn b28_routes_wait_after_a_reconnect_until_envoy_has_requested_clusters() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        let mut next = routed_to("b");
+        let late = next.remove(1);
+        publish(&source, next);
+        pair.drive();
+        assert_eq!(pair.client.envoy.warming_clusters(), ["b".into()]);
+        pair.disconnect();
+        source.put([late]);
+        pair.connect();
+        pair.advance(secs(20));
+        let first = responses(&pair)[0].to_owned();
+        assert!(
+            first.starts_with("< EDS"),
+            "{kind:?}\n{}",
+            pair.transcript()
+        );
+        assert_eq!(clusters(&pair), ["b"], "{kind:?}\n{}", pair.transcript());
+        expect_no_faults(&pair);
+    }
+}
+
+const LATENCY: Duration = Duration::from_millis(10);
+
+/// A scope that uses the route configuration `r1`, which routes to `a`.
+fn serving_scope(kind: EnvoyMux) -> (TestSource, Pair<CheckedEnvoy>) {
+    let setup = setup().with_latency(LATENCY);
+    let (source, mut pair) = serving_with(kind, setup, scope_to("r1", "a"));
+    pair.advance(secs(1));
+    (source, pair)
+}
+
+/// While a cluster warms, a reconnecting Envoy does not request clusters. Its scopes may lack their route configuration.
+#[test]
+fn routes_to_existing_clusters_are_sent_before_clusters_are_requested() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving_scope(kind);
+        // Its endpoints never arrive.
+        let late = fixture::cluster("late");
+        publish(&source, scope_to("r2", "a").into_iter().chain([late]));
+        pair.advance(LATENCY + LATENCY / 2);
+        pair.disconnect();
+        let missing = pair.client.envoy.missing();
+        assert_eq!(missing, [(ROUTE, "r2".into())], "{}", pair.transcript());
+        pair.connect();
+        pair.advance(LATENCY * 5);
+        assert_eq!(pair.client.envoy.warming_clusters(), ["late".into()]);
+        assert_eq!(pair.client.envoy.missing(), [], "{}", pair.transcript());
+        pair.advance(secs(60));
+        expect_no_faults(&pair);
+    }
+}
+
+/// The route configuration changed while Envoy was disconnected, and refers to a cluster that Envoy lacks.
+#[test]
+fn a_scope_gets_the_former_version_of_its_route_configuration_while_the_new_one_is_delayed() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving_scope(kind);
+        let with_late = |cluster: &str| {
+            let late = fixture::cluster("late");
+            scope_to("r2", cluster).into_iter().chain([late])
+        };
+        publish(&source, with_late("b"));
+        let mut steps = 0..100;
+        while pair.client.envoy.missing().is_empty() && steps.next().is_some() {
+            pair.advance(LATENCY / 2);
+        }
+        pair.disconnect();
+        publish(&source, with_late("c"));
+        pair.connect();
+        pair.connect();
+        pair.advance(LATENCY * 5);
+        assert_eq!(
+            pair.client.envoy.routes()["r2"],
+            "to=b",
+            "{}",
+            pair.transcript()
+        );
+        pair.advance(secs(60));
+        assert_eq!(
+            pair.client.envoy.routes()["r2"],
+            "to=c",
+            "{}",
+            pair.transcript()
+        );
+        expect_no_faults(&pair);
+    }
+}
+
+/// Envoy keeps a route configuration that a response does not contain, and may still use it.
+#[test]
+fn a_route_configuration_that_is_missing_in_the_last_response_keeps_its_cluster() {
+    let routes = |name: &str| {
+        vec![
+            fixture::static_cluster("a"),
+            fixture::listener("l", name),
+            fixture::route(name, ["a"]),
+        ]
+    };
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routes("r"));
+        publish(&source, routes("q"));
+        pair.drive();
+        let mut bad = routes("q");
+        bad[2] = fixture::route("q", ["a"]).bad();
+        pair.disconnect();
+        publish(&source, bad);
+        pair.connect();
+        pair.drive();
+        publish(&source, routes("r"));
+        pair.drive();
+        assert!(pair.client.envoy.routes().contains_key("q"), "{kind:?}");
+        pair.disconnect();
+        publish(&source, routed_to("b"));
+        pair.connect();
+        pair.advance(secs(10));
+        expect_no_faults(&pair);
+        pair.advance(DRAIN + secs(60));
+        expect_only(&pair, "b");
+    }
+}
+
+/// In SotW, a version shows what the client accepted last. It may have unsubscribed from a resource since then.
+#[test]
+fn a_route_configuration_that_is_subscribed_again_is_new_to_the_client() {
+    let warming = |cluster: &str| {
+        let mut resources = routed_to(cluster);
+        drop(resources.remove(1));
+        resources[1] = fixture::listener("l", "s");
+        resources[2] = fixture::route("s", [cluster]);
+        resources
+    };
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("b"));
+        publish(&source, warming("a"));
+        source.put([fixture::endpoints("a", "1")]);
+        pair.drive();
+        publish(&source, routed_to("b"));
+        pair.advance(DRAIN + secs(30));
+        assert!(!pair.client.envoy.routes().contains_key("s"), "{kind:?}");
+        publish(&source, warming("a"));
+        pair.drive();
+        pair.disconnect();
+        publish(&source, warming("c"));
+        pair.connect();
+        pair.advance(secs(10));
+        expect_no_faults(&pair);
+        source.put([fixture::endpoints("c", "1")]);
+        pair.advance(DRAIN + secs(60));
+        expect_only(&pair, "c");
+    }
+}
+
+/// Envoy applies the valid resources of a response that it NACKs, and does not report them after a reconnect.
+#[test]
+fn a_valid_route_configuration_of_a_nacked_response_keeps_its_cluster() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, [fixture::static_cluster("a")]);
+        let routes = [
+            fixture::static_cluster("a"),
+            fixture::listener("l", "r"),
+            fixture::listener("m", "bad"),
+            fixture::route("r", ["a"]),
+            fixture::route("bad", ["a"]).bad(),
+        ];
+        publish(&source, routes);
+        pair.drive();
+        assert_eq!(pair.client.envoy.routes()["r"], "to=a", "{kind:?}");
+        pair.disconnect();
+        let next = [
+            fixture::static_cluster("b"),
+            fixture::listener("l", "s"),
+            fixture::route("s", ["b"]),
+        ];
+        publish(&source, next);
+        pair.connect();
+        pair.advance(DRAIN + secs(60));
+        expect_only(&pair, "b");
+    }
+}
+
+/// The set that Envoy ACKed last has an older version of the route configuration, which Envoy was not subscribed to.
+#[test]
+fn a_scope_gets_its_route_configuration_if_the_stream_ended_before_the_request() {
+    for kind in EnvoyMux::ALL {
+        let resources = scope_to("r1", "a")
+            .into_iter()
+            .chain([fixture::route("r2", ["a"]).revision(2)]);
+        let (source, mut pair) = serving_with(kind, setup().with_latency(LATENCY), resources);
+        publish(&source, scope_to("r2", "a"));
+        pair.advance(LATENCY + LATENCY / 2);
+        pair.disconnect();
+        assert_eq!(pair.client.envoy.missing(), [(ROUTE, "r2".into())]);
+        source.put([fixture::cluster("late"), fixture::route("r2", ["late"])]);
+        pair.connect();
+        pair.advance(LATENCY * 5);
+        assert_eq!(pair.client.envoy.missing(), [], "{}", pair.transcript());
+        expect_no_faults(&pair);
+    }
+}
+
+/// A route follows a static cluster without its ACK, so a broken connection can lose both.
+#[test]
+fn a_route_that_was_lost_together_with_its_cluster_is_not_sent_alone() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        pair.set_reading(false);
+        source.put([fixture::static_cluster("b"), fixture::route("r", ["b"])]);
+        pair.advance(secs(1));
+        pair.disconnect();
+        pair.set_reading(true);
+        publish(&source, routed_to("late"));
+        source.remove(&ENDPOINT, ["late"]);
+        pair.connect();
+        pair.advance(secs(1));
+        expect_no_faults(&pair);
+    }
+}
+
+/// The set that Envoy ACKed last has the published version of `r2`, but Envoy has neither this version nor its cluster.
+#[test]
+fn a_route_configuration_that_returns_to_its_acked_version_waits_for_its_cluster() {
+    for kind in EnvoyMux::ALL {
+        let to_late = || fixture::route("r2", ["late"]);
+        let resources = scope_to("r1", "a").into_iter().chain([to_late()]);
+        let (source, mut pair) = serving_with(kind, setup().with_latency(LATENCY), resources);
+        publish(&source, scope_to("r2", "a"));
+        pair.advance(LATENCY + LATENCY / 2);
+        pair.disconnect();
+        source.put([fixture::cluster("late"), to_late()]);
+        pair.connect();
+        pair.advance(LATENCY * 5);
+        assert_eq!(pair.client.envoy.routes()["r2"], "to=a", "{kind:?}");
+    }
+}

@@ -1,0 +1,104 @@
+//! A cluster that never warms. Envoy ACKs no clusters during that time.
+
+use portolan_testkit::fixture::{self, Fixture};
+use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, TestSource};
+
+use crate::transitions::harness::*;
+
+/// An Envoy that serves `a`, and waits for the endpoints of `stuck` practically without a timeout.
+fn stuck(kind: EnvoyMux) -> (TestSource, Pair<CheckedEnvoy>) {
+    let source = TestSource::new();
+    publish(&source, routed_to("a"));
+    let mut envoy = CheckedEnvoy::new(kind);
+    envoy.envoy = EnvoyClient::new(kind)
+        .with_drain_time(DRAIN)
+        .with_fetch_timeout(secs(100_000));
+    let mut pair = Pair::open(envoy, &source, setup());
+    pair.drive();
+    source.put([fixture::cluster("stuck")]);
+    pair.drive();
+    assert_eq!(pair.client.envoy.warming_clusters(), ["stuck".into()]);
+    pair.take_events();
+    (source, pair)
+}
+
+/// A cluster that is ready after its own ACK, and a route that moves to it.
+fn checked(name: &str) -> [Fixture; 3] {
+    [
+        fixture::cluster(name).health_checked(),
+        fixture::endpoints(name, "1"),
+        fixture::route("r", [name]),
+    ]
+}
+
+fn route(pair: &Pair<CheckedEnvoy>) -> String {
+    pair.client.envoy.routes()["r"].clone()
+}
+
+#[test]
+fn a_route_moves_to_a_static_cluster_without_its_ack() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = stuck(kind);
+        source.put([fixture::static_cluster("b"), fixture::route("r", ["b"])]);
+        pair.advance(secs(1));
+        assert_eq!(route(&pair), "to=b", "{kind:?}\n{}", pair.transcript());
+        assert_eq!(timeouts(&pair.take_events()), 0, "{kind:?}");
+        expect_no_faults(&pair);
+    }
+}
+
+#[test]
+fn a_cluster_that_never_warms_delays_the_first_change_longer_than_later_ones() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = stuck(kind);
+        source.put(checked("b"));
+        pair.advance(times().max_update_delay() - secs(1));
+        assert_eq!(route(&pair), "to=a", "{kind:?}");
+        pair.advance(secs(1));
+        assert_eq!(route(&pair), "to=b", "{kind:?}");
+        source.put(checked("c"));
+        pair.advance(secs(4));
+        assert_eq!(route(&pair), "to=b", "{kind:?}");
+        pair.advance(secs(1));
+        assert_eq!(route(&pair), "to=c", "{kind:?}");
+        assert_eq!(timeouts(&pair.take_events()), 2, "{kind:?}");
+    }
+}
+
+#[test]
+fn delays_have_their_maximum_again_when_all_clusters_have_warmed() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = stuck(kind);
+        source.put(checked("b"));
+        pair.advance(times().max_update_delay());
+        source.put([fixture::endpoints("stuck", "1")]);
+        pair.drive();
+        source.put([fixture::cluster("late")]);
+        pair.drive();
+        source.put(checked("c"));
+        pair.advance(secs(19));
+        assert_eq!(route(&pair), "to=b", "{kind:?}");
+        pair.advance(secs(1));
+        assert_eq!(route(&pair), "to=c", "{kind:?}");
+    }
+}
+
+#[test]
+fn removed_clusters_do_not_delay_routes_while_a_cluster_never_warms() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = stuck(kind);
+        for cluster in ["b", "c", "d", "e", "f", "g", "h", "i", "j"] {
+            let moved = [
+                fixture::cluster("stuck"),
+                fixture::static_cluster(cluster),
+                fixture::route("r", [cluster]),
+                fixture::listener("l", "r"),
+            ];
+            publish(&source, moved);
+            pair.advance(secs(1));
+            let expected = format!("to={cluster}");
+            assert_eq!(route(&pair), expected, "{kind:?}\n{}", pair.transcript());
+        }
+        expect_no_faults(&pair);
+    }
+}

@@ -1,0 +1,4 @@
+//! Tests of the complete control plane through its public API.
+
+mod change_times;
+mod secrets;

@@ -1,0 +1,13 @@
+//! Tests of several crates together, without real clients.
+
+mod builders;
+mod churn;
+mod defaults;
+mod envoy_gate;
+mod fan_out;
+mod faults;
+mod logs;
+mod network;
+mod own_process;
+mod publishing;
+mod testbed;
