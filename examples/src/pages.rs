@@ -3,26 +3,26 @@
 #[doc = include_str!("../../README.md")]
 mod readme {}
 
-#[doc = include_str!("../../docs/clients.md")]
+#[doc = include_str!("../../docs/guide/clients.md")]
 mod clients {}
 
-#[doc = include_str!("../../docs/from-go-control-plane.md")]
+#[doc = include_str!("../../docs/guide/from-go-control-plane.md")]
 mod from_go_control_plane {}
 
-#[doc = include_str!("../../docs/observability.md")]
+#[doc = include_str!("../../docs/operate/observability.md")]
 mod observability {}
 
-#[doc = include_str!("../../docs/restart.md")]
+#[doc = include_str!("../../docs/operate/restart.md")]
 mod restart {}
 
-#[doc = include_str!("../../docs/rollback.md")]
+#[doc = include_str!("../../docs/operate/rollback.md")]
 mod rollback {}
 
-#[doc = include_str!("../../docs/rollouts.md")]
+#[doc = include_str!("../../docs/operate/rollouts.md")]
 mod rollouts {}
 
-#[doc = include_str!("../../docs/transitions.md")]
+#[doc = include_str!("../../docs/operate/transitions.md")]
 mod transitions {}
 
-#[doc = include_str!("../../docs/validation.md")]
+#[doc = include_str!("../../docs/guide/validation.md")]
 mod validation {}

@@ -1,4 +1,4 @@
-//! Another control plane, which is controlled by the commands in `docs/testbed.md`.
+//! Another control plane, which is controlled by the commands in `docs/internals/testbed.md`.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;

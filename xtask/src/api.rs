@@ -1,4 +1,4 @@
-//! Gate: `docs/api/` contains the current public API of each library, so that changes are visible in a review.
+//! Gate: `docs/internals/api/` contains the current public API of each library, so that changes are visible in a review.
 
 use std::fs;
 use std::path::PathBuf;
@@ -71,7 +71,7 @@ fn libraries(workspace: &Workspace) -> Result<Vec<Library>> {
             .join("doc")
             .join(name.replace('-', "_"));
         Library {
-            listing: format!("docs/api/{name}.txt"),
+            listing: format!("docs/internals/api/{name}.txt"),
             json: json.with_extension("json"),
             features: features(package),
             name,

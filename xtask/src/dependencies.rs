@@ -1,6 +1,6 @@
 //! Gate: dependencies have permissive licences, come from a package registry, and are compiled in one version.
 //!
-//! It does not check security advisories, see `docs/adr/0020-dependency-gate.md`.
+//! It does not check security advisories, see `docs/internals/adr/0020-dependency-gate.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -150,7 +150,7 @@ impl Growth {
     /// Maximum number of instructions for all sizes.
     fn max_total(self) -> u64 {
         match self {
-            // With 13,000 instructions, a core of the machine in docs/validation.md validates 415,000 clusters per
+            // With 13,000 instructions, a core of the machine in docs/guide/validation.md validates 415,000 clusters per
             // second. The documentation promises 300,000.
             Self::Validation => 16_000,
             _ => u64::MAX,

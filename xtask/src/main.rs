@@ -102,7 +102,7 @@ fn usage() -> String {
             "kill replicas and etcd under load; --help lists the options",
         ),
         ("kubernetes", "test the adapter with a real kube-apiserver"),
-        ("api --bless", "rewrite the listings in docs/api"),
+        ("api --bless", "rewrite the listings in docs/internals/api"),
         (
             "prose --list <area>",
             "list the phrases that the gate counts in a crate, or in `docs`",

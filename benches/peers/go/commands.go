@@ -14,7 +14,7 @@ const usage = "set NODE VERSION [TYPE=NAME ...] | give NODE VERSION [TYPE=NAME=H
 	"update NODE TYPE NAME [VERSION] | add NODE TYPE NAME [VERSION] | remove NODE TYPE NAME [VERSION] | " +
 	"clear NODE | status [NODE] | help | quit"
 
-// commands executes the commands in docs/testbed.md.
+// commands executes the commands in docs/internals/testbed.md.
 type commands struct {
 	state   *state
 	streams *streams

@@ -169,7 +169,7 @@ impl XdsServerBuilder {
     /// Overrides the features of single clients: whether they support TTLs, and whether a request without names
     /// subscribes to all resources. Default: [`ClientFeatures::of`], which reads the features from the node.
     ///
-    /// If the function panics, the server closes the stream. The page `docs/clients.md` of the repository describes one
+    /// If the function panics, the server closes the stream. The page `docs/guide/clients.md` of the repository describes one
     /// server for Envoys, gRPC clients and ztunnel.
     ///
     /// ```

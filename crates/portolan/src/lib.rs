@@ -51,7 +51,7 @@
 //! | Thirty such changes within three seconds | 1,850 of 23,406 | 0 of 28,151 |
 //! | The endpoints of the new cluster follow half a second later | 3,191 of 8,036 | 0 of 13,748 |
 //!
-//! The page `docs/traffic.md` in the repository has all measurements, including two updates in which Portolan loses
+//! The page `docs/internals/traffic.md` in the repository has all measurements, including two updates in which Portolan loses
 //! requests.
 //!
 //! # Supported services

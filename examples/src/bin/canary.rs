@@ -4,7 +4,7 @@
 //! cargo run -p portolan-examples --bin canary
 //! ```
 //!
-//! `docs/rollouts.md` describes rollouts and the quarantine for the person on call.
+//! `docs/operate/rollouts.md` describes rollouts and the quarantine for the person on call.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};

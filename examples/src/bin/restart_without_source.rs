@@ -4,7 +4,7 @@
 //! cargo run -p portolan-examples --bin restart_without_source
 //! ```
 //!
-//! `docs/restart.md` describes this state for the person on call.
+//! `docs/operate/restart.md` describes this state for the person on call.
 
 use std::error::Error;
 use std::path::Path;

@@ -4,7 +4,7 @@
 //! cargo run -p portolan-examples --bin rollback
 //! ```
 //!
-//! `docs/rollback.md` describes the procedure for the person on call.
+//! `docs/operate/rollback.md` describes the procedure for the person on call.
 
 use std::error::Error;
 

@@ -29,12 +29,16 @@ fn the_readme_lists_all_examples() {
 fn the_code_in_all_pages_is_compiled() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let compiled = include_str!("../../src/pages.rs");
-    for entry in std::fs::read_dir(repository.join("docs")).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_name().unwrap().to_str().unwrap();
-        let is_page = path.extension().is_some_and(|extension| extension == "md");
-        if is_page && std::fs::read_to_string(&path).unwrap().contains("```rust") {
-            assert!(compiled.contains(&format!("docs/{name}")), "add {name}");
+    let mut paths = vec![repository.join("docs")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            let entries = std::fs::read_dir(&path).unwrap();
+            paths.extend(entries.map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        let name = path.strip_prefix(&repository).unwrap().to_str().unwrap();
+        if name.ends_with(".md") && std::fs::read_to_string(&path).unwrap().contains("```rust") {
+            assert!(compiled.contains(name), "add {name}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //! invariant is violated.
 //!
 //! The targets are here and not beside the fuzzer, so that they compile without it. `cargo test` runs each over its
-//! seeds and some damaged copies of them. See `docs/testing.md`.
+//! seeds and some damaged copies of them. See `docs/internals/testing.md`.
 
 mod input;
 mod names;

@@ -1,6 +1,6 @@
 //! Gate: each protocol rule and each known fault has a passing test.
 //!
-//! The rules are in docs/protocol.md, and the faults in docs/known-faults.md. A test name starts with the rules and
+//! The rules are in docs/internals/protocol.md, and the faults in docs/internals/known-faults.md. A test name starts with the rules and
 //! faults that it proves, for example `c078_c119_names_count` or `b01_no_loop`. Conformance cases have names like
 //! `c078_c119/sotw/ads …`. The gate runs the tests and only counts those that passed.
 
@@ -21,8 +21,8 @@ const MAX_DEVIATIONS: usize = 25;
 
 pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
     let read = |path: &str| fs::read_to_string(workspace.path(path)).context(path.to_owned());
-    let catalogue = Catalogue::parse(&read("docs/protocol.md")?).context("docs/protocol.md")?;
-    let faults = Faults::parse(&read("docs/known-faults.md")?).context("docs/known-faults.md")?;
+    let catalogue = Catalogue::parse(&read("docs/internals/protocol.md")?).context("docs/internals/protocol.md")?;
+    let faults = Faults::parse(&read("docs/internals/known-faults.md")?).context("docs/internals/known-faults.md")?;
     let executed = executed::collect(workspace)?;
     print!("{}", table(&catalogue, &faults, &executed));
     let findings = findings(&catalogue, &faults, &executed);

@@ -1,4 +1,4 @@
-//! Faults of other control planes whose tests need several crates. `docs/known-faults.md` lists all faults.
+//! Faults of other control planes whose tests need several crates. `docs/internals/known-faults.md` lists all faults.
 
 mod disconnects;
 mod groups;

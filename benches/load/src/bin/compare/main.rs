@@ -1,4 +1,4 @@
-//! Compares Portolan with go-control-plane, a plain tonic server and raw TCP. `docs/performance.md` has the results.
+//! Compares Portolan with go-control-plane, a plain tonic server and raw TCP. `docs/benchmarks.md` has the results.
 
 mod run;
 mod scenario;

@@ -1,4 +1,4 @@
-//! Metrics through the `metrics` facade. `docs/metrics.md` describes them for users.
+//! Metrics through the `metrics` facade. `docs/reference/metrics.md` describes them for users.
 //!
 //! Each series is registered when a stream first needs it, and its handle is stored. Requests and responses therefore
 //! neither search the recorder nor allocate memory.

@@ -1,4 +1,4 @@
-//! All metrics. `docs/metrics.md` has the same table.
+//! All metrics. `docs/reference/metrics.md` has the same table.
 
 use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Unit, with_recorder};
 
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn the_documentation_has_the_table_of_metrics() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
         let text = fs::read_to_string(path).unwrap();
         let table = documented();
         assert!(text.contains(&table), "{path} needs this table:\n\n{table}");

@@ -1,6 +1,6 @@
 //! Faults of other control planes. Each has a test that begins with its number.
 //!
-//! `docs/known-faults.md` lists all faults, including those that are tested elsewhere. Sessions read from a snapshot
+//! `docs/internals/known-faults.md` lists all faults, including those that are tested elsewhere. Sessions read from a snapshot
 //! cache, as in a server.
 
 mod ads;

@@ -1,4 +1,4 @@
-# Alerts for the metrics of Portolan. docs/debugging.md explains what to do about them.
+# Alerts for the metrics of Portolan. docs/operate/debugging.md explains what to do about them.
 groups:
 - name: portolan
   rules:
