@@ -91,7 +91,11 @@ pub(crate) const GATES: &[Gate] = &[
         "each feature of each library compiles alone",
         features::run,
     ),
-    gate("api", "docs/internals/api lists the public API as it is", api::check),
+    gate(
+        "api",
+        "docs/internals/api lists the public API as it is",
+        api::check,
+    ),
     gate(
         "package",
         "each library builds from its package",

@@ -21,8 +21,10 @@ const MAX_DEVIATIONS: usize = 25;
 
 pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
     let read = |path: &str| fs::read_to_string(workspace.path(path)).context(path.to_owned());
-    let catalogue = Catalogue::parse(&read("docs/internals/protocol.md")?).context("docs/internals/protocol.md")?;
-    let faults = Faults::parse(&read("docs/internals/known-faults.md")?).context("docs/internals/known-faults.md")?;
+    let catalogue = Catalogue::parse(&read("docs/internals/protocol.md")?)
+        .context("docs/internals/protocol.md")?;
+    let faults = Faults::parse(&read("docs/internals/known-faults.md")?)
+        .context("docs/internals/known-faults.md")?;
     let executed = executed::collect(workspace)?;
     print!("{}", table(&catalogue, &faults, &executed));
     let findings = findings(&catalogue, &faults, &executed);

@@ -106,7 +106,10 @@ impl Callbacks for Panics {
 }
 
 fn documentation() -> String {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operate/observability.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/operate/observability.md"
+    );
     std::fs::read_to_string(path).unwrap()
 }
 

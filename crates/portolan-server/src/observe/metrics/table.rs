@@ -310,7 +310,10 @@ mod tests {
 
     #[test]
     fn the_documentation_has_the_table_of_metrics() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/metrics.md"
+        );
         let text = fs::read_to_string(path).unwrap();
         let table = documented();
         assert!(text.contains(&table), "{path} needs this table:\n\n{table}");
@@ -319,9 +322,9 @@ mod tests {
     #[test]
     fn the_dashboard_and_the_alerts_use_documented_metrics() {
         let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
-        let documented = fs::read_to_string(format!("{docs}/metrics.md")).unwrap();
+        let documented = fs::read_to_string(format!("{docs}/reference/metrics.md")).unwrap();
         for file in ["alerts.yaml", "dashboard.json"] {
-            let text = fs::read_to_string(format!("{docs}/monitoring/{file}")).unwrap();
+            let text = fs::read_to_string(format!("{docs}/operate/monitoring/{file}")).unwrap();
             let is_of_name = |c: char| c.is_ascii_lowercase() || c == '_';
             let words = text.split(|c| !is_of_name(c));
             let names: Vec<_> = words.filter(|word| word.starts_with("portolan_")).collect();

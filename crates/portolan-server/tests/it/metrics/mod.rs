@@ -323,7 +323,10 @@ async fn the_recorded_metrics_are_exactly_the_documented_ones() {
         1
     );
 
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/metrics.md"
+    );
     let text = std::fs::read_to_string(path).unwrap();
     let described = recorder.described();
     let mut recorded = BTreeSet::new();
@@ -336,7 +339,10 @@ async fn the_recorded_metrics_are_exactly_the_documented_ones() {
         let (kind, about) = described[name].split_once(": ").unwrap();
         let kind = kind.split(' ').next().unwrap();
         let row = format!("| `{name}` | {kind} | {labels} | {about} |\n");
-        assert!(text.contains(&row), "docs/reference/metrics.md has no row\n{row}");
+        assert!(
+            text.contains(&row),
+            "docs/reference/metrics.md has no row\n{row}"
+        );
         recorded.insert(name.to_owned());
     }
     assert_eq!(recorded, described.keys().cloned().collect());
