@@ -1,17 +1,16 @@
-use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
 
 use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
 use portolan_core::{Node, NodeHash, Peer, References};
-use portolan_references::EnvoyReferences;
-use tokio::time::Instant;
 
 use crate::archive::Secrets;
+use crate::cache::SteeredCache;
 use crate::driver::Stores;
 use crate::groups::Groups;
-use crate::store::records::Records;
-use crate::{DecisionStore, MemoryStore, RolloutPlan, SteeredCache, Steering};
+use crate::plan::RolloutPlan;
+use crate::settings::Settings;
+use crate::steering::Steering;
+use crate::store::{DecisionStore, MemoryStore, Records};
 
 /// Configures [`Steering`]. Rollbacks need no settings. All replicas should have the same ones.
 #[derive(Debug)]
@@ -21,49 +20,20 @@ pub struct SteeringBuilder {
     decisions: Option<Box<dyn DecisionStore>>,
     secrets: Secrets,
     #[cfg(feature = "disk")]
-    disk: Option<crate::DiskStore>,
+    disk: Option<crate::store::DiskStore>,
 }
 
-#[derive(Debug)]
-pub(crate) struct Settings {
-    pub(crate) history: usize,
-    pub(crate) plan: Option<RolloutPlan>,
-    pub(crate) quarantines: bool,
-    pub(crate) quorum: usize,
-    pub(crate) voter: fn(&Node, &Peer) -> String,
-    pub(crate) references: Box<dyn References>,
-    /// A random id of this process.
-    pub(crate) replica: u64,
-    pub(crate) clock: Clock,
-}
-
-/// Tokio's clock, which never goes back.
-#[derive(Debug)]
-pub(crate) struct Clock(Instant, SystemTime);
-
-impl Clock {
-    pub(crate) fn elapsed(&self) -> Duration {
-        self.0.elapsed()
-    }
-
-    pub(crate) fn time(&self) -> SystemTime {
-        self.1 + self.elapsed()
+impl Steering {
+    /// Starts with the defaults: only rollbacks, and all state in memory.
+    pub fn builder() -> SteeringBuilder {
+        SteeringBuilder::new()
     }
 }
 
 impl SteeringBuilder {
-    pub(crate) fn new() -> Self {
+    fn new() -> Self {
         Self {
-            settings: Settings {
-                history: 16,
-                plan: None,
-                quarantines: false,
-                quorum: 3,
-                voter: |node, _| node.id().to_owned(),
-                references: Box::new(EnvoyReferences::default()),
-                replica: RandomState::new().hash_one(()),
-                clock: Clock(Instant::now(), SystemTime::now()),
-            },
+            settings: Settings::default(),
             decisions: None,
             secrets: Secrets::Omit,
             #[cfg(feature = "disk")]
@@ -122,7 +92,7 @@ impl SteeringBuilder {
     /// newer resources, and get no responses until then. If a write fails, the snapshot is published nevertheless, and the
     /// [status](crate::GroupStatus::errors) has the error until a retry succeeds.
     #[cfg(feature = "disk")]
-    pub fn with_disk(mut self, disk: crate::DiskStore) -> Self {
+    pub fn with_disk(mut self, disk: crate::store::DiskStore) -> Self {
         self.decisions.get_or_insert_with(|| Box::new(disk.clone()));
         self.disk = Some(disk);
         self
@@ -164,6 +134,8 @@ impl SteeringBuilder {
             disk: self.disk.map(|disk| (disk, self.secrets)),
         };
         let groups = Groups::start(Arc::new(self.settings), Arc::new(stores));
+        #[cfg(feature = "metrics")]
+        groups.spawn_task(crate::metrics::record(Arc::downgrade(&groups)));
         SteeredCache::new(Steering { groups }, writer, reader)
     }
 }

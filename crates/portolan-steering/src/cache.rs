@@ -8,9 +8,9 @@ use portolan_core::{
     StreamError, View,
 };
 
-use crate::Steering;
 use crate::group::Stream;
 use crate::groups::Lease;
+use crate::steering::Steering;
 use crate::view::SteeredView;
 
 /// A snapshot cache under [`Steering`]: the [`SnapshotWriter`] for a publisher, and the [`Source`] for a server.

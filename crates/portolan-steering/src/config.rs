@@ -97,6 +97,15 @@ impl Config {
     }
 }
 
+/// A configuration that all nodes should get.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Target {
+    pub(crate) id: ConfigId,
+    /// The replica's model before.
+    pub(crate) previous: Option<ConfigId>,
+    pub(crate) in_steps: bool,
+}
+
 /// The resources of a type; none if the snapshot does not cover it.
 pub(crate) fn set_of(snapshot: &Snapshot, url: &TypeUrl) -> ResourceSet {
     snapshot.set(url).cloned().unwrap_or_default()

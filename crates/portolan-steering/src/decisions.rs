@@ -5,9 +5,10 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::{ConfigId, Target};
+use crate::event::{Event, EventKind};
 use crate::quarantine::{Quarantine, QuarantineChange};
 use crate::rollout::{Rollout, RolloutChange};
-use crate::{ConfigId, Event, EventKind};
 
 const MAX_DENIED: usize = 64;
 const MAX_EVENTS: usize = 16;
@@ -61,15 +62,6 @@ pub(crate) enum Change {
     /// Has no effect unless this configuration is being rolled out.
     Rollout(ConfigId, RolloutChange),
     Quarantine(QuarantineChange),
-}
-
-/// A configuration that all nodes should get.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Target {
-    pub(crate) id: ConfigId,
-    /// The replica's model before.
-    pub(crate) previous: Option<ConfigId>,
-    pub(crate) in_steps: bool,
 }
 
 impl Decisions {

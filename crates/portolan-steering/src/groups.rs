@@ -11,10 +11,11 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::archive::Archive;
-use crate::builder::Settings;
 use crate::driver::{Driver, RETRY, Stores};
 use crate::group::Group;
-use crate::{StoreError, lock};
+use crate::lock::lock;
+use crate::settings::Settings;
+use crate::store_error::StoreError;
 
 /// The least time between two listings of the store.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -62,12 +63,14 @@ impl Groups {
             .tasks
             .spawn(watch(Arc::downgrade(&groups), Arc::clone(&groups.stores)));
         state.tasks.spawn(expire(Arc::downgrade(&groups)));
-        #[cfg(feature = "metrics")]
-        state
-            .tasks
-            .spawn(crate::metrics::record(Arc::downgrade(&groups)));
         drop(state);
         groups
+    }
+
+    /// Runs a task for as long as the groups exist.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn spawn_task(&self, task: impl Future<Output = ()> + Send + 'static) {
+        lock(&self.state).tasks.spawn(task);
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Driver>> {

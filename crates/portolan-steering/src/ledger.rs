@@ -3,7 +3,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ConfigId;
+use crate::config::ConfigId;
 use crate::decisions::{Change, Decisions};
 use crate::quarantine::QuarantineChange;
 use crate::rollout::RolloutChange;

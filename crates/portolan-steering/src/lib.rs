@@ -46,33 +46,32 @@ mod compose;
 mod config;
 mod decisions;
 mod driver;
+mod event;
 mod group;
 mod groups;
 mod ledger;
+mod lock;
 #[cfg(feature = "metrics")]
 mod metrics;
+mod plan;
 mod quarantine;
 mod rollout;
+mod settings;
 mod status;
 mod steering;
 mod store;
+mod store_error;
 mod view;
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use crate::builder::SteeringBuilder;
 pub use crate::cache::SteeredCache;
 pub use crate::config::{ConfigId, InvalidConfigId};
 pub use crate::decisions::Until;
-pub use crate::rollout::{Canary, RolloutPlan, Step};
-pub use crate::status::{
-    Event, EventKind, GroupStatus, PastConfig, QuarantineStatus, RollbackStatus, RolloutStatus,
-};
+pub use crate::event::{Event, EventKind};
+pub use crate::plan::{Canary, RolloutPlan, Step};
+pub use crate::status::{GroupStatus, PastConfig, QuarantineStatus, RollbackStatus, RolloutStatus};
 pub use crate::steering::{Steering, SteeringError};
 #[cfg(feature = "disk")]
 pub use crate::store::DiskStore;
-pub use crate::store::{DecisionStore, MemoryStore, StoreError, StoreFuture};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+pub use crate::store::{DecisionStore, MemoryStore, StoreFuture};
+pub use crate::store_error::StoreError;

@@ -3,23 +3,17 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics::{describe_counter, describe_gauge, gauge};
 
+use crate::event::DECISIONS;
 use crate::groups::Groups;
-use crate::{EventKind, Steering};
+use crate::steering::Steering;
 
-const DECISIONS: &str = "portolan_steering_decisions_total";
 const GROUPS: &str = "portolan_steering_groups";
 const ROLLOUTS: &str = "portolan_steering_rollouts";
 const QUARANTINED: &str = "portolan_steering_quarantined";
 
 const INTERVAL: Duration = Duration::from_secs(5);
-
-pub(crate) fn count(kind: EventKind) {
-    if let Ok(serde_json::Value::String(kind)) = serde_json::to_value(kind) {
-        counter!(DECISIONS, "kind" => kind).increment(1);
-    }
-}
 
 /// Updates the gauges.
 pub(crate) async fn record(groups: Weak<Groups>) {

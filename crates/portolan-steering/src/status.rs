@@ -1,9 +1,10 @@
 use std::time::SystemTime;
 
 use portolan_core::TypeUrl;
-use serde::{Deserialize, Serialize};
 
-use crate::{ConfigId, Until};
+use crate::config::ConfigId;
+use crate::decisions::Until;
+use crate::event::Event;
 
 /// The state of a node group, as this replica knows it.
 #[derive(Clone, Debug)]
@@ -93,41 +94,4 @@ pub struct PastConfig {
     pub is_denied: bool,
     /// The number of resources that a store left out because they contain secrets. Nodes get their versions from the model.
     pub omitted: usize,
-}
-
-/// A decision about a group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Event {
-    /// The time on the replica that decided.
-    pub at: SystemTime,
-    /// The kind of the decision.
-    pub kind: EventKind,
-    /// A description with the reason.
-    pub text: String,
-}
-
-/// The kind of an [`Event`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum EventKind {
-    /// An operator rolled the group back, or the model returned to a configuration that was rolled back.
-    RolledBack,
-    /// The model changed, or an operator released the rollback.
-    RollbackEnded,
-    /// The first step of a rollout started.
-    RolloutStarted,
-    /// A step passed, and the next one started.
-    StepPassed,
-    /// The last step passed, or an operator skipped the steps.
-    RolloutCompleted,
-    /// A rollout failed or was cancelled, and the group was rolled back.
-    RolloutFailed,
-    /// A newer configuration replaced a rollout.
-    RolloutOvertaken,
-    /// A quorum of nodes NACKed a resource.
-    Quarantined,
-    /// A quarantined resource changed, or an operator released it.
-    QuarantineEnded,
 }

@@ -1,11 +1,13 @@
 use std::sync::Arc;
 
-use crate::decisions::{Change, Target};
+use crate::config::{ConfigId, Target};
+use crate::decisions::{Change, Until};
 use crate::group::Group;
 use crate::groups::Groups;
 use crate::quarantine::QuarantineChange;
 use crate::rollout::RolloutChange;
-use crate::{ConfigId, GroupStatus, SteeringBuilder, StoreError, Until};
+use crate::status::GroupStatus;
+use crate::store_error::StoreError;
 
 /// The commands of an operator, and the status of the groups. Clones share the state.
 ///
@@ -17,11 +19,6 @@ pub struct Steering {
 }
 
 impl Steering {
-    /// Starts with the defaults: only rollbacks, and all state in memory.
-    pub fn builder() -> SteeringBuilder {
-        SteeringBuilder::new()
-    }
-
     /// The status of a group, or `None` if it has no snapshot.
     #[must_use]
     pub fn status(&self, group: &str) -> Option<GroupStatus> {

@@ -12,10 +12,10 @@ use portolan_core::{
 };
 use prost::Message;
 
-use super::secrets::has_inline_secret;
-use super::{Archive, Secrets};
-use crate::config::Config;
-use crate::{ConfigId, StoreError};
+use super::secrets::{Secrets, has_inline_secret};
+use super::state::Archive;
+use crate::config::{Config, ConfigId};
+use crate::store_error::StoreError;
 
 #[derive(Message)]
 struct StoredArchive {

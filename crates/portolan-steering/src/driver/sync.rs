@@ -3,21 +3,16 @@
 use portolan_core::LogLimit;
 use tokio::time::sleep;
 
-use super::{Driver, RETRY, lock};
+use super::state::{Driver, RETRY};
 use crate::config::Config;
 use crate::decisions::Change;
-use crate::group::Group;
-use crate::store::records::Record;
-use crate::{Event, EventKind, StoreError};
+use crate::event::{Event, EventKind};
+use crate::lock::lock;
+use crate::store::Record;
+use crate::store_error::StoreError;
 
 /// Each conflict means that another replica made progress.
 const MAX_CONFLICTS: usize = 32;
-
-/// Whether the group has changes for the store. A model from the disk may be outdated, so it waits for the source.
-pub(super) fn has_changes(group: &Group) -> bool {
-    let mut pending = group.archive.ledger.pending().iter();
-    pending.any(|(change, _)| group.is_live || !matches!(change, Change::Model(_)))
-}
 
 impl Driver {
     pub(super) async fn keep_synced(&self) {
@@ -59,7 +54,7 @@ impl Driver {
         let (changes, mut known) = {
             let mut group = self.group();
             group.archive.ledger.compact();
-            let changes = if has_changes(&group) {
+            let changes = if group.has_changes() {
                 group.archive.ledger.pending().to_vec()
             } else {
                 Vec::new()
@@ -129,7 +124,7 @@ impl Driver {
 
     fn report(&self, Event { kind, text, .. }: &Event) {
         #[cfg(feature = "metrics")]
-        crate::metrics::count(*kind);
+        crate::event::count(*kind);
         let is_warning = matches!(
             kind,
             EventKind::RolledBack | EventKind::RolloutFailed | EventKind::Quarantined

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Group, Stream};
-use crate::Canary;
+use super::state::Group;
+use super::stream::Stream;
 use crate::decisions::Change;
+use crate::plan::Canary;
 use crate::rollout::{Judge, Observed, Rollout, RolloutChange};
 
 /// A voter has the greatest outcome of its streams.

@@ -5,82 +5,17 @@ use std::time::Duration;
 
 use portolan_core::{Name, Snapshot, TypeUrl};
 
-use super::variants::Variant;
-use super::{Group, Stream};
-use crate::ConfigId;
-use crate::archive::Archive;
-use crate::builder::Settings;
-use crate::config::{Config, STEERED, set_of};
+use super::probe::Probe;
+use super::state::Group;
+use super::stream::Stream;
+use crate::config::{Config, ConfigId, set_of};
 use crate::decisions::Change;
-use crate::quarantine::{Finding, Part, Progress, QuarantineChange, Search, Vote, withhold};
+use crate::quarantine::{Finding, Part, Progress, QuarantineChange, Search, Vote};
 
 /// After this time, a client that does not answer its probes loses its place.
 const MAX_SEARCH: Duration = Duration::from_secs(180);
 /// How long a vote waits for the other nodes. Their ACKs limit the quarantine to some client versions.
 const OTHER_ANSWERS: Duration = Duration::from_secs(2);
-
-/// A search on one stream.
-#[derive(Debug)]
-pub(super) struct Probe {
-    search: Search,
-    progress: Progress,
-    url: TypeUrl,
-    /// The variant that the stream gets after the search.
-    assigned: Variant,
-    fallback: Snapshot,
-    /// Changes of other NACKed types, which no probe contains. A transition removes no cluster while the client NACKs them.
-    postponed: Vec<Part>,
-    began: Duration,
-    /// The current probe.
-    variant: Option<Variant>,
-}
-
-impl Probe {
-    /// The snapshot for the stream. Changes pass during a search, but one of a withheld part ends it.
-    pub(super) fn variant(
-        &mut self,
-        assigned: &Variant,
-        archive: &Archive,
-        settings: &Settings,
-    ) -> Option<Variant> {
-        let references = &*settings.references;
-        let before = std::mem::replace(&mut self.assigned, assigned.clone());
-        if before.content != assigned.content {
-            self.config_changed(&before.snapshot, &assigned.snapshot);
-        } else if before.snapshot.id() != assigned.snapshot.id()
-            && let Some(variant) = &mut self.variant
-        {
-            variant.update(archive, references);
-        }
-        if self.variant.is_none() && self.progress != Progress::Failed {
-            let config = withhold(
-                &assigned.snapshot,
-                &self.fallback,
-                self.withheld(),
-                references,
-            );
-            self.variant = Some(Variant::new(assigned.origin, &config, archive, references));
-        }
-        self.variant.clone()
-    }
-
-    fn withheld(&self) -> Vec<Part> {
-        [self.search.withheld(), self.postponed.clone()].concat()
-    }
-
-    fn config_changed(&mut self, old: &Snapshot, new: &Snapshot) {
-        let changed = |url, from, to| Part::changed(&set_of(to, url), &set_of(from, url));
-        let replaced: BTreeSet<_> = STEERED
-            .iter()
-            .flat_map(|url| changed(url, new, old))
-            .collect();
-        if self.withheld().iter().any(|part| replaced.contains(part)) {
-            self.progress = Progress::Failed;
-        }
-        self.search.add(changed(&self.url, old, new));
-        self.variant = None;
-    }
-}
 
 impl Group {
     /// Continues and starts searches.

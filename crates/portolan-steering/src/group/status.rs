@@ -1,11 +1,11 @@
 use std::collections::BTreeSet;
 
-use super::Group;
+use super::state::Group;
 use crate::config::Config;
 use crate::decisions::Phase;
 use crate::quarantine::Suspect;
 use crate::rollout::Rollout;
-use crate::{GroupStatus, PastConfig, QuarantineStatus, RollbackStatus, RolloutStatus};
+use crate::status::{GroupStatus, PastConfig, QuarantineStatus, RollbackStatus, RolloutStatus};
 
 impl Group {
     /// `None` if the group has no model.

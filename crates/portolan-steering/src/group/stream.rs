@@ -3,11 +3,10 @@ use std::task::Waker;
 
 use portolan_core::{Node, Peer, Snapshot, TurnEnd, TypeUrl};
 
-use super::isolation::Probe;
+use super::probe::Probe;
 use super::variants::Variant;
-use crate::ConfigId;
-use crate::builder::Settings;
-use crate::config::{STEERED, digest, set_of};
+use crate::config::{ConfigId, STEERED, digest, set_of};
+use crate::settings::Settings;
 
 /// Limits for texts from clients that reach the store, in bytes.
 const MAX_NAME: usize = 160;

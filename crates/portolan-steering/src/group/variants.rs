@@ -2,12 +2,11 @@ use std::collections::BTreeMap;
 
 use portolan_core::{References, ResourceSet, Snapshot};
 
-use crate::ConfigId;
 use crate::archive::Archive;
-use crate::builder::Settings;
 use crate::compose::{compose, fill_gaps};
-use crate::config::STEERED;
+use crate::config::{ConfigId, STEERED};
 use crate::quarantine::{Finding, withhold};
+use crate::settings::Settings;
 
 /// A snapshot for some nodes of a group.
 #[derive(Clone, Debug)]

@@ -1,6 +1,7 @@
 use std::mem;
 
-use super::{MAX_PER_NODE, Part};
+use super::part::Part;
+use super::suspects::MAX_PER_NODE;
 
 /// Finds the invalid parts among the changed ones, by halves.
 ///

@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Report, Rollout, RolloutChange, RolloutPlan};
-use crate::ConfigId;
-use crate::builder::Settings;
+use super::state::{Report, Rollout, RolloutChange};
+use crate::config::ConfigId;
+use crate::plan::RolloutPlan;
+use crate::settings::Settings;
 
 /// The time that the other replicas have for their first report.
 const FIRST_REPORTS: Duration = Duration::from_secs(1);

@@ -10,10 +10,11 @@ use rusqlite::{Connection, OptionalExtension, TransactionBehavior};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{block_in_place, spawn_blocking};
 
-use super::{DecisionStore, StoreError, StoreFuture};
+use super::interface::{DecisionStore, StoreFuture};
 use crate::archive::{Archive, Encoder, Secrets, decode};
 use crate::config::digest;
-use crate::lock;
+use crate::lock::lock;
+use crate::store_error::StoreError;
 
 const FORMAT: i64 = 1;
 const SCHEMA: &str = "

@@ -4,7 +4,8 @@ use std::future::ready;
 
 use tokio::sync::watch;
 
-use super::{DecisionStore, StoreError, StoreFuture};
+use super::interface::{DecisionStore, StoreFuture};
+use crate::store_error::StoreError;
 
 /// Holds decisions until the process ends. Clones share the content.
 #[derive(Clone, Default)]

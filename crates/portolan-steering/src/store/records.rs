@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::{DecisionStore, StoreError, StoreFuture};
-use crate::ConfigId;
+use super::interface::{DecisionStore, StoreFuture};
 use crate::archive::{Archive, Encoder, Secrets, decode};
-use crate::config::{Config, digest};
+use crate::config::{Config, ConfigId, digest};
 use crate::decisions::Decisions;
+use crate::store_error::StoreError;
 
 const FORMAT: u32 = 1;
 const PREFIX: &str = "decisions/";

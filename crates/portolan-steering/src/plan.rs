@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portolan_core::{MetadataValue, Node};
 
-use crate::ConfigId;
+use crate::config::ConfigId;
 
 /// The steps in which each new [configuration](crate) reaches the nodes of a group.
 ///

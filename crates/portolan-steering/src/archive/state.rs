@@ -1,0 +1,98 @@
+//! The configurations, sent sets and decisions of a group.
+
+use portolan_core::{ResourceSet, Snapshot, TypeUrl};
+
+use crate::config::{Config, ConfigId, STEERED, Target};
+use crate::decisions::Change;
+use crate::ledger::Ledger;
+use crate::settings::Settings;
+
+/// The number of sent sets of each type.
+const MAX_SENT: usize = 16;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Archive {
+    /// The distinct configurations of the last models, oldest first.
+    pub(crate) history: Vec<Config>,
+    /// The configurations that decisions refer to.
+    pub(crate) copies: Vec<Config>,
+    /// The sets that streams sent last, oldest first. A SotW client reconnects with the version of such a set.
+    pub(crate) sent: Vec<(TypeUrl, ResourceSet)>,
+    pub(crate) ledger: Ledger,
+}
+
+impl Archive {
+    pub(crate) fn model(&self) -> Option<&Config> {
+        self.history.last()
+    }
+
+    /// All configurations, the newest model first.
+    pub(crate) fn configs(&self) -> impl Iterator<Item = &Config> {
+        self.history.iter().rev().chain(&self.copies)
+    }
+
+    pub(crate) fn config(&self, id: ConfigId) -> Option<&Config> {
+        self.configs().find(|config| config.id == id)
+    }
+
+    /// Adds the newest model. `is_first` is set for the first one of this process.
+    pub(crate) fn add_model(&mut self, mut model: Config, is_first: bool, settings: &Settings) {
+        let previous = self.model().map(|previous| previous.id);
+        if is_first || previous != Some(model.id) {
+            let target = Target {
+                id: model.id,
+                previous,
+                in_steps: settings.plan.is_some(),
+            };
+            self.ledger.push(Change::Model(target), model.since);
+        }
+        if let Some(same) = self.model().filter(|previous| previous.id == model.id) {
+            model.since = same.since;
+        }
+        self.history.retain(|config| config.id != model.id);
+        self.history.push(model);
+        self.update_copies();
+        self.history
+            .drain(..self.history.len().saturating_sub(settings.history));
+    }
+
+    pub(crate) fn update_copies(&mut self) {
+        let needed = self.ledger.configs().into_iter();
+        self.copies = needed.filter_map(|id| self.config(id).cloned()).collect();
+    }
+
+    /// Returns whether the snapshot has a set that was not sent before.
+    pub(crate) fn add_sent(&mut self, snapshot: &Snapshot) -> bool {
+        let mut is_new = false;
+        for (url, set) in snapshot
+            .sets()
+            .filter(|(url, set)| STEERED.contains(url) && !set.has_pending())
+        {
+            if self.sent(url).any(|sent| sent.same_content(set)) {
+                continue;
+            }
+            let oldest = self.sent.iter().position(|(sent, _)| sent == url);
+            if let Some(oldest) = oldest.filter(|_| self.sent(url).count() >= MAX_SENT) {
+                self.sent.remove(oldest);
+            }
+            self.sent.push((url.clone(), set.clone()));
+            is_new = true;
+        }
+        is_new
+    }
+
+    /// The sets of a type that a reconnecting client may have.
+    pub(crate) fn sets(&self, url: &TypeUrl) -> Vec<ResourceSet> {
+        let configs = self.configs().filter(|_| STEERED.contains(url));
+        let published = configs.filter_map(|config| config.snapshot.set(url));
+        self.sent(url).chain(published).cloned().collect()
+    }
+
+    fn sent(&self, url: &TypeUrl) -> impl Iterator<Item = &ResourceSet> {
+        self.sent
+            .iter()
+            .rev()
+            .filter(move |(sent, _)| sent == url)
+            .map(|(_, set)| set)
+    }
+}

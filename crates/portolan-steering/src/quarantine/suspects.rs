@@ -1,0 +1,169 @@
+//! The votes against parts, which the replicas share.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::part::Part;
+use crate::config::ConfigId;
+use crate::event::EventKind;
+
+const MAX_SUSPECTS: usize = 64;
+/// The voters of a suspect in addition to the quorum, and the client versions that ACKed it.
+const MAX_NAMES: usize = 16;
+/// The invalid parts that one search finds, and the suspects that only one voter supports.
+pub(super) const MAX_PER_NODE: usize = 16;
+
+/// The shared state of the quarantine.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Quarantine(pub(crate) Vec<Suspect>);
+
+/// A version of a part that nodes NACK.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Finding {
+    pub(crate) part: Part,
+    pub(crate) version: u64,
+    /// The version that they ACK instead. Voters must agree on it, so that one client cannot choose it for the group.
+    pub(crate) replacement: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Suspect {
+    pub(crate) finding: Finding,
+    pub(crate) error: String,
+    /// The client version of each voter.
+    pub(crate) voters: BTreeMap<String, String>,
+    /// The number of nodes that ACKed the part, by client version.
+    pub(crate) acked: BTreeMap<String, usize>,
+    /// The configuration with the replacement. Set when the voters are a quorum.
+    pub(crate) fallback: Option<ConfigId>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum QuarantineChange {
+    Vote(Box<Vote>),
+    /// This many nodes with this client version ACKed the part on one replica.
+    Acked(Finding, String, usize),
+    Release(Finding),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Vote {
+    pub(crate) finding: Finding,
+    pub(crate) voter: String,
+    pub(crate) client: String,
+    pub(crate) error: String,
+    pub(crate) fallback: ConfigId,
+    pub(crate) quorum: usize,
+}
+
+impl Quarantine {
+    pub(crate) fn fallbacks(&self) -> impl Iterator<Item = ConfigId> {
+        self.0.iter().filter_map(|suspect| suspect.fallback)
+    }
+
+    pub(crate) fn apply(&mut self, change: &QuarantineChange) -> Vec<(EventKind, String)> {
+        let event = match change {
+            QuarantineChange::Vote(vote) => self.vote(vote),
+            QuarantineChange::Acked(finding, client, nodes) => {
+                if let Some(at) = self
+                    .position(finding)
+                    .filter(|at| self.0[*at].lacks_acks(client, *nodes))
+                {
+                    self.0[at].acked.insert(client.clone(), *nodes);
+                }
+                None
+            }
+            QuarantineChange::Release(finding) => {
+                let fallback = self
+                    .position(finding)
+                    .and_then(|at| self.0.remove(at).fallback);
+                fallback.map(|_| {
+                    (
+                        EventKind::QuarantineEnded,
+                        format!("released {}", finding.part),
+                    )
+                })
+            }
+        };
+        event.into_iter().collect()
+    }
+
+    fn vote(&mut self, vote: &Vote) -> Option<(EventKind, String)> {
+        let at = self.position(&vote.finding).or_else(|| self.add(vote))?;
+        let suspect = &mut self.0[at];
+        if suspect.voters.len() < vote.quorum.saturating_add(MAX_NAMES) {
+            suspect
+                .voters
+                .insert(vote.voter.clone(), vote.client.clone());
+        }
+        if suspect.fallback.is_some()
+            || suspect.voters.len() < vote.quorum
+            || !suspect.is_nacked_by(&vote.client, vote.quorum)
+        {
+            return None;
+        }
+        suspect.fallback = Some(vote.fallback);
+        Some((
+            EventKind::Quarantined,
+            format!("quarantined {}", vote.finding.part),
+        ))
+    }
+
+    fn add(&mut self, vote: &Vote) -> Option<usize> {
+        let is_own = |suspect: &&Suspect| {
+            suspect.fallback.is_none() && suspect.voters.keys().eq([&vote.voter])
+        };
+        if self.0.iter().filter(is_own).count() >= MAX_PER_NODE {
+            return None;
+        }
+        if self.0.len() >= MAX_SUSPECTS {
+            let oldest = self
+                .0
+                .iter()
+                .position(|suspect| suspect.fallback.is_none())?;
+            self.0.remove(oldest);
+        }
+        self.0.push(Suspect {
+            finding: vote.finding.clone(),
+            error: vote.error.clone(),
+            voters: BTreeMap::new(),
+            acked: BTreeMap::new(),
+            fallback: None,
+        });
+        Some(self.0.len() - 1)
+    }
+
+    fn position(&self, finding: &Finding) -> Option<usize> {
+        self.0
+            .iter()
+            .position(|suspect| suspect.finding == *finding)
+    }
+}
+
+impl Suspect {
+    /// Whether nodes with this client version get the replacement.
+    pub(crate) fn applies_to(&self, client: &str, quorum: usize) -> bool {
+        self.fallback.is_some() && self.is_nacked_by(client, quorum)
+    }
+
+    /// Nodes that ACK outvote those with the same client version, whose NACKs then have a local cause.
+    fn is_nacked_by(&self, client: &str, quorum: usize) -> bool {
+        let votes = self
+            .voters
+            .values()
+            .filter(|voted| *voted == client)
+            .count();
+        match self.acked.get(client) {
+            Some(acked) => votes >= quorum && votes > *acked,
+            None => votes > 0 || self.acked.is_empty(),
+        }
+    }
+
+    /// Whether [`QuarantineChange::Acked`] would have an effect.
+    pub(crate) fn lacks_acks(&self, client: &str, nodes: usize) -> bool {
+        self.acked
+            .get(client)
+            .map_or(self.acked.len() < MAX_NAMES, |known| *known < nodes)
+    }
+}

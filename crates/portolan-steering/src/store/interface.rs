@@ -1,0 +1,35 @@
+//! The interface to the store that holds the decisions.
+
+use std::fmt::Debug;
+use std::pin::Pin;
+
+use crate::store_error::StoreError;
+
+/// A key-value store for rollbacks, rollouts and quarantines. Replicas that share a store obey the same decisions.
+///
+/// The store has a *revision*, which increases with each write and each deletion. The revision of a key is that of its
+/// last write, and is never 0. All operations must be linearizable. Values are opaque and have at most 1 MiB.
+///
+/// The caller sets deadlines, retries after errors, and can drop a future at any time.
+pub trait DecisionStore: Debug + Send + Sync + 'static {
+    /// Returns the revision and the value of a key, or `None` if the key does not exist.
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Option<(u64, Vec<u8>)>>;
+
+    /// Returns the revision of the store, and all keys that start with `prefix` with their revisions.
+    fn list<'a>(&'a self, prefix: &'a str) -> StoreFuture<'a, (u64, Vec<(String, u64)>)>;
+
+    /// Writes a key if its revision is `expected`, and returns whether it was. A key that does not exist has revision 0.
+    /// The value `None` deletes the key.
+    fn swap<'a>(
+        &'a self,
+        key: &'a str,
+        expected: u64,
+        value: Option<Vec<u8>>,
+    ) -> StoreFuture<'a, bool>;
+
+    /// Waits until a key was written or deleted after this revision of the store. An early return is harmless.
+    fn changed(&self, after: u64) -> StoreFuture<'_, ()>;
+}
+
+/// The result of an operation of a [`DecisionStore`].
+pub type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
