@@ -49,6 +49,7 @@ mod driver;
 mod event;
 mod group;
 mod groups;
+mod hold;
 mod ledger;
 mod lock;
 #[cfg(feature = "metrics")]
@@ -68,6 +69,7 @@ pub use crate::cache::SteeredCache;
 pub use crate::config::{ConfigId, InvalidConfigId};
 pub use crate::decisions::Until;
 pub use crate::event::{Event, EventKind};
+pub use crate::hold::{Hold, HoldCause};
 pub use crate::plan::{Canary, RolloutPlan, Step};
 pub use crate::status::{GroupStatus, PastConfig, QuarantineStatus, RollbackStatus, RolloutStatus};
 pub use crate::steering::{Steering, SteeringError};

@@ -5,6 +5,7 @@ use portolan_core::TypeUrl;
 use crate::config::ConfigId;
 use crate::decisions::Until;
 use crate::event::Event;
+use crate::hold::Hold;
 
 /// The state of a node group, as this replica knows it.
 #[derive(Clone, Debug)]
@@ -30,6 +31,8 @@ pub struct GroupStatus {
     pub events: Vec<Event>,
     /// The errors of the disk and of the decision store, until a retry succeeds.
     pub errors: Vec<String>,
+    /// The reasons why nodes do not get the model, and warnings.
+    pub holds: Vec<Hold>,
 }
 
 /// A rollback in effect.

@@ -4,6 +4,7 @@ use crate::config::{ConfigId, Target};
 use crate::decisions::{Change, Until};
 use crate::group::Group;
 use crate::groups::Groups;
+use crate::hold::Hold;
 use crate::quarantine::QuarantineChange;
 use crate::rollout::RolloutChange;
 use crate::status::GroupStatus;
@@ -31,6 +32,16 @@ impl Steering {
             .all()
             .into_iter()
             .filter_map(|driver| driver.group().status(&driver.name))
+    }
+
+    /// The reasons why nodes do not get their model, and warnings, sorted by group. This is cheaper than
+    /// [`statuses`](Self::statuses).
+    #[must_use]
+    pub fn holds(&self) -> Vec<Hold> {
+        let drivers = self.groups.all().into_iter();
+        drivers
+            .flat_map(|driver| driver.group().holds(&driver.name))
+            .collect()
     }
 
     /// Sends a configuration from the [history](GroupStatus::history) to all nodes of a group, and ends its rollout.

@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use super::state::Group;
 use crate::config::Config;
 use crate::decisions::Phase;
+use crate::hold::{Hold, HoldCause};
 use crate::quarantine::Suspect;
 use crate::rollout::Rollout;
 use crate::status::{GroupStatus, PastConfig, QuarantineStatus, RollbackStatus, RolloutStatus};
@@ -42,6 +43,7 @@ impl Group {
                 .map(|config| self.past_config(config))
                 .collect(),
             events: decisions.events.iter().rev().cloned().collect(),
+            holds: self.holds(name),
             errors: self
                 .disk_error
                 .iter()
@@ -49,6 +51,49 @@ impl Group {
                 .cloned()
                 .collect(),
         })
+    }
+
+    pub(crate) fn holds(&self, name: &str) -> Vec<Hold> {
+        let (Some(model), decisions) = (self.archive.model(), self.decisions()) else {
+            return Vec::new();
+        };
+        let errors = self.disk_error.iter().chain(&self.store_error);
+        let mut holds: Vec<_> = errors
+            .map(|error| (HoldCause::StoreFailed, error.clone()))
+            .collect();
+        if !self.is_live {
+            holds.push((
+                HoldCause::Restored,
+                "the source has not provided a model".to_owned(),
+            ));
+        }
+        match &decisions.phase {
+            Phase::Rollback { reason, .. } => holds.push((HoldCause::Rollback, reason.clone())),
+            Phase::Rollout(rollout) => {
+                holds.push((HoldCause::Rollout, format!("rollout of {}", rollout.to)))
+            }
+            Phase::Follow if self.served() == Some(model.id) => {}
+            Phase::Follow => holds.push((
+                HoldCause::ReplicasDiffer,
+                format!("the model here is {}", model.id),
+            )),
+        }
+        let suspects = decisions.quarantine.0.iter();
+        let suspects = suspects.filter(|suspect| self.quarantine_status(suspect).is_some());
+        holds.extend(
+            suspects.map(|suspect| (HoldCause::Quarantine, suspect.finding.part.to_string())),
+        );
+        let since = decisions
+            .events
+            .last()
+            .map_or(model.since, |event| event.at);
+        let hold = |(cause, reason)| Hold {
+            group: name.to_owned(),
+            cause,
+            reason,
+            since,
+        };
+        holds.into_iter().map(hold).collect()
     }
 
     fn rollout_status(&self, rollout: &Rollout) -> RolloutStatus {

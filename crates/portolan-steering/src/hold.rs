@@ -1,0 +1,82 @@
+use std::time::SystemTime;
+
+/// A reason why nodes do not get the newest model, or a warning about steering. See [`Steering::holds`](crate::Steering::holds).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Hold {
+    /// The name of the group. Empty for [`HoldCause::StoreDamaged`], which concerns the whole store.
+    pub group: String,
+    /// The kind of the hold.
+    pub cause: HoldCause,
+    /// A description for operators. It can contain text from clients.
+    pub reason: String,
+    /// The start of the hold.
+    pub since: SystemTime,
+}
+
+/// The kind of a [`Hold`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum HoldCause {
+    /// The disk or the decision store returns errors, or lacks a configuration.
+    StoreFailed,
+    /// A write to the disk takes long. Endpoints, secrets and runtime layers go ahead, and the configuration waits.
+    StoreSlow,
+    /// The check at the start set damaged parts of the file aside. This is a warning.
+    StoreDamaged,
+    /// The model is from the disk, because the source has not provided one since the start.
+    Restored,
+    /// The group is rolled back.
+    Rollback,
+    /// This replica has another model than the one that the replicas have decided on.
+    ReplicasDiffer,
+    /// This replica lacks a secret of the older configuration that the nodes get.
+    MissingSecret,
+    /// Only the canaries have the model. This is normal progress.
+    Rollout,
+    /// NACKing nodes get probes, to find the invalid resource. This is normal progress.
+    Probing,
+    /// A quorum of nodes NACKed a resource, and the group gets its last ACKed version.
+    Quarantine,
+    /// The group has too few nodes for the plan or the quorum. This is a warning.
+    SmallGroup,
+    /// Another group key has the same name, so the name of this group has a suffix. This is a warning.
+    NameClash,
+}
+
+impl HoldCause {
+    /// All causes, the most serious one first.
+    pub const ALL: &[Self] = &[
+        Self::StoreFailed,
+        Self::StoreSlow,
+        Self::StoreDamaged,
+        Self::Restored,
+        Self::Rollback,
+        Self::ReplicasDiffer,
+        Self::MissingSecret,
+        Self::Rollout,
+        Self::Probing,
+        Self::Quarantine,
+        Self::SmallGroup,
+        Self::NameClash,
+    ];
+
+    /// The name in JSON and in metrics, for example `store_failed`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::StoreFailed => "store_failed",
+            Self::StoreSlow => "store_slow",
+            Self::StoreDamaged => "store_damaged",
+            Self::Restored => "restored",
+            Self::Rollback => "rollback",
+            Self::ReplicasDiffer => "replicas_differ",
+            Self::MissingSecret => "missing_secret",
+            Self::Rollout => "rollout",
+            Self::Probing => "probing",
+            Self::Quarantine => "quarantine",
+            Self::SmallGroup => "small_group",
+            Self::NameClash => "name_clash",
+        }
+    }
+}
