@@ -66,11 +66,15 @@ impl Ledger {
 
     /// Returns the ledger after publishing `snapshot`, or `None` if it is unchanged, and the result of the publication.
     ///
-    /// Changed content or TTLs result in a new publication. A changed label is stored without a new generation. Costs
+    /// Changed content, changed TTLs and a new mark of urgency result in a new publication.
+    /// A changed label is stored without a new generation. Costs
     /// O(types), or O(resources) if equal content is a different value.
     pub(crate) fn enter(&self, snapshot: Snapshot) -> (Option<Self>, Published) {
         let (history, publication) = match self.publication() {
-            Some(held) if is_equal_for_clients(held.snapshot(), &snapshot) => {
+            Some(held)
+                if snapshot.urgency() <= held.urgency()
+                    && is_equal_for_clients(held.snapshot(), &snapshot) =>
+            {
                 let unchanged = Published::Unchanged(held.generation());
                 let next = (!same_labels(held.snapshot(), &snapshot)).then(|| Self {
                     publication: Some(Arc::new(held.redecorated(snapshot))),
@@ -124,6 +128,15 @@ fn same_labels(a: &Snapshot, b: &Snapshot) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_urgent_snapshot_with_equal_content_is_published_once() {
+        let ledger = Ledger::default().enter(Snapshot::empty()).0.unwrap();
+        let urgent = Snapshot::empty().urgent();
+        let (next, published) = ledger.enter(urgent.clone());
+        assert!(matches!(published, Published::Changed(_)));
+        assert!(next.unwrap().enter(urgent).0.is_none());
+    }
 
     #[test]
     fn a_publication_that_was_cleared_meanwhile_counts_as_a_change() {

@@ -26,6 +26,24 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
 
     /// The groups that have a snapshot or open streams, sorted.
     fn groups(&self) -> Vec<K>;
+
+    /// The name of a group on the fleet page, in commands and in stores. Default:
+    /// [`group_name`](crate::node_hash::group_name).
+    fn group_name(&self, group: &K) -> String {
+        crate::node_hash::group_name(group)
+    }
+
+    /// The publisher has its first model. From now on, each group with a stream gets `set` or one of the two calls below.
+    #[doc(hidden)]
+    fn model_arrived(&self) {}
+
+    /// The translator returned an error for the group.
+    #[doc(hidden)]
+    fn translation_failed(&self, _group: &K) {}
+
+    /// A translation of the group ended without a publication for another reason: a gate, a panic or the deadline.
+    #[doc(hidden)]
+    fn publication_denied(&self, _group: &K) {}
 }
 
 /// The result of publishing a snapshot.

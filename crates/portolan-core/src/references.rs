@@ -14,6 +14,15 @@ use crate::{Name, TypeUrl};
 pub trait References: fmt::Debug + Send + Sync {
     /// Reads the references of one resource.
     fn facts(&self, type_url: &TypeUrl, body: &Bytes) -> Facts;
+
+    /// The addresses that a listener occupies, or those of the endpoints in a load assignment, in any textual form.
+    ///
+    /// Safe transitions change two listeners together if they have an equal entry. They do not delay old routes to a
+    /// cluster whose endpoints were all replaced. The default is `None` for unknown addresses: the listener may then
+    /// collide with any other, and the endpoints never count as replaced.
+    fn addresses(&self, _type_url: &TypeUrl, _body: &Bytes) -> Option<Vec<String>> {
+        None
+    }
 }
 
 /// Finds no references. Use it for a server whose resource types have none.
@@ -89,6 +98,7 @@ pub struct Reference {
     path: Cow<'static, str>,
     strength: Strength,
     own_stream: bool,
+    mirror: bool,
     source: Option<SourceId>,
 }
 
@@ -106,6 +116,7 @@ impl Reference {
             path: path.into(),
             strength: Strength::Hard,
             own_stream: false,
+            mirror: false,
             source: None,
         }
     }
@@ -121,6 +132,13 @@ impl Reference {
     #[must_use]
     pub fn with_own_stream(mut self, on: bool) -> Self {
         self.own_stream = on;
+        self
+    }
+
+    /// Sets [`is_mirror`](Self::is_mirror). Default: `false`.
+    #[must_use]
+    pub fn with_mirror(mut self, on: bool) -> Self {
+        self.mirror = on;
         self
     }
 
@@ -160,6 +178,13 @@ impl Reference {
     #[must_use]
     pub fn is_on_own_stream(&self) -> bool {
         self.own_stream
+    }
+
+    /// Whether the referenced cluster only receives copies of requests, and the client accepts the resource without it.
+    /// Safe transitions do not wait for such a cluster.
+    #[must_use]
+    pub fn is_mirror(&self) -> bool {
+        self.mirror
     }
 
     /// The `ConfigSource` that the client requests the resource through, or `None` if the message does not contain one.

@@ -144,7 +144,8 @@ impl ResourceType {
     }
 
     /// Sets the position of the type if several types changed: the server sends lower ranks first. Runtime has 10,
-    /// secrets 20, clusters 100, endpoints 200, listeners 300, scoped routes 400, routes 500 and virtual hosts 600.
+    /// secrets 20, clusters 100, endpoints 200, listeners 300, filter chains 350, scoped routes 400, routes 500 and
+    /// virtual hosts 600.
     #[must_use]
     pub const fn with_rank(mut self, rank: u16) -> Self {
         self.rank = rank;
@@ -315,6 +316,9 @@ pub mod well_known {
     /// `envoy.config.listener.v3.Listener` (LDS).
     pub const LISTENER: TypeUrl =
         TypeUrl::from_static("type.googleapis.com/envoy.config.listener.v3.Listener");
+    /// `envoy.config.listener.v3.FilterChain` (FCDS).
+    pub const FILTER_CHAIN: TypeUrl =
+        TypeUrl::from_static("type.googleapis.com/envoy.config.listener.v3.FilterChain");
     /// `envoy.config.route.v3.RouteConfiguration` (RDS).
     pub const ROUTE: TypeUrl =
         TypeUrl::from_static("type.googleapis.com/envoy.config.route.v3.RouteConfiguration");
@@ -343,7 +347,7 @@ pub mod well_known {
     }
 
     /// The definitions, ordered by rank.
-    pub(super) fn descriptors() -> [ResourceType; 11] {
+    pub(super) fn descriptors() -> [ResourceType; 12] {
         use MissingName::{EmptyResource, ReportUnlessReferenced, Silent};
         use SotwMode::{Complete, FullState, Unsupported};
         [
@@ -380,6 +384,10 @@ pub mod well_known {
                 .with_split(ResponseSplit::RemovalsFirst)
                 .with_draining(Draining::KeepsVersion)
                 .with_on_invalid(OnInvalid::Skip),
+            // Envoy's unified mux deletes the chains that a SotW response leaves out.
+            of(FILTER_CHAIN, "FCDS", 350)
+                .with_sotw_mode(Complete)
+                .with_draining(Draining::KeepsVersion),
             of(SCOPED_ROUTE, "SRDS", 400)
                 .with_per_source(true)
                 .with_sotw_mode(FullState)
@@ -475,6 +483,7 @@ mod tests {
             &well_known::CLUSTER,
             &well_known::ENDPOINT,
             &well_known::LISTENER,
+            &well_known::FILTER_CHAIN,
             &well_known::SCOPED_ROUTE,
             &well_known::ROUTE,
             &well_known::VIRTUAL_HOST,

@@ -93,6 +93,8 @@ pub struct TurnEnd<'a> {
     pub permitted: &'a Snapshot,
     /// The types of which the client NACKed a permitted resource. `None` until the client has answered all responses.
     pub nacked: Option<&'a [TypeUrl]>,
+    /// Whether the view ends with this request, and the client polls again later.
+    pub is_poll: bool,
 }
 
 impl<'a> TurnEnd<'a> {
@@ -107,7 +109,15 @@ impl<'a> TurnEnd<'a> {
             loaded,
             permitted,
             nacked,
+            is_poll: false,
         }
+    }
+
+    /// Sets [`is_poll`](Self::is_poll).
+    #[must_use]
+    pub const fn polled(mut self) -> Self {
+        self.is_poll = true;
+        self
     }
 }
 

@@ -213,11 +213,10 @@ impl SessionConfig {
         &self.transitions
     }
 
-    /// The registered type with this behaviour.
+    /// The first registered type with this behaviour, in the order of ranks.
     pub(crate) fn type_with(&self, draining: Draining) -> Option<&TypeUrl> {
-        let mut types = self.types.iter();
-        let found = types.find(|resource_type| resource_type.draining() == draining);
-        found.map(ResourceType::url)
+        let types = self.types.iter().filter(|of| of.draining() == draining);
+        types.min_by_key(|of| of.rank()).map(ResourceType::url)
     }
 
     pub(crate) fn resends(&self) -> bool {

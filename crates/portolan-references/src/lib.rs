@@ -7,12 +7,13 @@
 //!
 //! This crate neither validates resources nor checks whether the referenced ones exist.
 
+mod addresses;
 mod schema;
 mod walk;
 mod wire;
 
 use bytes::Bytes;
-use portolan_core::well_known::{CLUSTER, ENDPOINT};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 
 /// Finds the references of Envoy's resources, and the conditions under which they are ready.
@@ -24,13 +25,15 @@ use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 /// | of | to | where |
 /// |---|---|---|
 /// | listener | route table | `rds` of an HTTP connection manager |
+/// | | filter chain | with `fcds_config`: the names in `filter_chain_matcher`, except those of inline chains |
 /// | | scoped routes | its `scoped_rds`: what the locator names, or else all, as `*` |
 /// | | extension configuration | `config_discovery` of HTTP, network, listener and UDP session filters; soft with a default |
 /// | | secret | the TLS contexts of filter chains, QUIC and STARTTLS included; OAuth2 and injected credentials |
 /// | | cluster | the routes of TCP, UDP, Thrift, Redis, Dubbo and generic proxies; all clusters of an inline route configuration |
 /// | | cluster | services without which requests fail: external authorization and processing, JWT keys, OAuth2, remote Wasm and modules. Soft if `failure_mode_allow` or `fail_open` is on |
 /// | | cluster, soft | access logs, tracing, rate limits. Hard if `failure_mode_deny` is on |
-/// | route table | cluster | `cluster`, `weighted_clusters` whatever their weight, mirrors |
+/// | filter chain | as a chain in a listener | |
+/// | route table | cluster | `cluster`, `weighted_clusters` whatever their weight, [mirrors](Reference::is_mirror) |
 /// | | cluster, soft | cluster specifier plug-ins |
 /// | | cluster | services in the filter configuration of tables, virtual hosts, routes and weighted clusters, as in listeners |
 /// | | virtual host | `vhds`: `<route table>/`, with which all their names begin |
@@ -85,13 +88,23 @@ pub struct EnvoyReferences;
 impl References for EnvoyReferences {
     /// An invalid body has no references. Clients report the error.
     fn facts(&self, type_url: &TypeUrl, body: &Bytes) -> Facts {
-        let found = schema::of_type(type_url).map(|message| walk::references(message, body));
+        let found =
+            schema::of_type(type_url).map(|message| walk::references(type_url, message, body));
         let Some(Ok(references)) = found else {
             return Facts::default();
         };
         let ready_when = ready_when(type_url, body, &references);
         let empty = *type_url == ENDPOINT && has_endpoints(body) == Ok(false);
         Facts::new(references, ready_when).with_empty(empty)
+    }
+
+    /// A listener's address is its port without the IP address, because a wildcard address overlaps all others.
+    fn addresses(&self, type_url: &TypeUrl, body: &Bytes) -> Option<Vec<String>> {
+        match type_url {
+            url if *url == LISTENER => addresses::of_listener(body).ok(),
+            url if *url == ENDPOINT => addresses::of_endpoints(body).ok(),
+            _ => None,
+        }
     }
 }
 

@@ -1,8 +1,9 @@
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use portolan_core::well_known::{FILTER_CHAIN, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Reference, SourceId, Strength, TypeUrl};
 
 use super::schema::{self, At, Discovers, Field, Holds, Message, Needed, Supplier, Unnamed};
@@ -22,6 +23,12 @@ pub(super) struct Walk<'a> {
     way: Vec<Step<'a>>,
     /// Whether requests fail without the clusters at the current position.
     needed: bool,
+    /// Whether the client accepts the resource without the clusters of its mirrors.
+    has_optional_mirrors: bool,
+    /// Whether the current position is in such a mirror.
+    in_mirror: bool,
+    /// Set inside the filter chain matcher of a listener with FCDS: the source of chains, and the names of inline chains.
+    chains: Option<(Through, BTreeSet<&'a [u8]>)>,
 }
 
 /// The `ConfigSource` of a reference.
@@ -44,6 +51,7 @@ enum Step<'a> {
 /// Returns the references of a message in their order. Several references to one name through the same `ConfigSource`
 /// count as one. If one of them is hard, the result is hard and has the path of that one.
 pub(super) fn references(
+    type_url: &TypeUrl,
     message: &'static Message,
     body: &[u8],
 ) -> Result<Vec<Reference>, Malformed> {
@@ -53,8 +61,15 @@ pub(super) fn references(
         at: BTreeMap::new(),
         way: Vec::new(),
         needed: false,
+        has_optional_mirrors: *type_url == VIRTUAL_HOST
+            || (*type_url == ROUTE && !is_on(body, schema::VALIDATE_CLUSTERS.1)?),
+        in_mirror: false,
+        chains: None,
     };
     walk.message(message, body)?;
+    if *type_url == LISTENER {
+        walk.discover_chains(body)?;
+    }
     Ok(walk.found)
 }
 
@@ -78,7 +93,10 @@ impl<'a> Walk<'a> {
             let field = &message.fields[at];
             let outside = self.needed;
             self.needed |= is_needed(field.needed, body)?;
+            self.in_mirror =
+                self.has_optional_mirrors && std::ptr::eq(message, &schema::REQUEST_MIRROR_POLICY);
             let walked = self.field(field, seen[at], value);
+            self.in_mirror = false;
             self.needed = outside;
             walked?;
             seen[at] += 1;
@@ -132,6 +150,9 @@ impl<'a> Walk<'a> {
         let url = wire::text(wire::get_bytes(any, 1)?.unwrap_or_default())?;
         let value = wire::get_bytes(any, 2)?.unwrap_or_default();
         let name = url.rsplit_once('/').map_or("", |(_, name)| name);
+        if name == "google.protobuf.StringValue" {
+            return self.chain_action(value);
+        }
         let Some(message) = schema::in_any(name) else {
             return Ok(());
         };
@@ -147,6 +168,64 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
+    /// Reads the `ConfigSource` at the end of `way`. Returns `None` if it names no management server.
+    fn through(
+        &mut self,
+        way: &[At],
+        config_source: &'a [u8],
+    ) -> Result<Option<Through>, Malformed> {
+        let own_stream = match supplier(config_source)? {
+            Supplier::Sender => false,
+            Supplier::Named => true,
+            Supplier::Elsewhere => return Ok(None),
+        };
+        if own_stream {
+            let outside = self.way.len();
+            self.way
+                .extend(way.iter().map(|At(field, _)| Step::Field(field)));
+            let walked = self.message(&schema::NAMED_SERVER, config_source);
+            self.way.truncate(outside);
+            walked?;
+        }
+        let source = SourceId::of(config_source);
+        Ok(Some(Through { source, own_stream }))
+    }
+
+    /// A listener with FCDS subscribes to each chain that an action of its matcher names, unless it contains the chain.
+    fn discover_chains(&mut self, listener: &'a [u8]) -> Result<(), Malformed> {
+        let Some(config_source) = descend(listener, &schema::CHAIN_SOURCE)? else {
+            return Ok(());
+        };
+        let Some(through) = self.through(&schema::CHAIN_SOURCE, config_source)? else {
+            return Ok(());
+        };
+        let mut inline = BTreeSet::new();
+        for field in wire::fields(listener) {
+            if let (number, Value::Bytes(chain)) = field?
+                && number == schema::INLINE_CHAINS.1
+            {
+                inline.extend(wire::get_bytes(chain, schema::CHAIN_NAME.1)?);
+            }
+        }
+        self.chains = Some((through, inline));
+        self.way.push(Step::Field(schema::CHAIN_MATCHER.0));
+        let matcher = descend(listener, &[schema::CHAIN_MATCHER])?;
+        self.message(&schema::MATCHER, matcher.unwrap_or_default())
+    }
+
+    /// Reads a `StringValue`, which is the name of a chain in the matcher of a listener.
+    fn chain_action(&mut self, value: &'a [u8]) -> Result<(), Malformed> {
+        let Some((through, inline)) = &self.chains else {
+            return Ok(());
+        };
+        let (through, name) = (*through, wire::get_bytes(value, 1)?.unwrap_or_default());
+        if !inline.contains(name) {
+            let name = wire::text(name)?.into();
+            self.find(&FILTER_CHAIN, name, Strength::Hard, Some(through), None);
+        }
+        Ok(())
+    }
+
     fn discover(&mut self, discovers: &'static Discovers, body: &'a [u8]) -> Result<(), Malformed> {
         if let Some((field, value)) = discovers.only_if
             && wire::get(body, field.1)? != Some(Value::Varint(value))
@@ -154,26 +233,9 @@ impl<'a> Walk<'a> {
             return Ok(());
         }
         let config_source = descend(body, discovers.source)?.unwrap_or_default();
-        let own_stream = match supplier(config_source)? {
-            Supplier::Sender => false,
-            Supplier::Named => true,
-            Supplier::Elsewhere => return Ok(()),
+        let Some(through) = self.through(discovers.source, config_source)? else {
+            return Ok(());
         };
-        let through = Through {
-            source: SourceId::of(config_source),
-            own_stream,
-        };
-        if own_stream {
-            let outside = self.way.len();
-            let steps = discovers
-                .source
-                .iter()
-                .map(|At(field, _)| Step::Field(field));
-            self.way.extend(steps);
-            let walked = self.message(&schema::NAMED_SERVER, config_source);
-            self.way.truncate(outside);
-            walked?;
-        }
         let given = wire::text(descend(body, discovers.named)?.unwrap_or_default())?;
         let (name, leaf) = match discovers.unnamed {
             _ if !given.is_empty() => (given, Some(discovers.path)),
@@ -216,6 +278,7 @@ impl<'a> Walk<'a> {
         }
         let reference = |path| {
             let reference = Reference::new(target, &*name, path).with_strength(strength);
+            let reference = reference.with_mirror(self.in_mirror);
             match through {
                 Some(Through { source, own_stream }) => {
                     reference.with_source(source).with_own_stream(own_stream)
@@ -231,7 +294,7 @@ impl<'a> Walk<'a> {
             }
             Entry::Occupied(entry) => {
                 let held = &mut self.found[*entry.get()];
-                if strength > held.strength() {
+                if (strength, !self.in_mirror) > (held.strength(), !held.is_mirror()) {
                     *held = reference(path(&self.way, leaf));
                 }
             }

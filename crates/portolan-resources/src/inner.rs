@@ -2,7 +2,7 @@ use portolan_core::{Resource, well_known};
 use portolan_types::envoy::config::core::v3::Address;
 use portolan_types::envoy::config::core::v3::address::Address as Kind;
 use portolan_types::envoy::config::core::v3::socket_address::{PortSpecifier, Protocol};
-use portolan_types::envoy::config::listener::v3::Listener;
+use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
 use prost::Message;
 
 /// Reads the name in the body of a resource. `None` if messages of this type have no name, or the body is malformed.
@@ -11,6 +11,10 @@ use prost::Message;
 /// and locality endpoints do not contain the resource name.
 #[must_use]
 pub fn inner_name(resource: &Resource) -> Option<String> {
+    if *resource.type_url() == well_known::FILTER_CHAIN {
+        let name = FilterChain::decode(resource.body()).ok()?.name;
+        return (!name.is_empty()).then_some(name);
+    }
     // The name is the first field in all of these.
     let named = [
         well_known::CLUSTER,

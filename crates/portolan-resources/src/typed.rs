@@ -4,7 +4,7 @@ use portolan_core::{
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::core::v3::TypedExtensionConfig;
 use portolan_types::envoy::config::endpoint::v3::ClusterLoadAssignment;
-use portolan_types::envoy::config::listener::v3::Listener;
+use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
 use portolan_types::envoy::config::route::v3::{RouteConfiguration, ScopedRouteConfiguration};
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::Secret;
 use portolan_types::envoy::service::runtime::v3::Runtime;
@@ -45,6 +45,7 @@ typed! {
     Cluster => CLUSTER by name;
     ClusterLoadAssignment => ENDPOINT by cluster_name;
     Listener => LISTENER by name;
+    FilterChain => FILTER_CHAIN by name;
     RouteConfiguration => ROUTE by name;
     ScopedRouteConfiguration => SCOPED_ROUTE by name;
     Secret => SECRET by name;
@@ -83,6 +84,7 @@ mod tests {
         check::<Cluster>();
         check::<ClusterLoadAssignment>();
         check::<Listener>();
+        check::<FilterChain>();
         check::<RouteConfiguration>();
         check::<ScopedRouteConfiguration>();
         check::<Secret>();

@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::{
-    Delivery, DeliveryOutcome, Generation, Publication, ResourceSet, Settlement,
-    SubscriptionChange, TypeUrl, View,
+    Delivery, DeliveryOutcome, Generation, Publication, ResourceSet, Settlement, Snapshot,
+    SubscriptionChange, TurnEnd, TypeUrl, View,
 };
 
 use super::Shared;
@@ -128,6 +128,36 @@ impl View for MuxView {
         }
     }
 
+    /// Returns the group of the first part that has one.
+    fn group(&self) -> Option<Arc<str>> {
+        let mut parts = self.parts.iter().flatten();
+        parts.find_map(|part| part.view.group())
+    }
+
+    fn requested(&mut self, type_url: &str, has_versions: bool) {
+        for part in self.routes.parts(&TypeUrl::from(type_url)) {
+            if let Some(part) = &mut self.parts[*part] {
+                part.view.requested(type_url, has_versions);
+            }
+        }
+    }
+
+    /// Passes to each part its own loaded snapshot, and the NACKs of its types.
+    fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        for (at, part) in self.parts.iter().enumerate() {
+            let loaded = self.state.borrow().part_of(turn.loaded, at);
+            let (Some(part), Some(loaded)) = (part, loaded) else {
+                continue;
+            };
+            let is_own = |url: &&TypeUrl| self.routes.parts(url).contains(&at);
+            let own = |all: &[TypeUrl]| Vec::from_iter(all.iter().filter(is_own).cloned());
+            let nacked = turn.nacked.map(own);
+            let mut own = TurnEnd::new(&loaded, turn.permitted, nacked.as_deref());
+            own.is_poll = turn.is_poll;
+            part.view.turn_ended(&own);
+        }
+    }
+
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
         for part in self.routes.parts(change.type_url) {
             if let Some(part) = &mut self.parts[*part] {
@@ -192,6 +222,13 @@ impl Drop for MuxView {
 }
 
 impl State {
+    /// The snapshot of a part, if `combined` is the last loaded snapshot.
+    fn part_of(&self, combined: &Snapshot, part: usize) -> Option<Snapshot> {
+        let shown = self.shown.as_ref()?.publication.snapshot();
+        let loaded = self.loaded.get(part)?.as_ref()?;
+        (shown.id() == combined.id()).then(|| loaded.snapshot().clone())
+    }
+
     /// Stores the newest publications of the parts, and returns the previous combined one.
     ///
     /// Each publication of a part results in a new publication of the stream, even if the content is equal, because the
@@ -213,6 +250,8 @@ impl State {
             Some(Shown { publication, .. }) => publication.next(snapshot),
             None => Publication::first_after(self.last, snapshot),
         };
+        let parts = self.loaded.iter().flatten();
+        let publication = parts.fold(publication, Publication::with_urgency_of);
         if publication.generation() != self.last {
             self.last = publication.generation();
             let parts = generations(&self.loaded).collect();

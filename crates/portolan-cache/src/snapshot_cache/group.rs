@@ -3,7 +3,6 @@ use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
-use portolan_core::node_hash::group_name;
 use portolan_core::{Generation, GroupKey, Node, Peer, Publication, ResourceSet, TypeUrl, ViewId};
 
 use super::Stored;
@@ -48,9 +47,9 @@ pub(super) struct Place {
 }
 
 impl<K: GroupKey> Group<K> {
-    pub(super) fn new(key: K, last: Generation, stored: Stored) -> Self {
+    pub(super) fn new(key: K, name: Arc<str>, last: Generation, stored: Stored) -> Self {
         Self {
-            name: group_name(&key).into(),
+            name,
             key,
             state: Mutex::new(State {
                 ledger: Ledger::starting_after(last).with_history(stored.sets),

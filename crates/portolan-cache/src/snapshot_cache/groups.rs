@@ -15,15 +15,21 @@ pub(super) struct Groups<K> {
     /// decrease.
     floor: Mutex<Generation>,
     stored: Stored,
+    name: fn(&K) -> String,
 }
 
 impl<K: GroupKey> Groups<K> {
-    pub(super) fn new(stored: Stored) -> Self {
+    pub(super) fn new(stored: Stored, name: fn(&K) -> String) -> Self {
         Self {
             groups: DashMap::new(),
             floor: Mutex::default(),
             stored,
+            name,
         }
+    }
+
+    pub(super) fn name(&self, key: &K) -> String {
+        (self.name)(key)
     }
 
     pub(super) fn get(&self, key: &K) -> Option<Arc<Group<K>>> {
@@ -34,7 +40,16 @@ impl<K: GroupKey> Groups<K> {
         if let Some(group) = self.get(key) {
             return group;
         }
-        let new = || Arc::new(Group::new(key.clone(), *lock(&self.floor), self.stored));
+        // The user's function runs without a lock.
+        let name = self.name(key).into();
+        let new = || {
+            Arc::new(Group::new(
+                key.clone(),
+                name,
+                *lock(&self.floor),
+                self.stored,
+            ))
+        };
         Arc::clone(&*self.groups.entry(key.clone()).or_insert_with(new))
     }
 
@@ -81,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_freed_group_accepts_neither_streams_nor_data() {
-        let groups = Groups::new(Stored::default());
+        let groups = Groups::new(Stored::default(), ToString::to_string);
         let group = groups.get_or_create(&"a");
         let seen = group.ledger().unwrap();
         assert!(group.retire_if_vacant());
@@ -94,7 +109,7 @@ mod tests {
 
     #[test]
     fn removing_a_freed_group_preserves_a_new_one_with_the_same_key() {
-        let groups = Groups::new(Stored::default());
+        let groups = Groups::new(Stored::default(), ToString::to_string);
         let freed = groups.get_or_create(&"a");
         groups.forget(&freed);
         let successor = groups.get_or_create(&"a");

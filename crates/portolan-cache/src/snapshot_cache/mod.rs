@@ -16,6 +16,7 @@ use std::time::SystemTime;
 
 use portolan_core::{DeliverySink, GroupObserver, NodeHash};
 
+use self::groups::Groups;
 use self::publications::Kept;
 pub use self::publications::PastPublication;
 pub use self::reader::SnapshotCacheReader;
@@ -57,6 +58,7 @@ pub struct SnapshotCache<H: NodeHash> {
     observers: Vec<Arc<dyn GroupObserver<H::Key>>>,
     stored: Stored,
     max_groups: Option<usize>,
+    group_name: fn(&H::Key) -> String,
 }
 
 /// The data of a group besides its current snapshot.
@@ -75,6 +77,7 @@ impl<H: NodeHash> SnapshotCache<H> {
             delivery_sinks: Vec::new(),
             observers: Vec::new(),
             max_groups: None,
+            group_name: portolan_core::node_hash::group_name,
             stored: Stored {
                 sets: 8,
                 publications: Kept::default(),
@@ -107,6 +110,13 @@ impl<H: NodeHash> SnapshotCache<H> {
         self
     }
 
+    /// Sets the name of a group on the fleet page, in commands and in stores. Different keys must have different names.
+    /// Default: [`group_name`](portolan_core::node_hash::group_name).
+    pub fn with_group_names(mut self, name: fn(&H::Key) -> String) -> Self {
+        self.group_name = name;
+        self
+    }
+
     /// Sets how many earlier sets of each type a group stores. Default: 8. With 0, there is no history.
     ///
     /// The history makes transitions safe for clients that reconnect after a change. A SotW client only sends the
@@ -134,7 +144,11 @@ impl<H: NodeHash> SnapshotCache<H> {
     /// Returns the writer for publishers and the reader for servers.
     #[must_use]
     pub fn split(self) -> (SnapshotCacheWriter<H::Key>, SnapshotCacheReader<H>) {
-        let store = Arc::new(Store::new(self.delivery_sinks, self.observers, self.stored));
+        let store = Arc::new(Store::new(
+            self.delivery_sinks,
+            self.observers,
+            Groups::new(self.stored, self.group_name),
+        ));
         let writer = SnapshotCacheWriter::new(Arc::clone(&store));
         (
             writer,

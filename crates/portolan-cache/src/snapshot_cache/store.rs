@@ -7,7 +7,6 @@ use portolan_core::{
     SnapshotBuilder, ViewId,
 };
 
-use super::Stored;
 use super::group::{Group, Place};
 use super::groups::Groups;
 use super::lifecycle::Event;
@@ -32,10 +31,10 @@ impl<K: GroupKey> Store<K> {
     pub(super) fn new(
         delivery_sinks: Vec<Arc<dyn DeliverySink<K>>>,
         observers: Vec<Arc<dyn GroupObserver<K>>>,
-        stored: Stored,
+        groups: Groups<K>,
     ) -> Self {
         Self {
-            groups: Groups::new(stored),
+            groups,
             announcer: Announcer::new(),
             streams: AtomicUsize::new(0),
             opened: AtomicU64::new(0),

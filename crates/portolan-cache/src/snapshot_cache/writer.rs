@@ -20,7 +20,8 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
     /// Publishes a snapshot for a group.
     ///
     /// If the content and the TTLs are equal to those of the current snapshot, there is no new publication and no
-    /// stream is woken. Changed labels are stored, and appear in future responses.
+    /// stream is woken. Changed labels are stored, and appear in future responses. An [urgent](Snapshot::urgent)
+    /// snapshot is published in any case.
     ///
     /// Costs O(types), regardless of the number of streams. Start the snapshot with [`Snapshot::builder_from`] so that
     /// unchanged resources are shared. Otherwise, all resources are compared.
@@ -131,6 +132,12 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
         keys
     }
 
+    /// The name of a group, see [`SnapshotCache::with_group_names`](super::SnapshotCache::with_group_names).
+    #[must_use]
+    pub fn group_name(&self, group: &K) -> String {
+        self.store.groups().name(group)
+    }
+
     /// Number of open streams of a group.
     #[must_use]
     pub fn streams(&self, group: &K) -> usize {
@@ -166,6 +173,10 @@ impl<K: GroupKey> SnapshotWriter<K> for SnapshotCacheWriter<K> {
 
     fn groups(&self) -> Vec<K> {
         Self::groups(self)
+    }
+
+    fn group_name(&self, group: &K) -> String {
+        Self::group_name(self, group)
     }
 }
 

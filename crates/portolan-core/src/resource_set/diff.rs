@@ -25,6 +25,7 @@ pub struct Diff {
     sotw: OnceLock<Arc<[Bytes]>>,
     delta: OnceLock<Arc<[Bytes]>>,
     new_references: OnceLock<Box<[NewReference]>>,
+    dropped_references: OnceLock<Box<[NewReference]>>,
 }
 
 impl Diff {
@@ -90,6 +91,7 @@ impl Diff {
             sotw: OnceLock::new(),
             delta: OnceLock::new(),
             new_references: OnceLock::new(),
+            dropped_references: OnceLock::new(),
         }
     }
 
@@ -151,6 +153,16 @@ impl Diff {
     ) -> &[NewReference] {
         self.new_references
             .get_or_init(|| new_references::between(old, &self.upserts, references).into())
+    }
+
+    /// The references that the resources lose by this difference between an old and a new set.
+    pub(super) fn dropped_references(
+        &self,
+        sets: (&ResourceSet, &ResourceSet),
+        references: &dyn References,
+    ) -> &[NewReference] {
+        self.dropped_references
+            .get_or_init(|| new_references::dropped(sets, self, references).into())
     }
 
     /// Length of the encoded upserts.

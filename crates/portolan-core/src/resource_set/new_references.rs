@@ -1,9 +1,10 @@
 use std::collections::BTreeSet;
 
-use super::ResourceSet;
+use super::{Diff, ResourceSet};
 use crate::{Name, References, Resource, Strength, TypeUrl};
 
 /// A [hard](crate::Strength::Hard) reference that the previous version of a resource did not have.
+/// [Mirrors](crate::Reference::is_mirror) do not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewReference {
     referrer: Name,
@@ -39,7 +40,7 @@ pub(super) fn between(
 ) -> Vec<NewReference> {
     let hard = |resource: &Resource| {
         let all = resource.facts(references).references().iter();
-        let hard = all.filter(|reference| reference.strength() == Strength::Hard);
+        let hard = all.filter(|of| of.strength() == Strength::Hard && !of.is_mirror());
         let keys = hard.map(|reference| (reference.target().clone(), reference.name().clone()));
         keys.collect::<BTreeSet<_>>()
     };
@@ -59,7 +60,45 @@ pub(super) fn between(
     found
 }
 
+/// The references of any strength that the previous versions of changed and removed resources had, and that `new` lacks.
+pub(super) fn dropped(
+    (old, new): (&ResourceSet, &ResourceSet),
+    diff: &Diff,
+    references: &dyn References,
+) -> Vec<NewReference> {
+    let all = |resource: &Resource| {
+        let all = resource.facts(references).references().iter();
+        let keys = all.map(|reference| (reference.target().clone(), reference.name().clone()));
+        keys.collect::<BTreeSet<_>>()
+    };
+    let mut found = Vec::new();
+    for former in diff.names().filter_map(|name| old.get(name)) {
+        let kept = new.get(former.name()).map(all).unwrap_or_default();
+        let lost = all(former).into_iter().filter(|key| !kept.contains(key));
+        found.extend(lost.map(|(target, name)| NewReference {
+            referrer: former.name().clone(),
+            target,
+            name,
+        }));
+    }
+    found
+}
+
 impl ResourceSet {
+    /// Calls `visit` for each reference that a resource loses by its change or removal from `old` to this set. Streams with
+    /// the same `old` share the result.
+    #[doc(hidden)]
+    pub fn for_each_dropped_reference(
+        &self,
+        old: &Self,
+        references: &dyn References,
+        visit: impl FnMut(&NewReference),
+    ) {
+        let diff = self.diff_from(old);
+        let dropped = diff.dropped_references((old, self), references);
+        dropped.iter().for_each(visit);
+    }
+
     /// Calls `visit` for each new hard reference in the changes from `old` to this set, ordered by referrer. References
     /// that the previous version of the same resource had are not new. The result is stored with the difference, so
     /// streams with the same `old` share it.
@@ -117,5 +156,16 @@ mod tests {
         assert_eq!(new(&old, &newer), ["r c", "t a", "t b"]);
         assert_eq!(new(&newer, &old), ["r a", "s a"]);
         assert_eq!(new(&newer, &newer), [""; 0]);
+    }
+
+    #[test]
+    fn changed_and_removed_resources_drop_references() {
+        let old = set(&[("q", "x"), ("r", "a b"), ("s", "a")]);
+        let newer = set(&[("q", "x"), ("r", "c b"), ("t", "a")]);
+        let mut found = Vec::new();
+        newer.for_each_dropped_reference(&old, &Words, |r| {
+            found.push(format!("{} {}", r.referrer(), r.name()));
+        });
+        assert_eq!(found, ["r a", "s a"]);
     }
 }

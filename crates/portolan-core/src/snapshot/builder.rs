@@ -269,6 +269,7 @@ impl SnapshotBuilder {
             coverage,
             empty: nothing,
             referrers: Referrers::after(self.previous.as_ref()),
+            urgency: 0,
         }))
     }
 

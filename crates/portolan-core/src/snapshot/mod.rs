@@ -7,6 +7,7 @@ mod edges;
 mod publication;
 mod referrers;
 mod substitute;
+mod urgency;
 
 use std::fmt;
 use std::sync::Arc;
@@ -43,6 +44,8 @@ struct Inner {
     coverage: Coverage,
     empty: ResourceSet,
     referrers: Referrers,
+    /// The number of the call of [`Snapshot::urgent`] that marked the snapshot, or 0.
+    urgency: u64,
 }
 
 #[derive(Clone)]

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use crate::well_known::{ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET};
 use crate::{Snapshot, TypeUrl};
 
 /// The number of a publication. It increases by one with each publication of a group, even if an older snapshot is
@@ -29,6 +30,10 @@ pub struct Publication {
     /// The last change of each type that has or had entries. All others have been empty since `since`.
     types: Arc<[(TypeUrl, Generation)]>,
     since: Generation,
+    /// The highest [urgency](Snapshot::urgency) of this and all earlier publications.
+    urgency: u64,
+    /// Whether only types that transitions never delay have changed since the last urgent publication.
+    is_urgent: bool,
 }
 
 impl Publication {
@@ -63,6 +68,8 @@ impl Publication {
     #[must_use]
     pub fn variant(&self, snapshot: Snapshot) -> Self {
         Self {
+            urgency: self.urgency.max(snapshot.urgency()),
+            is_urgent: self.is_urgent || snapshot.urgency() > self.urgency,
             snapshot,
             ..self.clone()
         }
@@ -91,7 +98,18 @@ impl Publication {
             .into_iter()
             .map(|url| (url.clone(), changed_in(url)))
             .collect();
+        let earlier = previous.map_or(0, |p| p.urgency);
+        let is_still_urgent = previous.is_some_and(|p| {
+            let is_never_delayed =
+                |url| [ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET].contains(url);
+            p.is_urgent
+                && snapshot.all_changed_sets(&p.snapshot, |url, old, new| {
+                    is_never_delayed(url) || old.same_content(new)
+                })
+        });
         Self {
+            urgency: earlier.max(snapshot.urgency()),
+            is_urgent: is_still_urgent || snapshot.urgency() > earlier,
             snapshot,
             generation,
             types,
@@ -109,6 +127,31 @@ impl Publication {
     #[must_use]
     pub fn generation(&self) -> Generation {
         self.generation
+    }
+
+    /// A number that rises with each [urgent](Snapshot::urgent) publication.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn urgency(&self) -> u64 {
+        self.urgency
+    }
+
+    /// Whether the publication is urgent, or differs from an urgent one only in endpoints, secrets and runtime layers. It is
+    /// then urgent for a client that reconnects.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_urgent(&self) -> bool {
+        self.is_urgent
+    }
+
+    /// Passes the urgency of `part` on to a publication that contains it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_urgency_of(mut self, part: &Self) -> Self {
+        if part.urgency > self.urgency {
+            (self.urgency, self.is_urgent) = (part.urgency, part.is_urgent);
+        }
+        self
     }
 
     /// The generation in which the content of a type last changed.
@@ -151,6 +194,18 @@ mod tests {
         let publication = Publication::first_after(cleared_at, snapshot(b"1", b"1"));
         let next = publication.next(snapshot(b"2", b"1"));
         assert_eq!(next.type_generation(&LISTENER), publication.generation());
+    }
+
+    #[test]
+    fn later_publications_remember_an_urgent_one_and_a_mark_acts_once() {
+        let marked = snapshot(b"1", b"1").urgent();
+        let urgent = Publication::first(Snapshot::empty()).next(marked.clone());
+        let scaled = urgent.next(snapshot(b"1", b"2"));
+        let changed = scaled.next(snapshot(b"2", b"2"));
+        let rolled_back = changed.next(marked.clone());
+        let all = [urgent, scaled, changed, rolled_back];
+        assert!(all.iter().all(|of| of.urgency() == marked.urgency()));
+        assert_eq!(all.map(|of| of.is_urgent()), [true, true, false, false]);
     }
 
     #[test]

@@ -33,6 +33,7 @@ impl Snapshot {
             coverage: self.0.coverage.clone(),
             empty: self.0.empty.clone(),
             referrers: Referrers::after(Some(self)),
+            urgency: self.0.urgency,
         }))
     }
 }

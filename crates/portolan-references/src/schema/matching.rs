@@ -27,7 +27,7 @@ static ACTION: Message = Message {
 
 const TYPED_CONFIG: &[Field] = &[any("typed_config", 2)];
 
-pub(super) static MATCHER: Message = Message {
+pub(crate) static MATCHER: Message = Message {
     name: "xds.type.matcher.v3.Matcher",
     fields: &[
         one("matcher_list", 1, &MATCHER_LIST),

@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use portolan_core::well_known::{
-    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
 use portolan_core::{Strength, TypeUrl};
 
@@ -183,7 +183,18 @@ pub(super) const CONFIG_SOURCE: &[(At, Supplier)] = &[
     (At("path_config_source", 8), Supplier::Elsewhere),
 ];
 
+pub(super) use matching::MATCHER;
+pub(super) use route::REQUEST_MIRROR_POLICY;
 pub(super) use services::NAMED_SERVER;
+
+/// The fields of a listener that discovers filter chains, and the name of a chain.
+pub(super) const CHAIN_SOURCE: [At; 2] = [At("fcds_config", 36), At("config_source", 2)];
+pub(super) const CHAIN_MATCHER: At = At("filter_chain_matcher", 32);
+pub(super) const INLINE_CHAINS: At = At("filter_chains", 3);
+pub(super) const CHAIN_NAME: At = At("name", 7);
+
+/// `RouteConfiguration.validate_clusters`. With it, and by default in a listener, Envoy rejects routes to missing clusters.
+pub(super) const VALIDATE_CLUSTERS: At = At("validate_clusters", 7);
 
 /// `Cluster.health_checks`. A cluster with health checks stays warming until they have passed.
 pub(super) const HEALTH_CHECKS: At = At("health_checks", 8);
@@ -202,6 +213,7 @@ const ROOTS: &[(TypeUrl, &Message)] = &[
     (CLUSTER, &cluster::CLUSTER),
     (ENDPOINT, &cluster::CLUSTER_LOAD_ASSIGNMENT),
     (LISTENER, &listener::LISTENER),
+    (FILTER_CHAIN, &listener::FILTER_CHAIN),
     (ROUTE, &route::ROUTE_CONFIGURATION),
     (SCOPED_ROUTE, &route::SCOPED_ROUTE_CONFIGURATION),
     (VIRTUAL_HOST, &route::VIRTUAL_HOST),

@@ -108,7 +108,7 @@ static CLUSTER_WEIGHT: Message = Message {
     discovers: None,
 };
 
-pub(super) static REQUEST_MIRROR_POLICY: Message = Message {
+pub(crate) static REQUEST_MIRROR_POLICY: Message = Message {
     name: "envoy.config.route.v3.RouteAction.RequestMirrorPolicy",
     fields: &[needs_cluster("cluster", 1)],
     discovers: None,

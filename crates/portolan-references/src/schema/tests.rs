@@ -156,6 +156,20 @@ fn all_specifiers_of_a_config_source_are_known() {
     }
 }
 
+#[test]
+fn the_fields_of_filter_chain_discovery_match_the_schema() {
+    let listener = described("envoy.config.listener.v3.Listener");
+    let source = at_end(&listener, &CHAIN_SOURCE);
+    assert!(is_message(&source, "envoy.config.core.v3.ConfigSource"));
+    assert!(is_message(
+        &at_end(&listener, &[CHAIN_MATCHER]),
+        MATCHER.name
+    ));
+    let chain = field_at(&listener, INLINE_CHAINS.0, INLINE_CHAINS.1).kind();
+    let name = at_end(chain.as_message().unwrap(), &[CHAIN_NAME]);
+    assert_eq!(name, Kind::String);
+}
+
 /// If the table contains a message, it must contain all of its fields that can contain references, except for these.
 #[test]
 fn no_field_with_a_known_message_is_missing() {

@@ -8,6 +8,7 @@ mod listener;
 mod proxies;
 mod route;
 mod secrets;
+mod transitions;
 
 use std::sync::LazyLock;
 

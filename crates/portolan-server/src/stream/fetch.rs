@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portolan_core::{Node, Settlement};
+use portolan_core::{Node, Settlement, Snapshot, TurnEnd};
 use portolan_engine::{Event, Fetch, Request, Response, SotwRequest};
 use tokio::time::Instant;
 
@@ -62,7 +62,7 @@ async fn answer(
     opened: &mut Opened,
     fetch: &Fetch,
 ) -> Result<(), CloseReason> {
-    let response = newest(stream, opened, fetch).await?;
+    let (response, loaded) = newest(stream, opened, fetch).await?;
     let framed = frame(&response, &stream.server.config.control_plane)?;
     let info = ResponseInfo {
         response: &response,
@@ -74,20 +74,27 @@ async fn answer(
     // Other callers, such as scripts, need not repeat the version that they received.
     if opened.node.user_agent_name() == "envoy"
         && let Request::Sotw(request) = &opened.first.request
+        && infer_nack(stream, &opened.node, request, &response)
     {
-        infer_nack(stream, &opened.node, request, &response);
+        let nacked = [response.type_url.clone()];
+        let end = TurnEnd::new(&loaded, &loaded, Some(&nacked));
+        opened.view.turn_ended(&end.polled());
     }
     Ok(())
 }
 
-fn infer_nack(stream: &OpenStream, node: &Node, request: &SotwRequest, response: &Response) {
+/// Returns whether it reported a NACK.
+fn infer_nack(
+    stream: &OpenStream,
+    node: &Node,
+    request: &SotwRequest,
+    response: &Response,
+) -> bool {
     let host = stream.info.peer().address().map(|address| address.ip());
     let subscription = (host, node.id(), response.type_url.as_str(), &request.names);
-    if stream
-        .server
-        .unapplied
-        .count(subscription, &request.version, response.version.as_str())
-    {
+    let unapplied = &stream.server.unapplied;
+    let is_nacked = unapplied.count(subscription, &request.version, response.version.as_str());
+    if is_nacked {
         let event = Event::Nacked {
             type_url: response.type_url.clone(),
             nonce: response.nonce,
@@ -101,22 +108,24 @@ fn infer_nack(stream: &OpenStream, node: &Node, request: &SotwRequest, response:
         };
         notify_inferred(stream, &event);
     }
+    is_nacked
 }
 
-/// Returns the newest response. If there is none, if names are still being looked up, or if the client already has the
+/// Returns the newest response, and its snapshot. If there is none, if names are still being looked up, or if the client already has the
 /// current version, waits briefly for a change. The client has a timeout of its own, so the call returns the current
 /// resources afterwards, even if they have not changed.
 async fn newest(
     stream: &mut OpenStream,
     opened: &mut Opened,
     fetch: &Fetch,
-) -> Result<Response, CloseReason> {
+) -> Result<(Response, Snapshot), CloseReason> {
     let deadline = Instant::now().checked_add(stream.server.config.fetch_hold);
     let (view, size) = (&mut opened.view, opened.first.size());
     loop {
         // Reset the flag before loading, so that a change in between is not missed.
         stream.signal.take(Flag::Changed);
         let published = view.load();
+        let loaded = published.as_ref().map(|p| p.snapshot().clone());
         let look_up = || published.map_or((false, None), |p| (fetch.waits(&p), fetch.answer(&p)));
         let peer = stream.info.peer().address();
         let (waits, answer) = stream
@@ -129,8 +138,13 @@ async fn newest(
             // The version in the request is the client's ACK.
             view.settled(Settlement::new(held.generation, false));
         }
+        let answer = answer.zip(loaded);
+        if let Some((answer, loaded)) = &answer {
+            let nacked = fetch.has(answer).then_some(&[][..]);
+            view.turn_ended(&TurnEnd::new(loaded, loaded, nacked).polled());
+        }
         match answer {
-            Some(answer) if due || !(waits || fetch.has(&answer)) => return Ok(answer),
+            Some(found) if due || !(waits || fetch.has(&found.0)) => return Ok(found),
             None if due => return Err(CloseReason::NothingPublished),
             _ => {}
         }

@@ -277,12 +277,15 @@ impl<K: GroupKey> Store<K> {
         let mut base_change = None;
         let published = self.published.derive(group, |held| {
             let edited = held.and_then(|held| self.edited(group, held, keys));
+            let mut base = None;
             let builder = edited.or_else(|| {
                 let state = self.state();
                 base_change = state.rebased.get(group).copied();
+                base = self.target(&state, group).cloned();
                 self.merged(&state, group)
             });
-            builder.map(SnapshotBuilder::build)
+            let snapshot = builder?.build();
+            Some(base.iter().fold(snapshot, Snapshot::with_urgency_of))
         });
         if let Some(base_change) = base_change {
             let mut state = self.state();
