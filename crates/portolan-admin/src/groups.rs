@@ -16,6 +16,7 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use crate::names::type_name;
+use crate::problems::Origins;
 use crate::query::Query;
 use crate::reply::{Json, Problem};
 use crate::secret::SecretSummary;
@@ -57,6 +58,7 @@ impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
 pub(crate) struct Groups {
     store: Arc<dyn GroupStore>,
     xds: XdsServer,
+    origins: Origins,
     running: Semaphore,
 }
 
@@ -65,8 +67,15 @@ impl Groups {
         Self {
             store,
             xds,
+            origins: Origins::default(),
             running: Semaphore::new(MAX_RUNNING),
         }
+    }
+
+    #[allow(dead_code, reason = "the routes do not list problems yet")]
+    pub(crate) fn with_origins(mut self, origins: &Origins) -> Self {
+        self.origins = origins.clone();
+        self
     }
 
     /// Runs a function that can take long on the pool for blocking work.

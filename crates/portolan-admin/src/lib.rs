@@ -81,6 +81,7 @@ mod nack;
 mod names;
 mod node;
 mod page;
+mod problems;
 mod query;
 mod replica;
 mod reply;

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep_until};
 pub(crate) use self::listed_node::Description;
 use self::listed_node::ListedNode;
 use self::reading::Reading;
+use crate::problems::Origins;
 use crate::query::Query;
 use crate::replica::{Replica, Replicas, Scope};
 use crate::reply::{Problem, json};
@@ -42,6 +43,7 @@ pub(crate) struct Fleet {
     pub(crate) xds: XdsServer,
     replica: Option<Arc<str>>,
     replicas: Replicas,
+    origins: Origins,
     connected: Mutex<NodeSummaries<ListedNode>>,
     of_fleet: Newest,
     top: Newest,
@@ -56,12 +58,19 @@ impl Fleet {
             xds,
             replica,
             replicas,
+            origins: Origins::default(),
             connected: Mutex::default(),
             of_fleet: Mutex::default(),
             top: Mutex::default(),
             of_replica: Mutex::default(),
             waiting: Semaphore::new(MAX_WAITING),
         }
+    }
+
+    #[allow(dead_code, reason = "the routes do not list problems yet")]
+    pub(crate) fn with_origins(mut self, origins: &Origins) -> Self {
+        self.origins = origins.clone();
+        self
     }
 
     /// The other replicas that a request with this scope covers.
