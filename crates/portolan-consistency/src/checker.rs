@@ -117,7 +117,7 @@ impl Checker {
             };
             let policy = violation
                 .policy()
-                .unwrap_or_else(|| self.checks.policy(kind));
+                .unwrap_or_else(|| self.checks.policy_of(kind, severity));
             if policy != Policy::Ignore {
                 let key = FindingKey {
                     nth,
@@ -376,7 +376,7 @@ impl Checker {
     }
 
     fn put(&mut self, key: FindingKey, severity: Severity, path: &str, says: &str) {
-        let policy = self.checks.policy(key.kind);
+        let policy = self.checks.policy_of(key.kind, severity);
         if policy != Policy::Ignore {
             self.store.put(Finding {
                 key,

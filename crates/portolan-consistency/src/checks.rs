@@ -2,8 +2,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use portolan_core::{References, Snapshot, TypeUrl};
+use portolan_resources::EnvoyReferences;
 
-use crate::{Checker, FindingKind, Report};
+use crate::{Checker, FindingKind, Report, Severity};
 
 /// How a check handles findings of one kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +50,8 @@ pub enum Policy {
 pub struct Checks {
     pub(crate) references: Arc<dyn References>,
     policies: BTreeMap<FindingKind, Policy>,
+    /// The policy for errors of the kinds without one of their own.
+    errors: Policy,
     pub(crate) external_types: BTreeSet<TypeUrl>,
     external: BTreeMap<TypeUrl, BTreeSet<String>>,
     pub(crate) most_shown: usize,
@@ -62,6 +65,7 @@ impl Checks {
         Self {
             references: Arc::new(references),
             policies: BTreeMap::new(),
+            errors: Policy::Warn,
             external_types: BTreeSet::new(),
             external: BTreeMap::new(),
             most_shown: 100,
@@ -70,7 +74,36 @@ impl Checks {
         }
     }
 
-    /// Sets the policy for a kind of finding. Default: [`Policy::Warn`].
+    /// Checks for Envoy's resources that deny each [error](Severity::Error), and report the other findings.
+    ///
+    /// The errors are a needed resource that does not exist, a cycle of clusters, two listeners with one address, and a
+    /// name that differs from the one in the body. After [`with_schema`](Self::with_schema), invalid fields are errors
+    /// too. [Declare](Self::with_external) the clusters of your bootstrap, because they count as missing otherwise.
+    ///
+    /// ```
+    /// use portolan_consistency::Checks;
+    /// use portolan_core::Snapshot;
+    /// use portolan_resources::{AddTyped, build};
+    ///
+    /// let mut snapshot = Snapshot::builder();
+    /// snapshot.add(&build::http_listener("ingress", "0.0.0.0:80".parse()?, "no-such-routes"))?;
+    /// assert!(Checks::strict().check(&snapshot.build()).is_denied());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn strict() -> Self {
+        Self::new(EnvoyReferences::default()).with_errors_denied()
+    }
+
+    /// Denies each [error](Severity::Error) whose kind has no [policy](Self::with_policy) of its own. Use it instead of
+    /// [`strict`](Self::strict) if the server has another reader of references.
+    #[must_use]
+    pub fn with_errors_denied(mut self) -> Self {
+        self.errors = Policy::Deny;
+        self
+    }
+
+    /// Sets the policy for a kind of finding, whatever its severity is. Default: [`Policy::Warn`].
     #[must_use]
     pub fn with_policy(mut self, kind: FindingKind, policy: Policy) -> Self {
         self.policies.insert(kind, policy);
@@ -137,10 +170,18 @@ impl Checks {
         self
     }
 
-    /// The policy for a kind of finding.
+    /// The policy for the most severe findings of a kind.
     #[must_use]
     pub fn policy(&self, kind: FindingKind) -> Policy {
-        self.policies.get(&kind).copied().unwrap_or(Policy::Warn)
+        self.policy_of(kind, kind.highest_severity())
+    }
+
+    pub(crate) fn policy_of(&self, kind: FindingKind, severity: Severity) -> Policy {
+        let default = match severity {
+            Severity::Error => self.errors,
+            Severity::Warning | Severity::Info => Policy::Warn,
+        };
+        self.policies.get(&kind).copied().unwrap_or(default)
     }
 
     /// Checks a whole snapshot. To check successive snapshots at the cost of their differences, use a [`Checker`].

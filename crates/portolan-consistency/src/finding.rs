@@ -79,6 +79,19 @@ impl FindingKind {
         Self::Schema,
         Self::Structure,
     ];
+
+    pub(crate) const fn highest_severity(self) -> Severity {
+        match self {
+            Self::Unreferenced => Severity::Info,
+            Self::DuplicateName | Self::ServedElsewhere | Self::NoServiceName => Severity::Warning,
+            Self::Missing
+            | Self::InnerName
+            | Self::Cycle
+            | Self::AddressClash
+            | Self::Schema
+            | Self::Structure => Severity::Error,
+        }
+    }
 }
 
 /// A stable identifier, such as `missing` or `address-clash`.

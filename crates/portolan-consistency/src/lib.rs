@@ -21,7 +21,8 @@
 //! | [`ServedElsewhere`](FindingKind::ServedElsewhere) | warning | the snapshot has resources of a type that another source serves |
 //! | [`Unreferenced`](FindingKind::Unreferenced) | info | no resource refers to a `ClusterLoadAssignment`, route configuration, secret or extension configuration |
 //!
-//! The [`Policy`] of a kind decides whether its findings are ignored, reported, or block the publication. A reference
+//! The [`Policy`] of a kind decides whether its findings are ignored, reported, or block the publication.
+//! [`Checks::strict`] blocks it for each error. A reference
 //! to a missing resource is not a finding if the snapshot does not cover the type, if another source serves the
 //! resource, or if the snapshot has a [`ResourceFailure`](portolan_core::ResourceFailure) in its place.
 //!

@@ -1,3 +1,4 @@
+use portolan_consistency::{Checks, FindingKind, Policy};
 use portolan_core::Resource;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 
@@ -126,4 +127,33 @@ fn a_limited_report_keeps_the_most_severe_findings() {
         "{shown:?}"
     );
     assert_eq!(report.to_string(), format!("{}; and 2 more", shown[0]));
+}
+
+#[test]
+fn strict_checks_deny_errors_and_report_the_rest() {
+    let cycle = snapshot([aggregate("a", "\"a\"")]);
+    let missing = snapshot([aggregate("a", "\"b\"")]);
+    let unreferenced = snapshot([keyed(&ENDPOINT, "e", r#"cluster_name: "e""#)]);
+    let log = r#"access_log { typed_config { [@ext.access_loggers.grpc.v3.TcpGrpcAccessLogConfig] {
+        common_config { grpc_service { envoy_grpc { cluster_name: "logs" } } }
+    } } }"#;
+    let soft = snapshot([resource(&LISTENER, "l", log)]);
+    let table = [
+        (cycle, true),
+        (missing.clone(), true),
+        (unreferenced, false),
+        (soft, false),
+    ];
+    for (snapshot, is_denied) in table {
+        let report = Checks::strict().check(&snapshot);
+        assert_eq!(
+            (report.total(), report.is_denied()),
+            (1, is_denied),
+            "{report}"
+        );
+    }
+    let lenient = Checks::strict().with_policy(FindingKind::Missing, Policy::Warn);
+    assert!(!lenient.check(&missing).is_denied());
+    let policies = [FindingKind::Cycle, FindingKind::Unreferenced].map(|kind| lenient.policy(kind));
+    assert_eq!(policies, [Policy::Deny, Policy::Warn]);
 }
