@@ -31,6 +31,7 @@ pub struct Change<G, D = ()> {
     pub(crate) groups: Option<BTreeSet<G>>,
     pub(crate) detail: Option<D>,
     pub(crate) mass_deletion: bool,
+    pub(crate) urgent: bool,
 }
 
 impl<G: GroupKey, D> Change<G, D> {
@@ -54,6 +55,7 @@ impl<G: GroupKey, D> Change<G, D> {
             groups: None,
             detail: None,
             mass_deletion: false,
+            urgent: false,
         }
     }
 
@@ -79,6 +81,17 @@ impl<G: GroupKey, D> Change<G, D> {
     /// replaces this one or if a translation fails.
     pub const fn allow_mass_deletion(mut self) -> Self {
         self.mass_deletion = true;
+        self
+    }
+
+    /// Marks the change as [urgent](portolan_core::Snapshot::urgent), for example because it blocks an attack. The loop
+    /// skips the debounce, and the server ends the delays of safe transitions, although requests can then fail. The
+    /// gates still apply.
+    ///
+    /// For each affected group the mark lasts until the loop has published the change, even if a newer model replaces
+    /// this one or if a translation fails. The loop publishes the snapshot even if its content is unchanged.
+    pub const fn urgent(mut self) -> Self {
+        self.urgent = true;
         self
     }
 }

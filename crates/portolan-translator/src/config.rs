@@ -11,6 +11,7 @@ pub(crate) struct Config {
     pub(crate) linger: Duration,
     pub(crate) mass_deletion_guard: Option<MassDeletionGuard>,
     pub(crate) checks_bodies: bool,
+    pub(crate) passes_users_gates: bool,
     pub(crate) max_details: usize,
     pub(crate) reported_names: usize,
 }
@@ -31,6 +32,7 @@ impl Default for Config {
             linger: Duration::from_secs(60),
             mass_deletion_guard: Some(MassDeletionGuard::default()),
             checks_bodies: true,
+            passes_users_gates: false,
             max_details: 1000,
             reported_names: 16,
         }

@@ -10,7 +10,10 @@ use crate::{BoxError, Repairs};
 /// Checks a snapshot before it is published.
 ///
 /// Gates run on the blocking pool, within the deadline of the translation. If a gate denies a snapshot, the group keeps
-/// its published snapshot.
+/// its published snapshot, with its endpoints unless you [let them pass](crate::PublishLoopBuilder::with_endpoints_past_gates).
+///
+/// A snapshot that a gate allows is not always published: the loop also calls gates for a
+/// [validation](crate::Publisher::validate), and to decide whether [endpoints pass](crate::PastDenial) another denial.
 ///
 /// ```
 /// use portolan_core::{Snapshot, well_known::LISTENER};

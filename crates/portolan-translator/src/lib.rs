@@ -18,9 +18,9 @@
 //!   [their own translator](PublishLoopBuilder::with_endpoint_translator), and an [`IncrementalTranslator`] applies
 //!   changes to the published snapshot. Resources with equal content are neither encoded nor sent again.
 //! - **Last known good.** If a translator fails, hangs or panics, or if a gate denies the result, the group keeps its
-//!   published snapshot. A [`PublishReport`] contains the reason.
+//!   published snapshot. A [`PublishReport`] contains the reason, and [`Publisher::status`] lists all such groups.
 //! - **Guarded.** The loop denies a snapshot that deletes most of a group's resources, unless the change allows it. See
-//!   [`MassDeletionGuard`]. Implement [`Gate`] for your own checks.
+//!   [`MassDeletionGuard`]. Endpoints and secrets [still pass](PastDenial). Implement [`Gate`] for your own checks.
 //! - **Isolated groups.** The loop translates groups that have nodes and groups that are
 //!   [registered](Publisher::serve_group). A slow group does not delay others. [Some time](PublishLoopBuilder::with_linger)
 //!   after its last node disconnected, the loop forgets a group.
@@ -219,7 +219,7 @@
 //! - The loop does no I/O. Build the first model from all your sources: after a restart the loop does not know the
 //!   configuration that proxies had before, and publishes an incomplete first model as it is.
 //! - The loop retries a failed translation only after a new change. To retry it earlier, pass the same model again.
-//! - The loop does not interpret resources. By default it denies only bodies that are not valid protobuf messages, and
+//! - By default the loop denies only bodies that are not valid protobuf messages, and
 //!   mass deletions. With feature `consistency`, the checks that you pass to `with_checks` of the loop's builder report
 //!   or deny inconsistent resources, such as a reference to a resource that does not exist. Write a gate for other
 //!   rules.
@@ -230,16 +230,19 @@
 mod catch_panic;
 mod change;
 mod config;
+mod confirm;
 #[cfg_attr(feature = "consistency", path = "consistency/on.rs")]
 #[cfg_attr(not(feature = "consistency"), path = "consistency/off.rs")]
 mod consistency;
 mod debounce;
 mod difference;
+mod endpoint_loss;
 mod flushes;
 mod gate;
 mod group_watch;
 mod malformed;
 mod mass_deletion;
+mod past_denial;
 mod pending_changes;
 mod publish_error;
 mod publish_loop;
@@ -251,18 +254,24 @@ mod rollout;
 mod schedule;
 mod source;
 mod stages;
+mod status;
 mod tracker;
 mod translator;
+mod validate;
+mod wire;
 
 pub use change::Change;
+pub use confirm::{ConfirmError, DeletionId};
 #[cfg(feature = "consistency")]
 pub use consistency::Inconsistent;
 pub use debounce::DebounceConfig;
 pub use difference::{Names, TypeDiff};
+pub use endpoint_loss::EndpointLoss;
 pub use gate::{Gate, GateError, Proposal};
 pub use group_watch::{GroupWatch, WatchedGroups};
 pub use malformed::MalformedResource;
 pub use mass_deletion::{Loss, MassDeletion, MassDeletionGuard};
+pub use past_denial::PastDenial;
 pub use publish_error::PublishError;
 pub use publish_loop::{PublishLoop, PublishLoopBuilder};
 pub use publisher::{Closed, Publisher};
@@ -271,5 +280,6 @@ pub use report::{Extent, Outcome, PublishObserver, PublishReport, Reports, Stage
 pub use revision::Revision;
 pub use rollout::{GroupRollout, Publishing, Rollout, WaitError};
 pub use source::{Feed, Follower, ModelSource, SourceState, SourceStatus};
+pub use status::{Cause, Problem, PublishStatus};
 pub use tracker::{DeliveryTracker, NodeOutcome, Rejection, WaitScope};
 pub use translator::{BoxError, IncrementalTranslator, Translator};

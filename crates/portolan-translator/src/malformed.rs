@@ -2,6 +2,7 @@
 
 use portolan_core::{Name, Resource, TypeUrl};
 
+use crate::wire::{self, Value};
 use crate::{GateError, Proposal};
 
 /// A resource whose body is not a valid protobuf message: the [reason](GateError::reason) why its snapshot was not
@@ -41,6 +42,10 @@ pub(crate) fn check<G>(proposal: &Proposal<'_, G>) -> Result<(), GateError> {
     first.map_or(Ok(()), |found| Err(GateError::new(found)))
 }
 
+pub(crate) fn is_malformed(resource: &Resource) -> bool {
+    first_error(&resource.body()).is_some()
+}
+
 fn malformed(resource: &Resource) -> Option<MalformedResource> {
     let body = resource.body();
     let at = first_error(&body)?;
@@ -54,62 +59,23 @@ fn malformed(resource: &Resource) -> Option<MalformedResource> {
 
 /// The offset of the first invalid field.
 fn first_error(body: &[u8]) -> Option<usize> {
-    let mut rest = body;
+    let mut at = 0;
     // The field numbers and offsets of the open groups.
     let mut groups = Vec::new();
-    while !rest.is_empty() {
-        let at = body.len() - rest.len();
-        let Some((number, field, next)) = field(rest) else {
-            return Some(at);
-        };
-        match field {
-            Field::GroupStart => groups.push((number, at)),
-            Field::GroupEnd if groups.pop().is_none_or(|(open, _)| open != number) => {
+    for field in wire::fields(body) {
+        match field.value {
+            Value::GroupStart => groups.push((field.number, at)),
+            Value::GroupEnd if groups.pop().is_none_or(|(open, _)| open != field.number) => {
                 return Some(at);
             }
-            Field::GroupEnd | Field::Value => {}
+            Value::GroupEnd | Value::Number | Value::Bytes(_) => {}
         }
-        rest = next;
+        at += field.encoded.len();
     }
-    groups.first().map(|(_, at)| *at)
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Field {
-    Value,
-    GroupStart,
-    GroupEnd,
-}
-
-/// The number and kind of the first field, and the remaining bytes.
-fn field(bytes: &[u8]) -> Option<(u64, Field, &[u8])> {
-    let (key, rest) = varint(bytes)?;
-    // Field numbers have at most 29 bits.
-    let number = Some(key >> 3).filter(|number| (1..1 << 29).contains(number))?;
-    let (field, rest) = match key & 7 {
-        0 => (Field::Value, varint(rest)?.1),
-        1 => (Field::Value, rest.get(8..)?),
-        2 => {
-            let (len, rest) = varint(rest)?;
-            (Field::Value, rest.get(usize::try_from(len).ok()?..)?)
-        }
-        3 => (Field::GroupStart, rest),
-        4 => (Field::GroupEnd, rest),
-        5 => (Field::Value, rest.get(4..)?),
-        _ => return None,
-    };
-    Some((number, field, rest))
-}
-
-fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
-    let mut value = 0;
-    for (at, byte) in bytes.iter().take(10).enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * at);
-        if byte & 0x80 == 0 {
-            return Some((value, &bytes[at + 1..]));
-        }
+    match at < body.len() {
+        true => Some(at),
+        false => groups.first().map(|(_, at)| *at),
     }
-    None
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use portolan_core::TypeUrl;
-use portolan_core::well_known::{CLUSTER, LISTENER};
+use portolan_core::well_known::{CLUSTER, LISTENER, LOCALITY_ENDPOINT};
 
 use crate::difference::Difference;
-use crate::{Gate, GateError, Names, Proposal};
+use crate::{DeletionId, EndpointLoss, Gate, GateError, Names, Proposal, endpoint_loss};
 
 /// Denies snapshots that delete most of a group's resources. Usually such a snapshot comes from an incomplete model.
 ///
@@ -14,7 +15,10 @@ use crate::{Gate, GateError, Names, Proposal};
 ///   sets lose half of their resources in normal changes.
 ///
 /// The guard allows the first publication of a group, and ignores types that the new snapshot does not cover. It counts
-/// resources, not their content, so it does not detect that an assignment (EDS) loses its endpoints.
+/// resources, not their content, unless you [enable](Self::with_max_endpoint_percent) the count of endpoints.
+///
+/// After a denial, [endpoints and secrets](crate::PastDenial) still follow the model, and
+/// [`Publisher::confirm_deletion`](crate::Publisher::confirm_deletion) publishes the rest.
 ///
 /// The guard is on by default. [`Change::allow_mass_deletion`](crate::Change::allow_mass_deletion) makes an exception
 /// for one change, [`PublishLoopBuilder::with_mass_deletion_guard`](crate::PublishLoopBuilder::with_mass_deletion_guard)
@@ -24,6 +28,7 @@ pub struct MassDeletionGuard {
     max_percent: u8,
     floor: usize,
     never_empty: Vec<TypeUrl>,
+    max_endpoint_percent: Option<u8>,
 }
 
 impl MassDeletionGuard {
@@ -51,6 +56,61 @@ impl MassDeletionGuard {
         self
     }
 
+    /// Also denies a snapshot that loses more than this percentage of the group's endpoints, if the group has at least
+    /// the [floor](Self::with_floor). Default: endpoints are not counted, because a real outage must reach the proxies.
+    ///
+    /// The guard compares the totals over all clusters (EDS and LEDS), so the replacement of endpoints is no loss. It
+    /// compares each snapshot with the published one, and so allows a loss in several small steps. While it denies a
+    /// loss, only the assignments that do not shrink follow the model.
+    ///
+    /// ```
+    /// use portolan_translator::MassDeletionGuard;
+    ///
+    /// let guard = MassDeletionGuard::default().with_max_endpoint_percent(50);
+    /// ```
+    #[must_use]
+    pub fn with_max_endpoint_percent(mut self, percent: u8) -> Self {
+        self.max_endpoint_percent = Some(percent);
+        self
+    }
+
+    /// The error for a snapshot that deletes too much, and the id of this deletion.
+    pub(crate) fn denial<G>(&self, proposal: &Proposal<'_, G>) -> Option<(GateError, DeletionId)> {
+        let differences = proposal.differences();
+        let losses: Vec<_> = differences.iter().filter_map(|d| self.loss(d)).collect();
+        let endpoint_loss = self.endpoint_loss(proposal);
+        let counts_endpoints = endpoint_loss.is_some();
+        let error = match losses.is_empty() {
+            true => GateError::new(endpoint_loss?),
+            false => GateError::new(MassDeletion { losses }),
+        };
+        let mut id = DefaultHasher::new();
+        for difference in differences {
+            // Single endpoints come and go while an operator decides, so they count only if they are the reason.
+            let is_routine =
+                difference.type_url == LOCALITY_ENDPOINT && self.loss(difference).is_none();
+            for name in difference.lost().into_iter().filter(|_| !is_routine) {
+                (difference.type_url.as_str(), name.as_str()).hash(&mut id);
+            }
+        }
+        if counts_endpoints {
+            let shrunk = endpoint_loss::changes(proposal).filter(|(_, was, is)| is < was);
+            shrunk.for_each(|(name, _, left)| (name.as_str(), left).hash(&mut id));
+        }
+        Some((error, DeletionId(id.finish())))
+    }
+
+    /// Whether the loss of endpoints is a reason for a denial, possibly among others.
+    pub(crate) fn denies_endpoints<G>(&self, proposal: &Proposal<'_, G>) -> bool {
+        let mut differences = proposal.differences().iter();
+        differences.any(|d| d.type_url == LOCALITY_ENDPOINT && self.loss(d).is_some())
+            || self.endpoint_loss(proposal).is_some()
+    }
+
+    fn endpoint_loss<G>(&self, proposal: &Proposal<'_, G>) -> Option<EndpointLoss> {
+        EndpointLoss::above(self.max_endpoint_percent?, self.floor, proposal)
+    }
+
     fn loss(&self, difference: &Difference) -> Option<Loss> {
         let (before, _) = difference.before.as_ref()?;
         let (held, gone) = (before.len(), difference.lost());
@@ -73,18 +133,15 @@ impl Default for MassDeletionGuard {
             max_percent: 50,
             floor: 10,
             never_empty: vec![LISTENER, CLUSTER],
+            max_endpoint_percent: None,
         }
     }
 }
 
 impl<G> Gate<G> for MassDeletionGuard {
     fn check(&self, proposal: &Proposal<'_, G>) -> Result<(), GateError> {
-        let differences = proposal.differences().iter();
-        let losses: Vec<_> = differences.filter_map(|d| self.loss(d)).collect();
-        match losses.is_empty() {
-            true => Ok(()),
-            false => Err(GateError::new(MassDeletion { losses })),
-        }
+        self.denial(proposal)
+            .map_or(Ok(()), |(error, _)| Err(error))
     }
 }
 
@@ -92,8 +149,8 @@ impl<G> Gate<G> for MassDeletionGuard {
 /// published.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "mass deletion denied: the snapshot deletes {}; to publish it, update the model again with `Change::allow_mass_deletion`",
-    losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+    "mass deletion denied: {}; to publish it, call `Publisher::confirm_deletion`, or update the model again with `Change::allow_mass_deletion`",
+    self.summary()
 )]
 pub struct MassDeletion {
     losses: Vec<Loss>,
@@ -104,6 +161,11 @@ impl MassDeletion {
     #[must_use]
     pub fn losses(&self) -> &[Loss] {
         &self.losses
+    }
+
+    pub(crate) fn summary(&self) -> String {
+        let losses: Vec<_> = self.losses.iter().map(ToString::to_string).collect();
+        format!("the snapshot deletes {}", losses.join("; "))
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use portolan_core::GroupKey;
 
 use crate::debounce::Lane;
-use crate::{Change, Revision};
+use crate::{Change, DeletionId, Revision};
 
 /// The newest revision of each kind of change.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,6 +17,10 @@ pub(crate) struct Revisions {
     pub(crate) without_detail: [Revision; Lane::ALL.len()],
     /// The newest change that allows a mass deletion.
     pub(crate) mass_deletion: Revision,
+    /// The newest urgent change.
+    pub(crate) urgent: Revision,
+    /// The newest confirmation of a deletion.
+    pub(crate) confirmed: Option<(Revision, DeletionId)>,
 }
 
 impl Revisions {
@@ -27,6 +31,9 @@ impl Revisions {
         }
         if change.mass_deletion {
             self.mass_deletion = revision;
+        }
+        if change.urgent {
+            self.urgent = revision;
         }
     }
 
@@ -46,6 +53,8 @@ impl Revisions {
                 self.without_detail[endpoints].max(other.without_detail[endpoints]),
             ],
             mass_deletion: self.mass_deletion.max(other.mass_deletion),
+            urgent: self.urgent.max(other.urgent),
+            confirmed: self.confirmed.max(other.confirmed),
         }
     }
 }
@@ -89,6 +98,8 @@ impl<G: GroupKey, D> PendingChanges<G, D> {
                 newest: Revision::NONE,
                 without_detail: [Revision::NONE; Lane::ALL.len()],
                 mass_deletion: Revision::NONE,
+                urgent: Revision::NONE,
+                confirmed: None,
             },
             by_group: BTreeMap::new(),
             details: Vec::new(),
@@ -121,6 +132,21 @@ impl<G: GroupKey, D> PendingChanges<G, D> {
         if self.details.len() > limit {
             self.drop_details();
         }
+    }
+
+    pub(crate) fn is_urgent(&self) -> bool {
+        let mut all = self.by_group.values().chain([&self.all_groups]);
+        all.any(|revisions| revisions.urgent > Revision::NONE)
+    }
+
+    /// Adds a change that only confirms a deletion of one group.
+    pub(crate) fn confirm(&mut self, group: &G, id: DeletionId, revision: Revision) {
+        self.add(
+            Change::config().in_groups([group.clone()]),
+            revision,
+            usize::MAX,
+        );
+        self.by_group.entry(group.clone()).or_default().confirmed = Some((revision, id));
     }
 
     fn drop_details(&mut self) {

@@ -42,20 +42,13 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::{Extent, Outcome, PublishReport, Revision, StageTimes};
+    use crate::{Outcome, PublishReport, Revision};
 
     #[test]
     fn the_message_has_the_first_failed_groups_and_their_number() {
         let failed = |number: u8| {
-            let report = PublishReport {
-                repairs: Vec::new(),
-                revision: Revision::NONE.next(),
-                outcome: Outcome::TranslateFailed(format!("no backend {number}").into()),
-                extent: Extent::Everything,
-                diff: Vec::new(),
-                findings: Default::default(),
-                times: StageTimes::default(),
-            };
+            let outcome = Outcome::TranslateFailed(format!("no backend {number}").into());
+            let report = PublishReport::new(Revision::NONE.next(), outcome);
             (number, Arc::new(report))
         };
         let message = |groups| {

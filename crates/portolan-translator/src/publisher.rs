@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use portolan_core::{Generation, GroupKey};
@@ -9,10 +10,12 @@ use tokio::time::timeout;
 
 use crate::group_watch::Registrar;
 use crate::pending_changes::PendingChanges;
+use crate::stages::Stages;
+use crate::status::Board;
 use crate::tracker::{DeliveryTracker, Wait};
 use crate::{
-    Change, GroupRollout, PublishError, PublishReport, Publishing, Reports, Revision, Rollout,
-    WaitError, WaitScope,
+    Change, DeletionId, GroupRollout, PublishError, PublishReport, PublishStatus, Publishing,
+    Reports, Revision, Rollout, WaitError, WaitScope,
 };
 
 /// Passes models to a [`PublishLoop`](crate::PublishLoop). Clones share the same loop.
@@ -22,12 +25,15 @@ use crate::{
 ///
 /// The loop ends when the last publisher is dropped. Keep one as long as new groups can connect.
 pub struct Publisher<M, G: GroupKey, D = ()> {
-    inbox: watch::Sender<Inbox<M, G, D>>,
-    settled: watch::Receiver<u64>,
-    registrar: Registrar<G>,
-    reports: Arc<LastReports<G>>,
-    tracker: Option<Arc<DeliveryTracker<G>>>,
-    max_details: usize,
+    pub(crate) inbox: watch::Sender<Inbox<M, G, D>>,
+    pub(crate) settled: watch::Receiver<u64>,
+    pub(crate) registrar: Registrar<G>,
+    pub(crate) reports: Arc<LastReports<G>>,
+    pub(crate) board: Arc<Board<G>>,
+    /// Only for validations, which change no state and catch each panic.
+    pub(crate) stages: AssertUnwindSafe<Weak<Stages<M, G, D>>>,
+    pub(crate) tracker: Option<Arc<DeliveryTracker<G>>>,
+    pub(crate) max_details: usize,
 }
 
 /// The publish loop has ended: it was dropped, its task was aborted, or its runtime was shut down.
@@ -37,29 +43,12 @@ pub struct Publisher<M, G: GroupKey, D = ()> {
 pub struct Closed;
 
 impl<M, G: GroupKey, D> Publisher<M, G, D> {
-    pub(crate) fn new(
-        inbox: watch::Sender<Inbox<M, G, D>>,
-        settled: watch::Receiver<u64>,
-        registrar: Registrar<G>,
-        reports: Arc<LastReports<G>>,
-        tracker: Option<Arc<DeliveryTracker<G>>>,
-        max_details: usize,
-    ) -> Self {
-        Self {
-            inbox,
-            settled,
-            registrar,
-            reports,
-            tracker,
-            max_details,
-        }
-    }
-
     /// Replaces the model, and waits until the loop has published it for each group of nodes. Returns the reports of
     /// these groups.
     ///
-    /// A group without nodes has no report: the loop translates it when its first node connects. To publish it
-    /// earlier, [register](Self::serve_group) it.
+    /// A group without nodes has no report: the loop translates it when its first node connects. **So before the
+    /// first node connects, the call returns `Ok` without running the translator.** To find errors at the start,
+    /// [validate](Self::validate) the model or [register](Self::serve_group) the groups.
     ///
     /// The wait lasts at most for the [debounce](crate::DebounceConfig) plus the deadline of each queued translation.
     /// To wait until the nodes have ACKed the model too, call [`wait`](Self::wait) afterwards.
@@ -77,7 +66,8 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     ///
     /// # Errors
     /// Returns [`PublishError::NotPublished`] if the translator failed or a gate denied the snapshot, for at least one
-    /// group. Such a group keeps its last known good snapshot. Returns [`PublishError::Closed`] if the loop has ended.
+    /// group. Such a group keeps its last known good snapshot, except for
+    /// [endpoints and secrets](crate::PastDenial). Returns [`PublishError::Closed`] if the loop has ended.
     pub async fn publish(&self, model: impl Into<Arc<M>>) -> Result<Reports<G>, PublishError<G>> {
         self.publish_with(model, Change::config()).await
     }
@@ -93,12 +83,7 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         change: Change<G, D>,
     ) -> Result<Reports<G>, PublishError<G>> {
         let revision = self.update_with(model, change)?;
-        let reports = self.flush().await?.since(revision);
-        let failed = reports.failed().next().is_some();
-        match failed {
-            false => Ok(reports),
-            true => Err(PublishError::NotPublished(reports)),
-        }
+        self.flush().await?.since(revision).into_result()
     }
 
     /// Replaces the model without waiting for the result. The call does not block, and there is no queue: if models arrive faster than the loop
@@ -125,16 +110,36 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         let model = model.into();
         let (mut replaced, mut revision) = (None, Revision::NONE);
         self.inbox.send_modify(|inbox| {
-            revision = inbox.revision.next();
-            inbox.revision = revision;
-            let pending_changes = inbox.pending_changes.get_mut();
-            let pending_changes = pending_changes.unwrap_or_else(PoisonError::into_inner);
-            pending_changes.add(change, revision, self.max_details);
+            revision = inbox.next_revision();
+            inbox.changes().add(change, revision, self.max_details);
             // The old model may be large, so it is dropped after the lock is released.
             replaced = inbox.model.replace(model);
         });
         drop(replaced);
         Ok(revision)
+    }
+
+    /// Lets the loop translate the newest model again for one group, with a confirmation.
+    pub(crate) fn repeat_confirmed(&self, group: &G, id: DeletionId) -> Result<Revision, Closed> {
+        if self.inbox.is_closed() {
+            return Err(Closed);
+        }
+        let mut revision = Revision::NONE;
+        self.inbox.send_modify(|inbox| {
+            revision = inbox.next_revision();
+            inbox.changes().confirm(group, id, revision);
+        });
+        Ok(revision)
+    }
+
+    /// Whether the publication of a group contains all changes up to `revision`.
+    pub(crate) fn has_published(&self, group: &G, revision: Revision) -> bool {
+        self.reports.publication(group, revision).is_some()
+    }
+
+    /// `None` if the loop has ended.
+    pub(crate) fn stages(&self) -> Option<Arc<Stages<M, G, D>>> {
+        self.stages.upgrade().filter(|_| !self.inbox.is_closed())
     }
 
     /// Registers a group: the loop translates it even if it has no nodes.
@@ -267,6 +272,12 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     pub fn reports(&self) -> Reports<G> {
         Reports::new(self.reports.all())
     }
+
+    /// A handle that reads which groups and sources have a problem, and since when.
+    #[must_use]
+    pub fn status(&self) -> PublishStatus {
+        PublishStatus(Arc::<Board<G>>::clone(&self.board))
+    }
 }
 
 impl<M, G: GroupKey, D> Clone for Publisher<M, G, D> {
@@ -276,6 +287,8 @@ impl<M, G: GroupKey, D> Clone for Publisher<M, G, D> {
             settled: self.settled.clone(),
             registrar: self.registrar.clone(),
             reports: Arc::clone(&self.reports),
+            board: Arc::clone(&self.board),
+            stages: AssertUnwindSafe(Weak::clone(&self.stages)),
             tracker: self.tracker.clone(),
             max_details: self.max_details,
         }
@@ -309,6 +322,16 @@ impl<M, G: GroupKey, D> Inbox<M, G, D> {
             pending_changes: Mutex::new(PendingChanges::new()),
             flushes: 0,
         }
+    }
+
+    fn next_revision(&mut self) -> Revision {
+        self.revision = self.revision.next();
+        self.revision
+    }
+
+    fn changes(&mut self) -> &mut PendingChanges<G, D> {
+        let pending_changes = self.pending_changes.get_mut();
+        pending_changes.unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn take_changes(&self) -> PendingChanges<G, D> {
@@ -380,22 +403,14 @@ impl<G: GroupKey> LastReports<G> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Extent, Outcome, StageTimes};
+    use crate::Outcome;
 
     fn revision(number: u64) -> Revision {
         (0..number).fold(Revision::NONE, |revision, _| revision.next())
     }
 
     fn report(number: u64, outcome: Outcome) -> Arc<PublishReport> {
-        Arc::new(PublishReport {
-            repairs: Vec::new(),
-            revision: revision(number),
-            outcome,
-            extent: Extent::Everything,
-            diff: Vec::new(),
-            findings: Default::default(),
-            times: StageTimes::default(),
-        })
+        Arc::new(PublishReport::new(revision(number), outcome))
     }
 
     #[test]

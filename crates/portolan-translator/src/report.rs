@@ -6,13 +6,13 @@ use std::time::Duration;
 use portolan_core::{Generation, GroupKey};
 
 use crate::consistency::Findings;
-use crate::{BoxError, GateError, Revision, TypeDiff};
+use crate::{BoxError, DeletionId, GateError, PastDenial, PublishError, Revision, TypeDiff};
 
 /// The result of one translation of a group.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct PublishReport {
-    /// The revision of the model.
+    /// The revision of the model; 0 for a [validation](crate::Publisher::validate).
     pub revision: Revision,
     /// Whether the snapshot was published, or the reason why not.
     pub outcome: Outcome,
@@ -26,18 +26,23 @@ pub struct PublishReport {
     #[cfg(feature = "consistency")]
     pub findings: Findings,
     #[cfg(not(feature = "consistency"))]
-    #[expect(dead_code, reason = "there are none")]
     pub(crate) findings: Findings,
     /// The resources that gates removed or replaced. Each report lists them until the model is corrected.
     pub repairs: Vec<crate::Repair>,
+    /// The deletion that the guard denied, and that waits for a [confirmation](crate::Publisher::confirm_deletion).
+    pub deletion: Option<DeletionId>,
+    /// The endpoints and secrets that the group took from a denied snapshot. `None` for other outcomes, for a group
+    /// without a snapshot, and if [one of your gates](crate::PublishLoopBuilder::with_endpoints_past_gates) denies the
+    /// snapshot.
+    pub past_denial: Option<PastDenial>,
     /// The duration of each stage.
     pub times: StageTimes,
 }
 
 /// The outcome of a translation.
 ///
-/// Only [`Published`](Self::Published) changes the snapshot of the group. After a failure the loop translates the whole
-/// group with the next change that affects it.
+/// Only [`Published`](Self::Published) changes the configuration of the group, but endpoints and secrets can
+/// [pass a denial](PastDenial). After a failure the loop translates the whole group with the next change that affects it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Outcome {
@@ -77,6 +82,8 @@ pub enum Outcome {
     /// There was no thread: translations that have passed their deadline occupy all threads of the loop, or the system
     /// could not start one. The loop retries as soon as one of them returns.
     NotTried,
+    /// A [validation](crate::Publisher::validate) found no reason against the snapshot. Nothing was published.
+    Valid,
 }
 
 /// A stage between a model and its publication.
@@ -128,6 +135,20 @@ impl StageTimes {
 }
 
 impl PublishReport {
+    pub(crate) fn new(revision: Revision, outcome: Outcome) -> Self {
+        Self {
+            revision,
+            outcome,
+            extent: Extent::Everything,
+            diff: Vec::new(),
+            findings: Findings::default(),
+            repairs: Vec::new(),
+            deletion: None,
+            past_denial: None,
+            times: StageTimes::default(),
+        }
+    }
+
     /// Whether the published snapshot of the group contains the model.
     #[must_use]
     pub const fn is_current(&self) -> bool {
@@ -158,6 +179,7 @@ impl fmt::Display for Outcome {
                 write!(f, "{stage} timed out after {deadline:?}")
             }
             Self::NotTried => f.write_str("no thread available"),
+            Self::Valid => f.write_str("valid"),
         }
     }
 }
@@ -187,6 +209,15 @@ impl<G: GroupKey> Reports<G> {
         self
     }
 
+    /// An error if any group [failed](Self::failed).
+    pub(crate) fn into_result(self) -> Result<Self, PublishError<G>> {
+        let failed = self.failed().next().is_some();
+        match failed {
+            false => Ok(self),
+            true => Err(PublishError::NotPublished(self)),
+        }
+    }
+
     /// The last report of a group; `None` if there is none.
     #[must_use]
     pub fn get(&self, group: &G) -> Option<&Arc<PublishReport>> {
@@ -198,9 +229,12 @@ impl<G: GroupKey> Reports<G> {
         self.0.iter()
     }
 
-    /// The reports of groups whose published snapshot does not contain the model, sorted by group.
+    /// The reports of groups whose published snapshot does not contain the model, sorted by group. After a
+    /// [validation](crate::Publisher::validate), the groups for which the model is not valid.
     pub fn failed(&self) -> impl Iterator<Item = (&G, &Arc<PublishReport>)> {
-        self.iter().filter(|(_, report)| !report.is_current())
+        let is_valid = |report: &PublishReport| matches!(report.outcome, Outcome::Valid);
+        self.iter()
+            .filter(move |(_, report)| !report.is_current() && !is_valid(report))
     }
 }
 

@@ -1,6 +1,7 @@
 use std::convert::Infallible;
 use std::marker::PhantomData;
 
+use crate::past_denial::Selection;
 use crate::{GateError, Proposal};
 
 /// There are no findings without the feature `consistency`.
@@ -22,4 +23,24 @@ impl<G> Consistency<G> {
     }
 
     pub(crate) fn forget(&self, _: &G) {}
+
+    pub(crate) fn detached(&self) -> Self {
+        Self::default()
+    }
+}
+
+pub(crate) fn unless_clean(_: &Findings) -> Findings {
+    None
+}
+
+pub(crate) fn first_warning(_: &Findings) -> Option<(String, usize)> {
+    None
+}
+
+pub(crate) fn summary(_: &GateError) -> Option<String> {
+    None
+}
+
+pub(crate) fn withhold_denied(_: &GateError, _: &mut Selection<'_>) -> bool {
+    false
 }

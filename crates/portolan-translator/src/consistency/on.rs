@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use portolan_consistency::{Checker, Checks, Report};
+use portolan_consistency::{Checker, Checks, Finding, Policy, Report, Severity};
 use portolan_core::GroupKey;
 
+use crate::past_denial::Selection;
 use crate::{GateError, Proposal};
 
 /// The findings in a snapshot, if it was checked.
@@ -30,6 +31,14 @@ impl<G> Consistency<G> {
     pub(crate) fn of(checks: Checks) -> Self {
         Self {
             checks: Some(Arc::new(checks)),
+            checkers: Mutex::default(),
+        }
+    }
+
+    /// The same checks, without the state of any group.
+    pub(crate) fn detached(&self) -> Self {
+        Self {
+            checks: self.checks.clone(),
             checkers: Mutex::default(),
         }
     }
@@ -64,6 +73,41 @@ impl<G: GroupKey> Consistency<G> {
         let forgotten = self.checkers().remove(group);
         drop(forgotten);
     }
+}
+
+pub(crate) fn unless_clean(findings: &Findings) -> Findings {
+    findings.clone().filter(|report| !report.is_clean())
+}
+
+/// The most severe finding if it can affect clients, and the number of all findings.
+pub(crate) fn first_warning(findings: &Findings) -> Option<(String, usize)> {
+    let report = findings.as_ref()?;
+    let first = report.findings().first()?;
+    (first.severity() > Severity::Info).then(|| (first.to_string(), report.total()))
+}
+
+/// The first denied finding and the number of the others, if the checks caused the error.
+pub(crate) fn summary(error: &GateError) -> Option<String> {
+    let Inconsistent(report) = error.reason().downcast_ref()?;
+    Some(match (denied(report).next(), report.total()) {
+        (None, _) => report.to_string(),
+        (Some(first), 1) => first.to_string(),
+        (Some(first), total) => format!("{first}; and {} more", total - 1),
+    })
+}
+
+/// Withholds the resources that the checks denied. Returns whether the selection had any of them.
+pub(crate) fn withhold_denied(error: &GateError, selection: &mut Selection<'_>) -> bool {
+    let Some(Inconsistent(report)) = error.reason().downcast_ref() else {
+        return false;
+    };
+    let withheld = denied(report).filter(|f| selection.withhold(f.type_url(), f.name()));
+    withheld.count() > 0
+}
+
+fn denied(report: &Report) -> impl Iterator<Item = &Finding> {
+    let findings = report.findings().iter();
+    findings.filter(|finding| finding.policy() == Policy::Deny)
 }
 
 /// The findings that a policy [denied](portolan_consistency::Policy::Deny): the [reason](GateError::reason) why the

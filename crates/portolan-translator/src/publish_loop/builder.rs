@@ -1,3 +1,4 @@
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use crate::config::Config;
 use crate::consistency::Consistency;
 use crate::publisher::{Inbox, LastReports};
 use crate::stages::Stages;
+use crate::status::Board;
 use crate::translator::{BoxedIncremental, BoxedTranslator};
 use crate::{
     DebounceConfig, DeliveryTracker, Gate, IncrementalTranslator, MassDeletionGuard,
@@ -86,7 +88,8 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
     /// [report](crate::PublishReport::findings) lists the findings. If the policy of the checks denies a finding, the
     /// loop does not publish the snapshot of this group. Default: no checks.
     ///
-    /// To check a snapshot without publishing it, use [`Checks::check`](portolan_consistency::Checks::check).
+    /// To check a snapshot without publishing it, use [`Checks::check`](portolan_consistency::Checks::check), or
+    /// [`Publisher::validate`] for a model.
     ///
     /// ```
     /// use portolan_consistency::{Checks, FindingKind, Policy};
@@ -110,10 +113,26 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
         self
     }
 
+    /// Removes the [checks](Self::with_checks), for example the default ones of a `ControlPlane`.
+    pub fn without_checks(mut self) -> Self {
+        self.consistency = Consistency::default();
+        self
+    }
+
     /// Adds a gate. Default: none. Gates run in the order in which they were added, after the mass deletion guard. The loop stops at
     /// the first error.
     pub fn with_gate(mut self, gate: impl Gate<G> + 'static) -> Self {
         self.gates.push(Box::new(gate));
+        self
+    }
+
+    /// Lets [endpoints and secrets](crate::PastDenial) pass a denial by one of your [gates](Self::with_gate) too.
+    /// Default: they pass only if none of your gates denies the snapshot, because the loop does not know why a gate
+    /// distrusts it.
+    ///
+    /// Your gates also check the published snapshot with these endpoints and secrets, and can deny that as well.
+    pub fn with_endpoints_past_gates(mut self) -> Self {
+        self.config.passes_users_gates = true;
         self
     }
 
@@ -202,15 +221,7 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
         let (inbox, inbox_reader) = watch::channel(Inbox::empty());
         let (settled, flushed) = watch::channel(0);
         let reports = Arc::new(LastReports::new());
-        let registrar = self.groups.registrar();
-        let publisher = Publisher::new(
-            inbox,
-            flushed,
-            registrar,
-            Arc::clone(&reports),
-            self.tracker,
-            self.config.max_details,
-        );
+        let board = Arc::new(Board::new());
         let stages = Arc::new(Stages {
             translator: self.translator,
             endpoints: self.endpoints,
@@ -220,13 +231,26 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
             mass_deletion_guard: self.config.mass_deletion_guard.clone(),
             consistency: self.consistency,
             gates: self.gates,
+            passes_users_gates: self.config.passes_users_gates,
             reported_names: self.config.reported_names,
+            deadline: self.config.deadline,
         });
+        let publisher = Publisher {
+            inbox,
+            settled: flushed,
+            registrar: self.groups.registrar(),
+            reports: Arc::clone(&reports),
+            board: Arc::clone(&board),
+            stages: AssertUnwindSafe(Arc::downgrade(&stages)),
+            tracker: self.tracker,
+            max_details: self.config.max_details,
+        };
         let publish_loop = PublishLoop {
             inbox_reader,
             groups: self.groups,
             settled,
             reports,
+            board,
             stages,
             observers: self.observers,
             config: self.config,

@@ -119,6 +119,11 @@ impl<G: GroupKey> Jobs<G> {
         Some(started.saturating_add(self.deadline))
     }
 
+    /// The time since which the group of the oldest running job has waited.
+    pub(super) fn waiting_since(&self) -> Option<Duration> {
+        self.running.iter().map(|running| running.job.since).min()
+    }
+
     /// Ends a job that has passed its deadline.
     pub(super) fn take_overdue(&mut self, now: Duration) -> Option<Ended<G>> {
         let is_overdue = |r: &Running<G>| r.started.saturating_add(self.deadline) <= now;

@@ -1,9 +1,8 @@
 use std::time::Duration;
 
-use portolan_core::node_hash::group_name;
-use portolan_core::{GroupKey, LogLimit};
+use portolan_core::LogLimit;
 
-use crate::{Outcome, PublishReport};
+use crate::{Outcome, PublishReport, consistency};
 
 /// Logs the reports. A change can affect thousands of groups, so the number of lines is limited.
 #[derive(Debug, Default)]
@@ -11,14 +10,21 @@ pub(super) struct ReportLog {
     published: LogLimit,
     failed: LogLimit,
     repaired: LogLimit,
+    inconsistent: LogLimit,
     panicked: LogLimit,
 }
 
 impl ReportLog {
-    pub(super) fn report<G: GroupKey>(&mut self, now: Duration, group: &G, report: &PublishReport) {
+    /// `name` returns the name of the group.
+    pub(super) fn report(
+        &mut self,
+        now: Duration,
+        report: &PublishReport,
+        name: impl Fn() -> String,
+    ) {
         let (revision, outcome, extent) = (report.revision.get(), &report.outcome, report.extent);
         let times = report.times;
-        let group = || LogLimit::cut(group_name(group));
+        let group = || LogLimit::cut(name());
         if let Some(first) = report.repairs.first().map(LogLimit::cut)
             && let Some(suppressed) = self.repaired.next_line_for(&first, now)
         {
@@ -30,6 +36,19 @@ impl ReportLog {
                 first,
                 suppressed,
                 "a gate repaired the snapshot"
+            );
+        }
+        if report.is_current()
+            && let Some((first, findings)) = consistency::first_warning(&report.findings)
+            && let Some(suppressed) = self.inconsistent.next_line_for(&first, now)
+        {
+            tracing::warn!(
+                group = group(),
+                revision,
+                findings,
+                first = LogLimit::cut(first),
+                suppressed,
+                "the published snapshot has inconsistent resources"
             );
         }
         match outcome {

@@ -1,6 +1,7 @@
 //! The loop: reads updates, lets the state machines decide, and starts and finishes translations.
 
 mod builder;
+mod conclude;
 mod jobs;
 mod log;
 
@@ -8,27 +9,26 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::{GroupKey, Published, Snapshot, SnapshotWriter};
+use portolan_core::{GroupKey, SnapshotWriter};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
 pub use self::builder::PublishLoopBuilder;
-use self::jobs::{End, Ended, Jobs};
+use self::jobs::{Ended, Jobs};
 use self::log::ReportLog;
-use crate::catch_panic::catch_panic;
 use crate::config::Config;
-use crate::consistency::Findings;
 use crate::debounce::{Debounce, Lane};
 use crate::flushes::Flushes;
 use crate::group_watch::GroupChange;
 use crate::publisher::{Inbox, LastReports};
-use crate::schedule::{Ending, Forgotten, Publication, Schedule};
-use crate::stages::{Judgement, Stages};
-use crate::{
-    Outcome, PublishObserver, PublishReport, Repair, Revision, Stage, StageTimes, Translator,
-    WatchedGroups,
-};
+use crate::schedule::Schedule;
+use crate::stages::Stages;
+use crate::status::Board;
+use crate::{PublishObserver, Revision, Translator, WatchedGroups};
+
+/// The time between two updates of the gauges, while any group lacks a change.
+const REFRESH: Duration = Duration::from_secs(1);
 
 /// Translates models and publishes the results. The loop does nothing until [`run`](Self::run) is polled.
 ///
@@ -38,6 +38,7 @@ pub struct PublishLoop<M, G: GroupKey, D = ()> {
     groups: WatchedGroups<G>,
     settled: watch::Sender<u64>,
     reports: Arc<LastReports<G>>,
+    board: Arc<Board<G>>,
     stages: Arc<Stages<M, G, D>>,
     observers: Vec<Box<dyn PublishObserver<G>>>,
     config: Config,
@@ -93,6 +94,8 @@ struct Running<M, G: GroupKey, D> {
     jobs: Jobs<G>,
     flushes: Flushes<G>,
     log: ReportLog,
+    /// The next update of the status; `None` while all groups have the model.
+    refresh_at: Option<Duration>,
     /// All publishers are dropped, and the loop processes the remaining updates.
     draining: bool,
 }
@@ -109,6 +112,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             jobs: Jobs::new(config),
             flushes: Flushes::new(),
             log: ReportLog::default(),
+            refresh_at: None,
             draining: false,
             parts,
         }
@@ -117,6 +121,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     /// Each iteration does everything that is possible now, so that no source of events starves another, and then
     /// waits.
     async fn run(mut self) {
+        #[cfg(feature = "metrics")]
+        crate::status::metrics::register();
         loop {
             self.finish_jobs();
             self.expire_groups();
@@ -132,8 +138,10 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                 self.parts.settled.send_replace(number);
             }
             if self.draining && self.jobs.is_empty() && self.schedule.is_idle() {
+                self.refresh_status();
                 return;
             }
+            self.refresh_status_if_due();
             self.wait().await;
         }
     }
@@ -143,6 +151,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             self.debounce.poll_timeout(),
             self.schedule.poll_timeout(),
             self.jobs.poll_timeout(),
+            self.refresh_at,
         ];
         let next = timeouts.into_iter().flatten().min();
         let next = next.and_then(|at| self.epoch.checked_add(at));
@@ -184,6 +193,9 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let pending_changes = inbox.take_changes();
         let replaced = std::mem::replace(&mut self.model, inbox.model.clone());
         drop(inbox);
+        if replaced.is_none() && self.model.is_some() {
+            self.call_cache(|cache| cache.model_arrived());
+        }
         drop(replaced);
         let now = self.now();
         for lane in Lane::ALL {
@@ -191,7 +203,11 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                 self.debounce.change(now, lane);
             }
         }
+        let is_urgent = pending_changes.is_urgent();
         self.schedule.update(revision, pending_changes);
+        if is_urgent && let Some(since) = self.debounce.run_now(now) {
+            self.schedule.release(since);
+        }
         flushes
     }
 
@@ -261,114 +277,28 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         }
     }
 
-    fn conclude(&mut self, ended: Ended<G>) {
-        let (job, progress) = (ended.job, ended.progress);
-        let stage = progress.stage();
-        let translate = progress.translate_time(ended.took);
-        let began = self.now();
-        let nothing = |outcome| (outcome, Vec::new(), Findings::default());
-        let mut publication = None;
-        let mut repairs = Vec::new();
-        let (outcome, diff, findings) = match ended.end {
-            End::Verdict(verdict) => {
-                repairs = verdict.repairs;
-                let outcome =
-                    self.publish(&job.group, verdict.judgement, &repairs, &mut publication);
-                (outcome, verdict.diff, verdict.findings)
-            }
-            End::Panicked(message) => nothing(Outcome::Panicked { stage, message }),
-            End::TimedOut => {
-                let deadline = self.parts.config.deadline;
-                nothing(Outcome::TimedOut { stage, deadline })
-            }
-            End::NoThread => nothing(Outcome::NotTried),
+    /// An update reads all groups, so it follows a change only once per second.
+    fn refresh_status_if_due(&mut self) {
+        let now = self.now();
+        self.refresh_at = match self.refresh_at {
+            Some(at) if now < at => Some(at),
+            Some(_) => self.refresh_status().then_some(now + REFRESH),
+            None => Some(now + REFRESH),
         };
-        let report = Arc::new(PublishReport {
-            revision: job.revision,
-            outcome,
-            extent: progress.extent(),
-            diff,
-            findings,
-            repairs,
-            times: StageTimes {
-                wait: ended.started.saturating_sub(job.since),
-                translate,
-                gates: ended.took - translate,
-                publish: self.now().saturating_sub(began),
-            },
-        });
-        self.report(&job.group, &report);
-        let ending = match report.outcome {
-            Outcome::Published { .. } | Outcome::Unchanged { .. } => Ending::Current,
-            Outcome::NotTried => Ending::NotTried,
-            _ => Ending::Failed,
-        };
-        if let Some(forgotten) = self.schedule.finish(&job, ending, publication) {
-            self.forget(&forgotten);
-        }
     }
 
-    /// Publishes the snapshot if the stages allow it. Sets `publication` to the group's publication if it is current.
-    fn publish(
-        &self,
-        group: &G,
-        judgement: Judgement,
-        repairs: &[Repair],
-        publication: &mut Option<Publication>,
-    ) -> Outcome {
-        let (next, previous) = match judgement {
-            Judgement::Publish { next, previous } => (next, previous),
-            Judgement::Unchanged(held) => {
-                *publication = Some(held);
-                let generation = held.generation;
-                return Outcome::Unchanged { generation };
-            }
-            Judgement::Denied(error) => return Outcome::Denied(error),
-            Judgement::Failed(error) => return Outcome::TranslateFailed(error),
-        };
-        let (before, after) = (previous.as_ref().map(Snapshot::id), next.id());
-        let published = match catch_panic(|| self.parts.stages.writer.set(group, next)) {
-            Ok(published) => published,
-            Err(message) => {
-                let stage = Stage::Publish;
-                return Outcome::Panicked { stage, message };
-            }
-        };
-        let generation = published.generation();
-        let (value, outcome) = match published {
-            Published::Unchanged(_) => {
-                let held = before.unwrap_or(after);
-                ([held, after], Outcome::Unchanged { generation })
-            }
-            _ => ([after; 2], Outcome::Published { generation }),
-        };
-        *publication = Some(Publication {
-            generation,
-            value,
-            is_repaired: !repairs.is_empty(),
-        });
-        outcome
-    }
-
-    fn report(&mut self, group: &G, report: &Arc<PublishReport>) {
-        self.log.report(self.epoch.elapsed(), group, report);
-        self.parts.reports.insert(group, Arc::clone(report));
-        for observer in &self.parts.observers {
-            if let Err(message) = catch_panic(|| observer.reported(group, report)) {
-                self.log
-                    .panicked(self.epoch.elapsed(), "a publish observer", &message);
-            }
-        }
-    }
-
-    fn forget(&mut self, forgotten: &Forgotten<G>) {
-        let Forgotten { group, published } = forgotten;
-        self.parts.reports.remove(group);
-        self.parts.stages.consistency.forget(group);
-        if *published && let Err(message) = catch_panic(|| self.parts.stages.writer.clear(group)) {
-            self.log
-                .panicked(self.epoch.elapsed(), "the cache", &message);
-        }
+    /// Returns whether any group lacks a change, so that the status also changes with the time.
+    fn refresh_status(&self) -> bool {
+        let board = &self.parts.board;
+        let has_problems = board.mark_unused(|group| self.schedule.is_unused(group));
+        let waiting = [self.schedule.waiting_since(), self.jobs.waiting_since()];
+        let waiting = waiting.into_iter().flatten().min();
+        #[cfg(feature = "metrics")]
+        crate::status::metrics::record_groups(
+            &board.problems_of_groups(),
+            waiting.map_or(Duration::ZERO, |since| self.now().saturating_sub(since)),
+        );
+        has_problems || waiting.is_some()
     }
 
     fn now(&self) -> Duration {

@@ -2,6 +2,8 @@ use std::sync::Arc;
 
 use portolan_core::{Generation, ValueId};
 
+use crate::DeletionId;
+
 /// The work of a job.
 #[derive(Debug)]
 pub(crate) struct Assignment<D> {
@@ -9,6 +11,8 @@ pub(crate) struct Assignment<D> {
     /// The loop's last publication. Incremental changes are applied only to this snapshot.
     pub(crate) publication: Option<Publication>,
     pub(crate) deletion_guard: DeletionGuard,
+    /// Whether a change since the last publication is urgent.
+    pub(crate) is_urgent: bool,
 }
 
 /// The part of the model to translate.
@@ -45,4 +49,6 @@ pub(crate) enum DeletionGuard {
     On,
     /// The guard is skipped, because a change since the last publication allows a mass deletion.
     Off,
+    /// The guard checks it, and allows only this deletion.
+    Confirmed(DeletionId),
 }

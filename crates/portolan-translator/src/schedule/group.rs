@@ -103,9 +103,12 @@ impl<D> Group<D> {
         Assignment {
             work: self.work(revisions),
             publication: self.publication,
-            deletion_guard: match self.current < revisions.mass_deletion {
-                true => DeletionGuard::Off,
-                false => DeletionGuard::On,
+            is_urgent: self.current < revisions.urgent,
+            deletion_guard: match revisions.confirmed {
+                _ if self.current < revisions.mass_deletion => DeletionGuard::Off,
+                // A confirmation expires with the first job after it, whatever the result is.
+                Some((revision, id)) if self.attempted < revision => DeletionGuard::Confirmed(id),
+                _ => DeletionGuard::On,
             },
         }
     }
@@ -146,7 +149,10 @@ impl<D> Group<D> {
                 self.publication = publication;
                 self.failed = false;
             }
-            Ending::Failed => self.failed = true,
+            Ending::Failed => {
+                self.failed = true;
+                self.publication = publication.or(self.publication);
+            }
             Ending::NotTried => {
                 self.since = Some(since);
                 return;
@@ -156,10 +162,15 @@ impl<D> Group<D> {
         self.details.retain(|detail| detail.revision > revision);
     }
 
+    /// Whether the loop has published a snapshot for the group, if only the endpoints of a denied one.
+    pub(super) fn has_published(&self) -> bool {
+        self.current > Revision::NONE || self.publication.is_some()
+    }
+
     /// Whether the group can be forgotten: it is not running, and it does not keep a last known good snapshot that
     /// could not be built again.
     pub(super) fn is_free(&self) -> bool {
-        let keeps_last_good = self.current > Revision::NONE && self.ending != Some(Ending::Current);
+        let keeps_last_good = self.has_published() && self.ending != Some(Ending::Current);
         !keeps_last_good && !matches!(self.state, State::Running(_))
     }
 }

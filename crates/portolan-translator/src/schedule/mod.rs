@@ -208,7 +208,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
         Some((job, assignment))
     }
 
-    /// Records the result of a job, and the group's publication if it is current. Returns the group if it is forgotten
+    /// Records the result of a job, and the group's publication if the job has one. Returns the group if it is forgotten
     /// now.
     #[must_use]
     pub(crate) fn finish(
@@ -266,6 +266,17 @@ impl<G: GroupKey, D> Schedule<G, D> {
         self.groups.get(name).map(|group| group.attempted)
     }
 
+    /// Whether a group has had no nodes for the linger time.
+    pub(crate) fn is_unused(&self, name: &G) -> bool {
+        let group = self.groups.get(name);
+        group.is_none_or(|group| group.leaving == Leaving::Expired)
+    }
+
+    /// The time since which the first group waits for a job.
+    pub(crate) fn waiting_since(&self) -> Option<Duration> {
+        self.groups.values().filter_map(|group| group.since).min()
+    }
+
     fn forget_if_free(&mut self, name: &G) -> Option<Forgotten<G>> {
         let free = self.groups.get(name)?.is_free();
         free.then(|| self.forget(name))
@@ -279,7 +290,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
         }
         Forgotten {
             group: name.clone(),
-            published: group.is_some_and(|group| group.current > Revision::NONE),
+            published: group.is_some_and(|group| group.has_published()),
         }
     }
 }

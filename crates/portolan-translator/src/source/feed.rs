@@ -1,6 +1,6 @@
 use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{fmt, iter};
 
 use portolan_core::LogLimit;
@@ -94,6 +94,7 @@ impl Reporter {
         if state == SourceState::Current {
             status.has_model = true;
             status.confirmed = Instant::now();
+            status.confirmed_at = SystemTime::now();
         }
         status.state = state;
         self.status.send_replace(status);

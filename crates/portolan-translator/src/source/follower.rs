@@ -1,49 +1,90 @@
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::pin::pin;
-use std::sync::Once;
+use std::sync::{Arc, Once, Weak};
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use portolan_core::{GroupKey, LogLimit};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::feed::Reporter;
+use super::status::MAX_LAG;
 use super::{Feed, ModelSource, SourceState, SourceStatus};
 use crate::catch_panic::catch_panic;
-use crate::{BoxError, Publisher};
+#[cfg(feature = "metrics")]
+use crate::status::metrics::record_source;
+use crate::{BoxError, Problem, Publisher};
 
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(2);
 /// An attempt that lasts this long resets the delay.
 const STABLE: Duration = Duration::from_secs(10);
-/// The lag from which the log has a warning, and the time between these warnings.
-const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The task that follows a [`ModelSource`]. The task ends when the last clone is dropped.
 #[derive(Clone, Debug)]
 #[must_use = "dropping the follower stops the updates"]
-pub struct Follower(watch::Receiver<SourceStatus>);
+pub struct Follower(Arc<Followed>);
+
+#[derive(Debug)]
+struct Followed {
+    name: Arc<str>,
+    status: watch::Receiver<SourceStatus>,
+}
+
+/// A source in the status of a loop. It does not keep the follower running.
+#[derive(Clone, Debug)]
+pub(crate) struct ShownSource(Weak<Followed>);
+
+impl ShownSource {
+    pub(crate) fn is_followed(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
+
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        let source = self.0.upgrade()?;
+        let status = source.status.borrow().clone();
+        let (cause, reason) = status.problem()?;
+        let mut problem = Problem::new(cause, Arc::clone(&source.name), reason, status.lag());
+        problem.since = status.confirmed_at;
+        Some(problem)
+    }
+}
 
 impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Publisher<M, G, D> {
-    /// Publishes each model of a source, see [`ModelSource`]. `name` identifies the source in logs and metrics.
+    /// Publishes each model of a source, see [`ModelSource`]. `name` identifies the source in logs, in metrics
+    /// and on the fleet page.
     ///
     /// # Panics
     /// Panics outside of a Tokio runtime.
     pub fn follow(&self, name: &str, source: impl ModelSource<Model = M>) -> Follower {
         let (publisher, warned) = (self.clone(), Once::new());
-        Follower::spawn(name, source, move |model| {
+        let follower = Follower::spawn(name, source, move |model| {
             if let Err(closed) = publisher.update(model) {
                 warned.call_once(|| tracing::warn!("model not published: {closed}"));
             }
-        })
+        });
+        self.show_source(&follower);
+        follower
+    }
+
+    /// Adds a source from [`Follower::spawn`] to the [status](Self::status), and so to the fleet page, until its
+    /// follower is dropped. [`follow`](Self::follow) does this itself.
+    pub fn show_source(&self, follower: &Follower) {
+        self.board
+            .add_source(ShownSource(Arc::downgrade(&follower.0)));
     }
 }
 
 impl Follower {
     /// Like [`Publisher::follow`], but passes each valid model to `sink`, which must not block. Use it to describe the
-    /// [`Change`](crate::Change), to combine several sources, or to write to another cache.
+    /// [`Change`](crate::Change), to combine several sources, or to write to another cache. Pass the result to
+    /// [`Publisher::show_source`], so that the fleet page shows the problems of the source.
     ///
     /// # Panics
     /// Panics outside of a Tokio runtime.
@@ -56,6 +97,7 @@ impl Follower {
             state: SourceState::Loading,
             has_model: false,
             confirmed: Instant::now(),
+            confirmed_at: SystemTime::now(),
         });
         let reporter = Reporter::new(name, status);
         let feed = Feed::new(reporter.clone(), sink);
@@ -65,14 +107,20 @@ impl Follower {
                 never = retry(source, feed, &reporter) => match never {},
                 never = report_lag(&reporter) => match never {},
             }
+            // An alert must not outlive its source.
+            #[cfg(feature = "metrics")]
+            record_source(&reporter.name, Duration::ZERO, None);
         });
-        Self(receiver)
+        Self(Arc::new(Followed {
+            name: name.into(),
+            status: receiver,
+        }))
     }
 
     /// The current status.
     #[must_use]
     pub fn status(&self) -> SourceStatus {
-        self.0.borrow().clone()
+        self.0.status.borrow().clone()
     }
 
     /// Waits for the first valid model, without a time limit.
@@ -82,7 +130,7 @@ impl Follower {
 
     /// Waits for a status that meets a condition. Checks the condition now and after each result of the source.
     pub async fn wait_for(&self, mut condition: impl FnMut(&SourceStatus) -> bool) -> SourceStatus {
-        let mut receiver = self.0.clone();
+        let mut receiver = self.0.status.clone();
         loop {
             let status = receiver.borrow_and_update().clone();
             if condition(&status) {
@@ -132,9 +180,12 @@ async fn report_lag(reporter: &Reporter) -> Infallible {
     loop {
         let status = reporter.status.borrow().clone();
         #[cfg(feature = "metrics")]
-        metrics::gauge!("portolan_source_lag_seconds", "source" => reporter.name.clone())
-            .set(status.lag());
-        if status.lag().min(warned.elapsed()) >= WARN_EVERY {
+        record_source(
+            &reporter.name,
+            status.lag(),
+            status.problem().map(|(cause, _)| cause),
+        );
+        if status.lag().min(warned.elapsed()) >= MAX_LAG {
             warned = Instant::now();
             let (source, status) = (&*reporter.name, LogLimit::cut(status));
             tracing::warn!(source, status, "model may be outdated");

@@ -10,6 +10,7 @@ use std::convert::Infallible;
 
 pub use self::feed::Feed;
 pub use self::follower::Follower;
+pub(crate) use self::follower::ShownSource;
 pub use self::status::{SourceState, SourceStatus};
 use crate::BoxError;
 

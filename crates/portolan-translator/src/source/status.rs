@@ -1,8 +1,13 @@
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
+
+use crate::Cause;
+
+/// The lag from which a source without an error counts as silent.
+pub(super) const MAX_LAG: Duration = Duration::from_secs(60);
 
 /// Whether the served model is that of its [source](crate::ModelSource).
 #[derive(Clone, Debug)]
@@ -11,6 +16,8 @@ pub struct SourceStatus {
     pub(super) has_model: bool,
     /// When the served model was last known to be current. Without a model: the start.
     pub(super) confirmed: Instant,
+    /// `confirmed` on the system's clock.
+    pub(super) confirmed_at: SystemTime,
 }
 
 /// The last result of a [source](crate::ModelSource). After an error, the control plane serves the last valid model.
@@ -45,6 +52,23 @@ impl SourceStatus {
     #[must_use]
     pub fn lag(&self) -> Duration {
         self.confirmed.elapsed()
+    }
+
+    /// The reason why the model may be outdated.
+    pub(super) fn problem(&self) -> Option<(Cause, &str)> {
+        Some(match &self.state {
+            SourceState::Unavailable(error) => (Cause::SourceUnavailable, error),
+            SourceState::Invalid(error) => (Cause::SourceInvalid, error),
+            _ if self.lag() < MAX_LAG => return None,
+            _ if self.has_model => (
+                Cause::SourceSilent,
+                "the source has stopped confirming its model",
+            ),
+            _ => (
+                Cause::SourceSilent,
+                "the source has not provided a model yet",
+            ),
+        })
     }
 }
 

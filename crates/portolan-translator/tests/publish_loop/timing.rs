@@ -129,3 +129,21 @@ async fn a_slow_group_does_not_delay_others() {
         "the next translation uses the newest model"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_urgent_change_skips_the_debounce_and_stays_urgent_until_it_is_published() {
+    let bed = Bed::new();
+    bed.node_connects("edge");
+    bed.settle(Model::of(["a"])).await;
+    let is_urgent = || bed.cache.get(&"edge".to_owned()).unwrap().is_urgent();
+    let urgently = |model| bed.publisher.publish_with(model, Change::config().urgent());
+
+    urgently(Model::of(["a"])).await.unwrap();
+    assert_eq!((bed.elapsed(), is_urgent()), (ms(0), true));
+    bed.settle(Model::of(["b"])).await;
+    assert_eq!((bed.elapsed(), is_urgent()), (ms(100), false));
+
+    urgently(Model::failing()).await.unwrap_err();
+    bed.settle(Model::of(["c"])).await;
+    assert!(is_urgent());
+}

@@ -1,20 +1,19 @@
 //! The stages from a model to a snapshot that may be published. They run on a thread of the blocking pool.
 
+mod gates;
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
-use portolan_core::{GroupKey, Snapshot, SnapshotWriter, TypeUrl};
+use portolan_core::{GroupKey, Snapshot, SnapshotWriter, TypeUrl, ValueId};
 use tokio::time::Instant;
 
-use crate::TypeDiff;
+pub(crate) use self::gates::Denied;
 use crate::consistency::{Consistency, Findings};
 use crate::schedule::{Assignment, DeletionGuard, Publication, Work};
 use crate::translator::{BoxedIncremental, BoxedTranslator};
-use crate::{
-    BoxError, Extent, Gate, GateError, MassDeletionGuard, Proposal, Repair, Stage, malformed,
-    repair,
-};
+use crate::{BoxError, Extent, Gate, MassDeletionGuard, Proposal, Repair, Stage, TypeDiff, repair};
 
 /// The translator, and all checks of its result.
 #[derive(Debug)]
@@ -27,13 +26,18 @@ pub(crate) struct Stages<M, G: GroupKey, D> {
     pub(crate) mass_deletion_guard: Option<MassDeletionGuard>,
     pub(crate) consistency: Consistency<G>,
     pub(crate) gates: Vec<Box<dyn Gate<G>>>,
+    /// Whether endpoints and secrets pass a denial by one of `gates`.
+    pub(crate) passes_users_gates: bool,
     pub(crate) reported_names: usize,
+    pub(crate) deadline: Duration,
 }
 
 /// The result of the stages.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) judgement: Judgement,
+    /// The snapshot that was published at the start of the translation.
+    pub(crate) previous: Option<ValueId>,
     /// The difference from the published snapshot.
     pub(crate) diff: Vec<TypeDiff>,
     pub(crate) findings: Findings,
@@ -42,15 +46,18 @@ pub(crate) struct Verdict {
 
 #[derive(Debug)]
 pub(crate) enum Judgement {
-    /// The snapshot replaces `previous`.
-    Publish {
-        next: Snapshot,
-        previous: Option<Snapshot>,
-    },
+    Publish(Snapshot),
     /// The snapshot is equal to the published one.
     Unchanged(Publication),
-    Denied(GateError),
+    Denied(Box<Denied>),
     Failed(BoxError),
+}
+
+/// The use of a translation's result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    Publish,
+    Validate,
 }
 
 /// The progress of a translation, which the loop reports after a timeout.
@@ -121,6 +128,28 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         assignment: &Assignment<D>,
         progress: &Progress,
     ) -> Verdict {
+        self.judge(model, group, assignment, progress, Purpose::Publish)
+    }
+
+    /// Like [`run`](Self::run) for all resources, but leaves no state for the group.
+    pub(crate) fn dry_run(&self, model: &M, group: &G, progress: &Progress) -> Verdict {
+        let assignment = Assignment {
+            work: Work::Everything,
+            publication: None,
+            deletion_guard: DeletionGuard::On,
+            is_urgent: false,
+        };
+        self.judge(model, group, &assignment, progress, Purpose::Validate)
+    }
+
+    fn judge(
+        &self,
+        model: &M,
+        group: &G,
+        assignment: &Assignment<D>,
+        progress: &Progress,
+        purpose: Purpose,
+    ) -> Verdict {
         let began = Instant::now();
         let previous = self.writer.get(group);
         let base = Base::new(previous.as_ref(), assignment.publication);
@@ -131,26 +160,42 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             Err(error) => return Verdict::without_diff(Judgement::Failed(error)),
         };
         if let Some((ours, publication)) = base.ours
+            && !assignment.is_urgent
             && is_same(ours, &next)
         {
             return Verdict::without_diff(Judgement::Unchanged(publication));
         }
         let (next, repairs) = repair::run(&self.gates, group, previous.as_ref(), next);
         let proposal = Proposal::new(group, previous.as_ref(), &next);
-        let differences = proposal.differences().iter();
-        let diff = differences.map(|difference| difference.summary(self.reported_names));
-        let diff = diff.collect();
-        let mut findings = Findings::default();
-        let judgement = match self.check(&proposal, assignment.deletion_guard, &mut findings) {
-            Ok(()) => Judgement::Publish { next, previous },
-            Err(error) => Judgement::Denied(error),
+        let (diff, mut findings) = (self.summary(&proposal), Findings::default());
+        let consistency = match purpose {
+            Purpose::Publish => &self.consistency,
+            Purpose::Validate => &self.consistency.detached(),
+        };
+        let guard = assignment.deletion_guard;
+        let judgement = match self.check(&proposal, guard, consistency, &mut findings) {
+            Ok(()) if assignment.is_urgent => Judgement::Publish(next.urgent()),
+            Ok(()) => Judgement::Publish(next),
+            Err(mut denied) => {
+                if purpose == Purpose::Publish {
+                    self.pass_endpoints(&proposal, guard, &mut denied);
+                }
+                Judgement::Denied(denied)
+            }
         };
         Verdict {
             judgement,
+            previous: previous.as_ref().map(Snapshot::id),
             diff,
             findings,
             repairs,
         }
+    }
+
+    fn summary(&self, proposal: &Proposal<'_, G>) -> Vec<TypeDiff> {
+        let differences = proposal.differences().iter();
+        let diff = differences.map(|difference| difference.summary(self.reported_names));
+        diff.collect()
     }
 
     fn translate(
@@ -189,32 +234,13 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         self.translator.translate_boxed(model, group, &mut out)?;
         Ok(out.build())
     }
-
-    fn check(
-        &self,
-        proposal: &Proposal<'_, G>,
-        deletion_guard: DeletionGuard,
-        findings: &mut Findings,
-    ) -> Result<(), GateError> {
-        let previous = proposal.previous();
-        if previous.is_some_and(|previous| previous.same_content(proposal.next())) {
-            return Ok(());
-        }
-        if self.checks_bodies {
-            malformed::check(proposal)?;
-        }
-        if let (Some(guard), DeletionGuard::On) = (&self.mass_deletion_guard, deletion_guard) {
-            guard.check(proposal)?;
-        }
-        self.consistency.check(proposal, findings)?;
-        self.gates.iter().try_for_each(|gate| gate.check(proposal))
-    }
 }
 
 impl Verdict {
     fn without_diff(judgement: Judgement) -> Self {
         Self {
             judgement,
+            previous: None,
             diff: Vec::new(),
             findings: Findings::default(),
             repairs: Vec::new(),
@@ -240,7 +266,7 @@ mod tests {
     use portolan_core::{Generation, Published, Resource, SnapshotBuilder};
 
     use super::*;
-    use crate::{IncrementalTranslator, Translator};
+    use crate::{GateError, IncrementalTranslator, Translator};
 
     /// A cache for one group.
     #[derive(Debug, Default)]
@@ -310,7 +336,9 @@ mod tests {
             mass_deletion_guard: Some(MassDeletionGuard::default()),
             consistency: Consistency::default(),
             gates: Vec::new(),
+            passes_users_gates: false,
             reported_names: 16,
+            deadline: Duration::MAX,
         }
     }
 
@@ -327,10 +355,11 @@ mod tests {
                 work,
                 publication,
                 deletion_guard,
+                is_urgent: false,
             };
             let verdict = stages.run(&resources, &0, &assignment, &Progress::default());
             match verdict.judgement {
-                Judgement::Publish { next, .. } => next,
+                Judgement::Publish(next) => next,
                 other => panic!("{other:?}"),
             }
         };
@@ -394,6 +423,7 @@ mod tests {
                 work: Work::Everything,
                 publication,
                 deletion_guard: DeletionGuard::On,
+                is_urgent: false,
             };
             stages.run(&model, &0, &assignment, &Progress::default())
         };
@@ -414,7 +444,7 @@ mod tests {
         for (model, label, ttl) in [(0, "v0", 1), (3, "v3", 2)] {
             let verdict = run(model, publication);
             assert!(verdict.diff.is_empty());
-            let Judgement::Publish { next, .. } = verdict.judgement else {
+            let Judgement::Publish(next) = verdict.judgement else {
                 panic!("{:?}", verdict.judgement);
             };
             assert_eq!(next.version_info(&CLUSTER), label);

@@ -1,0 +1,143 @@
+//! The end of a job: publishes its result, and reports it.
+
+use std::sync::Arc;
+
+use portolan_core::node_hash::group_name;
+use portolan_core::{GroupKey, Published, Snapshot, SnapshotWriter, ValueId};
+
+use super::Running;
+use super::jobs::{End, Ended};
+use crate::catch_panic::catch_panic;
+use crate::schedule::{Ending, Forgotten, Job, Publication};
+use crate::stages::{Judgement, Verdict};
+use crate::{Outcome, PublishReport, Stage, StageTimes};
+
+impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
+    pub(super) fn conclude(&mut self, ended: Ended<G>) {
+        let (job, progress) = (ended.job, ended.progress);
+        let (stage, deadline) = (progress.stage(), self.parts.config.deadline);
+        let began = self.now();
+        let without_verdict = |outcome| (PublishReport::new(job.revision, outcome), None);
+        let (mut report, publication) = match ended.end {
+            End::Verdict(verdict) => self.publish(&job, *verdict),
+            End::Panicked(message) => without_verdict(Outcome::Panicked { stage, message }),
+            End::TimedOut => without_verdict(Outcome::TimedOut { stage, deadline }),
+            End::NoThread => without_verdict(Outcome::NotTried),
+        };
+        let translate = progress.translate_time(ended.took);
+        report.extent = progress.extent();
+        report.times = StageTimes {
+            wait: ended.started.saturating_sub(job.since),
+            translate,
+            gates: ended.took - translate,
+            publish: self.now().saturating_sub(began),
+        };
+        let ending = match report.outcome {
+            Outcome::Published { .. } | Outcome::Unchanged { .. } => Ending::Current,
+            Outcome::NotTried => Ending::NotTried,
+            _ => Ending::Failed,
+        };
+        // A cache with a store decides by these calls whether it serves a snapshot from before the restart.
+        if matches!(report.outcome, Outcome::TranslateFailed(_)) {
+            self.call_cache(|cache| cache.translation_failed(&job.group));
+        } else if ending != Ending::Current {
+            self.call_cache(|cache| cache.publication_denied(&job.group));
+        }
+        self.report(&job.group, &Arc::new(report));
+        if let Some(forgotten) = self.schedule.finish(&job, ending, publication) {
+            self.forget(&forgotten);
+        }
+    }
+
+    /// Publishes as much as the verdict allows. Returns the group's publication if the job has one.
+    fn publish(&self, job: &Job<G>, verdict: Verdict) -> (PublishReport, Option<Publication>) {
+        let (mut deletion, mut past_denial) = (None, None);
+        let is_repaired = !verdict.repairs.is_empty();
+        let set = |next| self.set(job, next, verdict.previous, is_repaired);
+        let result = match verdict.judgement {
+            Judgement::Publish(next) => set(next).map(|(outcome, held)| (outcome, Some(held))),
+            Judgement::Unchanged(held) => {
+                let generation = held.generation;
+                Ok((Outcome::Unchanged { generation }, Some(held)))
+            }
+            Judgement::Denied(mut denied) => {
+                let id = denied.deletion();
+                denied.mixed.take().map(set).transpose().map(|mixed| {
+                    (deletion, past_denial) = (id, denied.past);
+                    (Outcome::Denied(denied.error), mixed.map(|(_, held)| held))
+                })
+            }
+            Judgement::Failed(error) => Ok((Outcome::TranslateFailed(error), None)),
+        };
+        let stage = Stage::Publish;
+        let (outcome, publication) =
+            result.unwrap_or_else(|message| (Outcome::Panicked { stage, message }, None));
+        let report = PublishReport {
+            diff: verdict.diff,
+            findings: verdict.findings,
+            repairs: verdict.repairs,
+            deletion,
+            past_denial,
+            ..PublishReport::new(job.revision, outcome)
+        };
+        (report, publication)
+    }
+
+    /// Writes a snapshot to the cache. The error is the message of a panic.
+    fn set(
+        &self,
+        job: &Job<G>,
+        next: Snapshot,
+        before: Option<ValueId>,
+        is_repaired: bool,
+    ) -> Result<(Outcome, Publication), String> {
+        let after = next.id();
+        let published = catch_panic(|| self.parts.stages.writer.set(&job.group, next))?;
+        let generation = published.generation();
+        let (value, outcome) = match published {
+            Published::Unchanged(_) => {
+                let held = before.unwrap_or(after);
+                ([held, after], Outcome::Unchanged { generation })
+            }
+            _ => ([after; 2], Outcome::Published { generation }),
+        };
+        let publication = Publication {
+            generation,
+            value,
+            is_repaired,
+        };
+        Ok((outcome, publication))
+    }
+
+    fn report(&mut self, group: &G, report: &Arc<PublishReport>) {
+        let (now, writer) = (self.now(), &self.parts.stages.writer);
+        let name =
+            || catch_panic(|| writer.group_name(group)).unwrap_or_else(|_| group_name(group));
+        self.log.report(now, report, name);
+        #[cfg(feature = "metrics")]
+        crate::status::metrics::count(&report.outcome);
+        self.parts.board.reported(group, report, || name().into());
+        self.parts.reports.insert(group, Arc::clone(report));
+        for observer in &self.parts.observers {
+            if let Err(message) = catch_panic(|| observer.reported(group, report)) {
+                self.log.panicked(now, "a publish observer", &message);
+            }
+        }
+    }
+
+    pub(super) fn forget(&mut self, forgotten: &Forgotten<G>) {
+        let Forgotten { group, published } = forgotten;
+        self.parts.reports.remove(group);
+        self.parts.board.forget(group);
+        self.parts.stages.consistency.forget(group);
+        if *published {
+            self.call_cache(|cache| cache.clear(group));
+        }
+    }
+
+    pub(super) fn call_cache(&mut self, call: impl FnOnce(&dyn SnapshotWriter<G>)) {
+        if let Err(message) = catch_panic(|| call(&*self.parts.stages.writer)) {
+            self.log.panicked(self.now(), "the cache", &message);
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The checks of a translated snapshot, and the part of a denied snapshot that passes.
+
+use portolan_core::{GroupKey, Snapshot};
+
+use super::Stages;
+use crate::catch_panic::catch_panic;
+use crate::consistency::{self, Consistency, Findings};
+use crate::past_denial::{Selection, Shrinking};
+use crate::schedule::DeletionGuard;
+use crate::{DeletionId, GateError, PastDenial, Proposal, malformed};
+
+/// How often the checks may reject single resources of a selection. A report lists only its first findings.
+const MAX_ROUNDS: usize = 4;
+
+#[derive(Debug)]
+pub(crate) struct Denied {
+    pub(crate) error: GateError,
+    by: Denier,
+    /// `None` if endpoints and secrets do not pass this denial.
+    pub(crate) past: Option<PastDenial>,
+    /// The published snapshot with the endpoints and secrets that pass, if there are any.
+    pub(crate) mixed: Option<Snapshot>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Denier {
+    Guard(DeletionId),
+    /// The check of the bodies, or the consistency checks.
+    Checks,
+    UsersGate,
+}
+
+impl Denied {
+    fn by(by: Denier) -> impl Fn(GateError) -> Box<Self> {
+        move |error| {
+            Box::new(Self {
+                error,
+                by,
+                past: None,
+                mixed: None,
+            })
+        }
+    }
+
+    /// The deletion that a confirmation would permit.
+    pub(crate) fn deletion(&self) -> Option<DeletionId> {
+        match self.by {
+            Denier::Guard(id) => Some(id),
+            Denier::Checks | Denier::UsersGate => None,
+        }
+    }
+}
+
+impl<M, G: GroupKey, D> Stages<M, G, D> {
+    pub(super) fn check(
+        &self,
+        proposal: &Proposal<'_, G>,
+        deletion_guard: DeletionGuard,
+        consistency: &Consistency<G>,
+        findings: &mut Findings,
+    ) -> Result<(), Box<Denied>> {
+        let previous = proposal.previous();
+        if previous.is_some_and(|previous| previous.same_content(proposal.next())) {
+            // Clients have this content already, for example from a store, so findings are only reported.
+            let _ = consistency.check(proposal, findings);
+            return Ok(());
+        }
+        if self.checks_bodies {
+            malformed::check(proposal).map_err(Denied::by(Denier::Checks))?;
+        }
+        if let Some(guard) = &self.mass_deletion_guard
+            && deletion_guard != DeletionGuard::Off
+            && let Some((error, id)) = guard.denial(proposal)
+            && deletion_guard != DeletionGuard::Confirmed(id)
+        {
+            return Err(Denied::by(Denier::Guard(id))(error));
+        }
+        let checked = consistency.check(proposal, findings);
+        checked.map_err(Denied::by(Denier::Checks))?;
+        let checked = self.run_users_gates(proposal);
+        checked.map_err(Denied::by(Denier::UsersGate))
+    }
+
+    fn run_users_gates(&self, proposal: &Proposal<'_, G>) -> Result<(), GateError> {
+        self.gates.iter().try_for_each(|gate| gate.check(proposal))
+    }
+
+    /// Adds the endpoints and secrets that pass to a denial.
+    pub(super) fn pass_endpoints(
+        &self,
+        proposal: &Proposal<'_, G>,
+        deletion_guard: DeletionGuard,
+        denied: &mut Denied,
+    ) {
+        if denied.by == Denier::UsersGate && !self.passes_users_gates {
+            return;
+        }
+        let guard = self.mass_deletion_guard.as_ref();
+        let guard = guard.filter(|_| deletion_guard != DeletionGuard::Off);
+        let shrinking = match guard.is_some_and(|guard| guard.denies_endpoints(proposal)) {
+            true => Shrinking::Waits,
+            false => Shrinking::Passes,
+        };
+        let Some(mut selection) = Selection::of(proposal, shrinking) else {
+            return;
+        };
+        // The user's gates run last, so they have not seen the snapshot. Their denial must not depend on this order.
+        let is_allowed = || catch_panic(|| self.run_users_gates(proposal).is_ok()) == Ok(true);
+        if !selection.is_empty() && !self.passes_users_gates && !is_allowed() {
+            return;
+        }
+        let mut diff = Vec::new();
+        for _ in 0..MAX_ROUNDS {
+            if selection.is_empty() {
+                break;
+            }
+            let mixed = selection.snapshot();
+            let proposal = Proposal::new(proposal.group(), proposal.previous(), &mixed);
+            let check = || self.check(&proposal, deletion_guard, &self.consistency, &mut None);
+            match catch_panic(check) {
+                Ok(Ok(())) => {
+                    diff = self.summary(&proposal);
+                    denied.mixed = Some(mixed);
+                    break;
+                }
+                // One invalid assignment must not stop the others.
+                Ok(Err(again)) if consistency::withhold_denied(&again.error, &mut selection) => {}
+                _ => break,
+            }
+        }
+        if denied.mixed.is_none() {
+            selection.withhold_all();
+        }
+        let withheld = selection.withheld(self.reported_names);
+        denied.past = Some(PastDenial { diff, withheld });
+    }
+}

@@ -1,0 +1,181 @@
+//! The problems of a loop, for the fleet page and the metrics.
+
+#[cfg(feature = "metrics")]
+pub(crate) mod metrics;
+mod problem;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::panic::RefUnwindSafe;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use portolan_core::GroupKey;
+
+pub use self::problem::{Cause, Problem};
+use crate::consistency::{self, Findings};
+use crate::source::ShownSource;
+use crate::{Outcome, PublishReport};
+
+/// Reads the current problems of a publish loop and of its sources. Created by
+/// [`Publisher::status`](crate::Publisher::status). Unlike a publisher, it does not keep the loop running.
+///
+/// ```
+/// use portolan_translator::PublishStatus;
+///
+/// fn print_problems(status: &PublishStatus) {
+///     for problem in status.problems() {
+///         println!("{} for {:?}: {}", problem.name, problem.age(), problem.reason);
+///     }
+/// }
+/// ```
+#[derive(Clone)]
+pub struct PublishStatus(pub(crate) Arc<dyn AnyBoard>);
+
+impl PublishStatus {
+    /// The problems of the sources, and then at most one problem of each group.
+    ///
+    /// A group that has had no nodes for the [linger time](crate::PublishLoopBuilder::with_linger) is left out, because
+    /// its problem affects no proxy.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        self.0.problems()
+    }
+
+    /// The findings in the newest checked snapshot of the group with this name, whether it was published or denied.
+    /// `None` if there are none.
+    #[cfg(feature = "consistency")]
+    #[must_use]
+    pub fn findings(&self, group: &str) -> Option<Arc<portolan_consistency::Report>> {
+        self.0.findings(group)
+    }
+}
+
+impl fmt::Debug for PublishStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PublishStatus").finish_non_exhaustive()
+    }
+}
+
+/// A [`Board`], whatever its group keys are.
+pub(crate) trait AnyBoard: Send + Sync + RefUnwindSafe {
+    fn problems(&self) -> Vec<Problem>;
+
+    #[cfg(feature = "consistency")]
+    fn findings(&self, group: &str) -> Findings;
+}
+
+/// The state that the loop writes and a [`PublishStatus`] reads.
+#[derive(Debug)]
+pub(crate) struct Board<G> {
+    /// Only the groups with a problem or with findings.
+    groups: Mutex<BTreeMap<G, Entry>>,
+    sources: Mutex<Vec<ShownSource>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    name: Arc<str>,
+    problem: Option<Problem>,
+    /// Whether the group has had no nodes for the linger time.
+    is_unused: bool,
+    /// The findings in the published snapshot. They apply again if the model returns to it, which needs no check.
+    published: Findings,
+    denied: Findings,
+}
+
+impl<G: GroupKey> Board<G> {
+    pub(crate) fn new() -> Self {
+        Self {
+            groups: Mutex::default(),
+            sources: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn add_source(&self, source: ShownSource) {
+        let mut sources = lock(&self.sources);
+        sources.retain(|other| other.is_followed() && !other.is(&source));
+        sources.push(source);
+    }
+
+    /// Records the result of a translation. `name` returns the name of the group.
+    pub(crate) fn reported(&self, group: &G, report: &PublishReport, name: impl Fn() -> Arc<str>) {
+        // The messages of errors are user code, so they are read before the lock is taken.
+        let mut problem = Problem::of(report, &name);
+        let findings = consistency::unless_clean(&report.findings);
+        let name = (problem.is_some() || findings.is_some()).then(name);
+        let mut groups = lock(&self.groups);
+        if let Some(name) = name {
+            groups
+                .entry(group.clone())
+                .or_insert_with(|| Entry::new(name));
+        }
+        let Some(entry) = groups.get_mut(group) else {
+            return;
+        };
+        if let (Some(problem), Some(previous)) = (&mut problem, &entry.problem) {
+            problem.continues(previous);
+        }
+        entry.problem = problem;
+        entry.denied = None;
+        match report.outcome {
+            Outcome::Denied(_) => entry.denied = findings,
+            _ if report.findings.is_some() => entry.published = findings,
+            _ => {}
+        }
+        if entry.problem.is_none() && entry.published.is_none() {
+            groups.remove(group);
+        }
+    }
+
+    pub(crate) fn forget(&self, group: &G) {
+        let forgotten = lock(&self.groups).remove(group);
+        drop(forgotten);
+    }
+
+    /// Updates which groups are left out. Returns whether any group has a problem, left out or not.
+    pub(crate) fn mark_unused(&self, is_unused: impl Fn(&G) -> bool) -> bool {
+        let mut has_problems = false;
+        for (group, entry) in lock(&self.groups).iter_mut() {
+            entry.is_unused = entry.problem.is_some() && is_unused(group);
+            has_problems |= entry.problem.is_some();
+        }
+        has_problems
+    }
+
+    pub(crate) fn problems_of_groups(&self) -> Vec<Problem> {
+        let groups = lock(&self.groups);
+        let used = groups.values().filter(|entry| !entry.is_unused);
+        used.filter_map(|entry| entry.problem.clone()).collect()
+    }
+}
+
+impl<G: GroupKey> AnyBoard for Board<G> {
+    fn problems(&self) -> Vec<Problem> {
+        let sources = lock(&self.sources).clone();
+        let of_sources = sources.iter().filter_map(ShownSource::problem);
+        of_sources.chain(self.problems_of_groups()).collect()
+    }
+
+    #[cfg(feature = "consistency")]
+    fn findings(&self, group: &str) -> Findings {
+        let groups = lock(&self.groups);
+        let entry = groups.values().find(|entry| *entry.name == *group)?;
+        entry.denied.clone().or_else(|| entry.published.clone())
+    }
+}
+
+impl Entry {
+    fn new(name: Arc<str>) -> Self {
+        Self {
+            name,
+            problem: None,
+            is_unused: false,
+            published: None,
+            denied: None,
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,186 @@
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use portolan_core::LogLimit;
+use tokio::time::Instant;
+
+use crate::{
+    DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome,
+    PublishReport, consistency,
+};
+
+/// A reason why changes of the model do not reach a group, or do not reach the loop.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Problem {
+    /// The kind of the problem.
+    pub cause: Cause,
+    /// The name of the group, or the name of the source if the cause [is in a source](Cause::is_in_source).
+    pub name: Arc<str>,
+    /// The newest error, with at most 1,024 characters.
+    pub reason: Arc<str>,
+    /// The time of the oldest change that the group lacks, or the time when the source last confirmed the model.
+    pub since: SystemTime,
+    /// The deletion that waits for a [confirmation](crate::Publisher::confirm_deletion_with_id).
+    pub deletion: Option<DeletionId>,
+    /// If endpoints and secrets [pass the denial](crate::PastDenial), the changed ones that do not. `None` if none of
+    /// them passes, and for other causes than a denial.
+    pub withheld: Option<Names>,
+    /// `since` on the monotonic clock.
+    began: Instant,
+}
+
+/// The kind of a [`Problem`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Cause {
+    /// The source cannot be read.
+    SourceUnavailable,
+    /// The content of the source has an error.
+    SourceInvalid,
+    /// The source reports no error, but has not confirmed its model for a minute.
+    SourceSilent,
+    /// The translator returned an error.
+    TranslatorFailed,
+    /// The translator, a gate or the cache panicked.
+    Panicked,
+    /// The translator or a gate passed the deadline, or such calls occupy all threads.
+    TimedOut,
+    /// A body is not a valid protobuf message.
+    Malformed,
+    /// The guard denied the deletion of most resources.
+    MassDeletion,
+    /// The guard denied the loss of most endpoints.
+    EndpointLoss,
+    /// The consistency checks denied a finding.
+    Inconsistent,
+    /// One of your gates denied the snapshot.
+    GateDenied,
+    /// One of your gates removed or replaced resources. The other changes are published.
+    Repaired,
+}
+
+impl Problem {
+    /// A problem that has lasted for `age`.
+    pub(crate) fn new(
+        cause: Cause,
+        name: Arc<str>,
+        reason: impl fmt::Display,
+        age: Duration,
+    ) -> Self {
+        let (now, time) = (Instant::now(), SystemTime::now());
+        Self {
+            cause,
+            name,
+            reason: LogLimit::cut(reason).into(),
+            since: time.checked_sub(age).unwrap_or(time),
+            deletion: None,
+            withheld: None,
+            began: now.checked_sub(age).unwrap_or(now),
+        }
+    }
+
+    /// The problem in a report; `None` if the group has the whole model.
+    pub(super) fn of(report: &PublishReport, name: impl FnOnce() -> Arc<str>) -> Option<Self> {
+        let (cause, reason) = match &report.outcome {
+            Outcome::Published { .. } | Outcome::Unchanged { .. } | Outcome::Valid => {
+                let (first, others) = report.repairs.split_first()?;
+                match others.len() {
+                    0 => (Cause::Repaired, first.to_string()),
+                    more => (Cause::Repaired, format!("{first}; and {more} more")),
+                }
+            }
+            Outcome::Denied(error) => denial(error, report.deletion.is_some()),
+            Outcome::TranslateFailed(error) => (Cause::TranslatorFailed, error.to_string()),
+            outcome @ Outcome::Panicked { .. } => (Cause::Panicked, outcome.to_string()),
+            outcome @ (Outcome::TimedOut { .. } | Outcome::NotTried) => {
+                (Cause::TimedOut, outcome.to_string())
+            }
+        };
+        Some(Self {
+            deletion: report.deletion,
+            withheld: report
+                .past_denial
+                .as_ref()
+                .map(|past| past.withheld.clone()),
+            ..Self::new(cause, name(), reason, report.times.total())
+        })
+    }
+
+    /// The time that has passed [`since`](Self::since), on the monotonic clock.
+    #[must_use]
+    pub fn age(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    /// Keeps the start of the group's previous problem, because the group still lacks that change. A repair affects
+    /// only single resources, so it has its own start.
+    pub(super) fn continues(&mut self, previous: &Self) {
+        if (self.cause == Cause::Repaired) == (previous.cause == Cause::Repaired) {
+            (self.since, self.began) = (previous.since, previous.began);
+        }
+    }
+}
+
+/// A guard that the user added as a gate has the same errors as the loop's own guard, but takes no confirmation.
+fn denial(error: &GateError, is_by_guard: bool) -> (Cause, String) {
+    let reason = error.reason();
+    if is_by_guard && let Some(deletion) = reason.downcast_ref::<MassDeletion>() {
+        (Cause::MassDeletion, deletion.summary())
+    } else if is_by_guard && let Some(loss) = reason.downcast_ref::<EndpointLoss>() {
+        (Cause::EndpointLoss, loss.summary())
+    } else if let Some(summary) = consistency::summary(error) {
+        (Cause::Inconsistent, summary)
+    } else if reason.is::<MalformedResource>() {
+        (Cause::Malformed, error.to_string())
+    } else {
+        (Cause::GateDenied, error.to_string())
+    }
+}
+
+impl Cause {
+    #[cfg(feature = "metrics")]
+    pub(crate) const ALL: [Self; 12] = [
+        Self::SourceUnavailable,
+        Self::SourceInvalid,
+        Self::SourceSilent,
+        Self::TranslatorFailed,
+        Self::Panicked,
+        Self::TimedOut,
+        Self::Malformed,
+        Self::MassDeletion,
+        Self::EndpointLoss,
+        Self::Inconsistent,
+        Self::GateDenied,
+        Self::Repaired,
+    ];
+
+    /// The name in JSON and in labels of metrics, such as `mass_deletion`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::SourceUnavailable => "source_unavailable",
+            Self::SourceInvalid => "source_invalid",
+            Self::SourceSilent => "source_silent",
+            Self::TranslatorFailed => "translator_failed",
+            Self::Panicked => "panicked",
+            Self::TimedOut => "timed_out",
+            Self::Malformed => "malformed",
+            Self::MassDeletion => "mass_deletion",
+            Self::EndpointLoss => "endpoint_loss",
+            Self::Inconsistent => "inconsistent",
+            Self::GateDenied => "gate_denied",
+            Self::Repaired => "repaired",
+        }
+    }
+
+    /// Whether the problem is that of a source, and so affects all groups.
+    #[must_use]
+    pub const fn is_in_source(self) -> bool {
+        matches!(
+            self,
+            Self::SourceUnavailable | Self::SourceInvalid | Self::SourceSilent
+        )
+    }
+}
