@@ -20,9 +20,9 @@ use crate::{Method, RequestInfo};
 /// ```
 ///
 /// The [identity](portolan_core::Peer::identity) comes from the client certificate. It is the SPIFFE id or another URI;
-/// without a URI, the DNS name. With several such names a client has no identity. The server reads certificates if
-/// feature `tls-ring` or `tls-aws-lc` is on, and clients must present them if the TLS configuration of the transport has
-/// a `client_ca_root`.
+/// without a URI, the DNS name. With several such names, or with a malformed `spiffe:` URI, a client has no identity.
+/// Clients must present a certificate if the transport has a certificate authority for them: `TlsFiles::with_client_ca`, or
+/// tonic's `client_ca_root`.
 pub trait Admission: Debug + Send + Sync + 'static {
     /// Accepts or denies a stream, or a further request of a stream. You can implement it as an `async fn`.
     ///

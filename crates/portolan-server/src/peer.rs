@@ -4,11 +4,20 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::Extensions;
 use portolan_core::Peer;
-use tonic::transport::server::TcpConnectInfo;
+use tokio::io::DuplexStream;
+use tokio::net::TcpStream;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::server::TlsStream;
+use tonic::transport::server::{Connected, TcpConnectInfo};
+use webpki::EndEntityCert;
 
 use crate::panics::Panics;
+
+/// tonic's `TlsConnectInfo` for a connection of type `C`. tonic exports that name only together with a TLS backend.
+type TlsInfo<C> = <TlsStream<C> as Connected>::ConnectInfo;
 
 /// The function that creates a [`Peer`] from the extensions of a call.
 #[derive(Clone)]
@@ -40,98 +49,150 @@ impl fmt::Debug for PeerExtractor {
 
 /// The remote address of the call's TCP connection. A [`PeerExtractor`] can return another one.
 pub(crate) fn connection_of(extensions: &Extensions) -> Option<SocketAddr> {
-    #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
-    if let Some(info) = extensions.get::<tonic::transport::server::TlsConnectInfo<TcpConnectInfo>>()
-    {
-        return info.get_ref().remote_addr();
+    match extensions.get::<TlsInfo<TcpStream>>() {
+        Some(info) => info.get_ref().remote_addr(),
+        None => extensions.get::<TcpConnectInfo>()?.remote_addr(),
     }
-    extensions.get::<TcpConnectInfo>()?.remote_addr()
+}
+
+/// Whether the client of a call presented a certificate to tonic's transport, whatever the function of
+/// [`with_peer`](crate::XdsServerBuilder::with_peer) reports.
+#[must_use]
+pub fn has_client_certificate(extensions: &Extensions) -> bool {
+    certificates(extensions).is_some()
 }
 
 /// Reads the extensions that tonic's transport sets.
 fn from_tonic(extensions: &Extensions) -> Peer {
-    #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
-    if let Some(peer) = tls::peer(extensions) {
+    let mut peer = Peer::unknown();
+    if let Some(address) = connection_of(extensions) {
+        peer = peer.with_address(address);
+    }
+    let Some(chain) = certificates(extensions) else {
         return peer;
+    };
+    if let Some(identity) = chain.first().and_then(identity) {
+        peer = peer.with_identity(identity);
     }
-    with_address(Peer::unknown(), extensions.get::<TcpConnectInfo>())
+    peer.with_certificates(chain.iter().map(|der| Bytes::copy_from_slice(der)))
 }
 
-fn with_address(peer: Peer, info: Option<&TcpConnectInfo>) -> Peer {
-    match info.and_then(TcpConnectInfo::remote_addr) {
-        Some(address) => peer.with_address(address),
-        None => peer,
+/// The client's certificates, for each kind of connection that tonic has.
+fn certificates(extensions: &Extensions) -> Option<Arc<Vec<CertificateDer<'static>>>> {
+    if let Some(info) = extensions.get::<TlsInfo<TcpStream>>() {
+        return info.peer_certs();
     }
+    #[cfg(unix)]
+    if let Some(info) = extensions.get::<TlsInfo<tokio::net::UnixStream>>() {
+        return info.peer_certs();
+    }
+    extensions.get::<TlsInfo<DuplexStream>>()?.peer_certs()
 }
 
-#[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
-mod tls {
-    use bytes::Bytes;
-    use http::Extensions;
-    use portolan_core::Peer;
-    use tonic::transport::CertificateDer;
-    use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
-    use webpki::EndEntityCert;
+/// The only URI of a certificate, such as a SPIFFE id; without a URI, its only DNS name.
+///
+/// A certificate with several URIs is not a valid SPIFFE document, and the choice of one name among several would
+/// be arbitrary. Such a client has no identity.
+fn identity(certificate: &CertificateDer<'_>) -> Option<String> {
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    let mut uris = certificate.valid_uri_names();
+    let mut dns_names = certificate.valid_dns_names();
+    let (name, another) = match uris.next() {
+        Some(uri) => (uri, uris.next()),
+        None => (dns_names.next()?, dns_names.next()),
+    };
+    (another.is_none() && !is_malformed_spiffe_id(name)).then(|| name.to_owned())
+}
 
-    use super::with_address;
+/// Whether a URI has the scheme `spiffe`, but breaks the rules of the SPIFFE ID standard.
+///
+/// Admission checks compare prefixes and segments, and `spiffe://example.org/ns/a/../b` would pass as a member of `a`.
+fn is_malformed_spiffe_id(uri: &str) -> bool {
+    let scheme = uri.split_once(':').map(|(scheme, _)| scheme);
+    if !scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case("spiffe")) {
+        return false;
+    }
+    let is_segment = |segment: &str| {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        !matches!(segment, "" | "." | "..") && segment.bytes().all(is_allowed)
+    };
+    let is_valid = uri.strip_prefix("spiffe://").is_some_and(|rest| {
+        let mut trust_domain = rest.bytes().take_while(|byte| *byte != b'/');
+        rest.split('/').all(is_segment) && !trust_domain.any(|byte| byte.is_ascii_uppercase())
+    });
+    !is_valid
+}
 
-    pub(super) fn peer(extensions: &Extensions) -> Option<Peer> {
-        let info = extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?;
-        let peer = with_address(Peer::unknown(), Some(info.get_ref()));
-        let Some(chain) = info.peer_certs() else {
-            return Some(peer);
-        };
-        let peer = match chain.first().and_then(identity) {
-            Some(identity) => peer.with_identity(identity),
-            None => peer,
-        };
-        let chain = chain.iter().map(|der| Bytes::copy_from_slice(der));
-        Some(peer.with_certificates(chain))
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, KeyPair, SanType};
+
+    use super::*;
+
+    fn uri(name: &str) -> SanType {
+        SanType::URI(name.try_into().unwrap())
     }
 
-    /// The only URI of a certificate, such as a SPIFFE id; without a URI, its only DNS name.
-    ///
-    /// A certificate with several URIs is not a valid SPIFFE document, and the choice of one name among several would
-    /// be arbitrary. Such a client has no identity.
-    fn identity(certificate: &CertificateDer<'_>) -> Option<String> {
-        let certificate = EndEntityCert::try_from(certificate).ok()?;
-        let mut uris = certificate.valid_uri_names();
-        let mut dns_names = certificate.valid_dns_names();
-        let (name, another) = match uris.next() {
-            Some(uri) => (uri, uris.next()),
-            None => (dns_names.next()?, dns_names.next()),
-        };
-        another.is_none().then(|| name.to_owned())
+    fn dns(name: &str) -> SanType {
+        SanType::DnsName(name.try_into().unwrap())
     }
 
-    #[cfg(test)]
-    mod tests {
-        use rcgen::{CertificateParams, KeyPair, SanType};
+    fn identity_of(names: &[SanType]) -> Option<String> {
+        let mut params = CertificateParams::default();
+        params.subject_alt_names = names.to_vec();
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        identity(certificate.der())
+    }
 
-        use super::*;
+    #[test]
+    fn the_identity_is_the_only_uri_or_else_the_only_dns_name() {
+        let (web, spiffe) = ("web.example.org", "spiffe://example.org/web");
+        for (names, expected) in [
+            (vec![uri(spiffe)], Some(spiffe)),
+            (vec![dns(web)], Some(web)),
+            (
+                vec![dns(web), uri(spiffe), dns("www.example.org")],
+                Some(spiffe),
+            ),
+            (vec![uri(spiffe), uri("spiffe://example.org/api")], None),
+            (vec![dns(web), dns("www.example.org")], None),
+            (vec![], None),
+        ] {
+            assert_eq!(identity_of(&names).as_deref(), expected, "{names:?}");
+        }
+    }
 
-        #[test]
-        fn the_identity_is_the_only_uri_or_else_the_only_dns_name() {
-            let uri = |name: &str| SanType::URI(name.try_into().unwrap());
-            let dns = |name: &str| SanType::DnsName(name.try_into().unwrap());
-            let (web, spiffe) = ("web.example.org", "spiffe://example.org/web");
-            for (names, expected) in [
-                (vec![uri(spiffe)], Some(spiffe)),
-                (vec![dns(web)], Some(web)),
-                (
-                    vec![dns(web), uri(spiffe), dns("www.example.org")],
-                    Some(spiffe),
-                ),
-                (vec![uri(spiffe), uri("spiffe://example.org/api")], None),
-                (vec![dns(web), dns("www.example.org")], None),
-                (vec![], None),
-            ] {
-                let mut params = CertificateParams::default();
-                params.subject_alt_names = names.clone();
-                let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-                let found = identity(certificate.der());
-                assert_eq!(found.as_deref(), expected, "{names:?}");
-            }
+    #[test]
+    fn a_malformed_spiffe_id_is_no_identity_even_beside_a_dns_name() {
+        for id in [
+            "spiffe://example.org/ns/a/../b",
+            "spiffe://example.org/./a",
+            "spiffe://example.org//a",
+            "spiffe://example.org/a/",
+            "spiffe://example.org/a%2Fb",
+            "spiffe://example.org/a?b",
+            "spiffe://example.org/a#b",
+            "spiffe://example.org:443/a",
+            "spiffe://example.org@other.example/a",
+            "spiffe://Example.org/a",
+            "SPIFFE://example.org/a",
+            "spiffe:///a",
+            "spiffe:/example.org/a",
+            "spiffe://",
+        ] {
+            assert_eq!(identity_of(&[uri(id), dns("a.example")]), None, "{id}");
+        }
+    }
+
+    #[test]
+    fn valid_spiffe_ids_and_other_uris_are_identities() {
+        for id in [
+            "spiffe://trust_domain-1.example/ns/Web/sa/a.b-c_d",
+            "spiffe://example.org",
+            "https://example.org:8443/a/?b",
+            "urn:uuid:6e8bc430-9c3a-11d9-9669-0800200c9a66",
+        ] {
+            assert_eq!(identity_of(&[uri(id)]).as_deref(), Some(id));
         }
     }
 }

@@ -136,10 +136,10 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     if args.rest {
         routes = routes.merge(portolan_rest::routes(xds));
     }
-    let mut serve = plane
-        .serve(incoming)
-        .with_transport(xds.transport().accept_http1(args.rest))
-        .with_routes(routes.into());
+    let mut serve = plane.serve(incoming).with_routes(routes.into());
+    if args.rest {
+        serve = serve.with_transport(xds.transport().accept_http1(true));
+    }
     if let Some(tls) = tls {
         serve = serve.with_tls(tls);
     }

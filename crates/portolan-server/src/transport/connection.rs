@@ -96,6 +96,7 @@ impl Connections {
         Some(Connection {
             stream,
             handshake: Some(shared.handshakes.start(peer, handshake_timeout, layers)),
+            has_received: false,
             open: Open {
                 all: self.clone(),
                 peer,
@@ -134,6 +135,7 @@ pub struct Connection {
     stream: TcpStream,
     /// `None` after it was completed.
     handshake: Option<Handshake>,
+    has_received: bool,
     open: Open,
 }
 
@@ -142,6 +144,18 @@ impl Connection {
     #[must_use]
     pub fn get_ref(&self) -> &TcpStream {
         &self.stream
+    }
+
+    /// The address of the client. Unlike the socket, it remains available after a reset.
+    #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
+    pub(super) fn peer(&self) -> Option<SocketAddr> {
+        self.open.peer
+    }
+
+    /// Whether the client has sent anything.
+    #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
+    pub(super) fn has_received(&self) -> bool {
+        self.has_received
     }
 
     /// Returns the TCP stream, unless the connection was closed. Closing it wakes the waiting task.
@@ -181,6 +195,7 @@ impl AsyncRead for Connection {
         let before = buf.filled().len();
         ready!(self.stream(cx)?.poll_read(cx, buf))?;
         let len = buf.filled().len() - before;
+        self.has_received |= len > 0;
         self.handshake.take_if(|handshake| handshake.received(len));
         Poll::Ready(Ok(()))
     }

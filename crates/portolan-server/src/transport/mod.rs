@@ -29,3 +29,5 @@ pub(crate) use self::serve::tuned;
 pub use self::signal::shutdown_signal;
 #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
 pub use self::tls::{Tls, TlsError, TlsFiles, TlsIncoming};
+#[doc(hidden)]
+pub use crate::peer::has_client_certificate;

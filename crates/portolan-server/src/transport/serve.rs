@@ -29,7 +29,8 @@ use crate::XdsServer;
 pub struct Serve {
     xds: XdsServer,
     incoming: Incoming,
-    transport: Server,
+    /// The settings of the user, if any.
+    transport: Option<Server>,
     routes: Option<Routes>,
     grace: Duration,
     #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
@@ -39,7 +40,7 @@ pub struct Serve {
 impl Serve {
     pub(crate) fn new(xds: XdsServer, incoming: Incoming) -> Self {
         Self {
-            transport: xds.transport(),
+            transport: None,
             xds,
             incoming,
             routes: None,
@@ -57,11 +58,14 @@ impl Serve {
 
     /// Sets the HTTP/2 and TLS settings. Default: [`XdsServer::transport`], which you can extend.
     pub fn with_transport(mut self, transport: Server) -> Self {
-        self.transport = transport;
+        self.transport = Some(transport);
         self
     }
 
     /// Serves TLS with certificates that you can renew without a restart. Do not set tonic's `tls_config` as well.
+    ///
+    /// The server offers HTTP/2 by ALPN. After [`with_transport`](Self::with_transport) it offers HTTP/1.1 too, which REST
+    /// clients need, and which that transport serves if it has `accept_http1`.
     ///
     /// ```no_run
     /// use portolan_server::XdsServer;
@@ -129,15 +133,16 @@ impl Serve {
         served.await
     }
 
-    async fn accept(
-        mut self,
-        routes: Routes,
-        signal: impl Future<Output = ()>,
-    ) -> Result<(), Error> {
-        let router = self.transport.add_routes(routes);
+    async fn accept(self, routes: Routes, signal: impl Future<Output = ()>) -> Result<(), Error> {
+        let transport = self.transport.clone();
+        let mut transport = transport.unwrap_or_else(|| self.xds.transport());
+        let router = transport.add_routes(routes);
         #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
         if let Some(tls) = self.tls {
-            let incoming = Gathering::new(self.incoming.with_tls(tls), self.xds.lenders());
+            // tonic does not tell whether the user's settings accept HTTP/1.1.
+            let incoming = self.incoming.with_tls(tls);
+            let incoming = incoming.with_http1(self.transport.is_some());
+            let incoming = Gathering::new(incoming, self.xds.lenders());
             return router.serve_with_incoming_shutdown(incoming, signal).await;
         }
         let incoming = Gathering::new(self.incoming, self.xds.lenders());

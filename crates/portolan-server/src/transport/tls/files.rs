@@ -11,7 +11,9 @@ use foldhash::fast::FixedState;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use tokio_rustls::rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::{
+    NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier,
+};
 use tokio_rustls::rustls::{self, RootCertStore, ServerConfig};
 use webpki::{EndEntityCert, KeyUsage};
 
@@ -69,7 +71,10 @@ pub struct TlsFiles {
 
 /// The content of the files, ready for connections.
 pub(super) struct Loaded {
-    pub(super) config: Arc<ServerConfig>,
+    /// Offers only HTTP/2 by ALPN.
+    pub(super) http2: Arc<ServerConfig>,
+    /// Offers HTTP/2 first, and then HTTP/1.1.
+    pub(super) http2_and_http1: Arc<ServerConfig>,
     pub(super) expires: SystemTime,
     /// A hash of all files.
     pub(super) fingerprint: u64,
@@ -87,6 +92,10 @@ impl TlsFiles {
 
     /// Requires client certificates that were issued by one of the authorities in this file. Default: clients need no
     /// certificate.
+    ///
+    /// The server then resumes no TLS sessions, so it checks the certificate of each new connection. It refuses a certificate
+    /// with a URI, such as a SPIFFE id, if an authority of its chain has a name constraint for URIs, because rustls cannot check
+    /// these constraints.
     pub fn with_client_ca(mut self, authorities: impl Into<PathBuf>) -> Self {
         self.client_ca = Some(authorities.into());
         self
@@ -129,9 +138,19 @@ impl TlsFiles {
         let mut config = builder
             .with_single_cert(chain, key)
             .map_err(|error| TlsError::new(&self.private_key, Problem::Invalid(error)))?;
-        config.alpn_protocols = vec![b"h2".to_vec()];
+        if self.client_ca.is_some() {
+            // rustls takes the certificate of a resumed session from its cache, and does not check whether it has expired.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+        }
+        let offering = |protocols: &[&str]| {
+            let mut config = config.clone();
+            config.alpn_protocols = protocols.iter().map(|name| (*name).into()).collect();
+            Arc::new(config)
+        };
         Ok(Loaded {
-            config: Arc::new(config),
+            http2: offering(&["h2"]),
+            http2_and_http1: offering(&["h2", "http/1.1"]),
             expires,
             fingerprint,
         })

@@ -59,8 +59,11 @@ impl Tls {
         self.read(|loaded| loaded.expires)
     }
 
-    fn acceptor(&self) -> TlsAcceptor {
-        self.read(|loaded| TlsAcceptor::from(Arc::clone(&loaded.config)))
+    fn acceptor(&self, may_serve_http1: bool) -> TlsAcceptor {
+        TlsAcceptor::from(self.read(|loaded| match may_serve_http1 {
+            true => Arc::clone(&loaded.http2_and_http1),
+            false => Arc::clone(&loaded.http2),
+        }))
     }
 
     fn read<T>(&self, read: impl FnOnce(&Loaded) -> T) -> T {

@@ -1,0 +1,209 @@
+//! What the server's own TLS negotiates, refuses and logs.
+
+use std::fmt::Debug;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::{fs, io};
+
+use portolan_server::XdsServer;
+use portolan_server::transport::{Incoming, Serve, TlsFiles};
+use rcgen::{CertificateParams, CertifiedIssuer, KeyPair, SanType, date_time_ymd};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::version::{TLS12, TLS13};
+use tokio_rustls::rustls::{ClientConfig, HandshakeKind, RootCertStore, SupportedProtocolVersion};
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::{Layer, registry};
+
+use crate::loopback::TOO_LONG;
+use crate::source::TestSource;
+
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+/// A server that requires client certificates.
+struct Server {
+    authority: CertifiedIssuer<'static, KeyPair>,
+    address: SocketAddr,
+    _files: TempDir,
+}
+
+impl Server {
+    fn start(configure: impl FnOnce(Serve, &XdsServer) -> Serve) -> Self {
+        Self::start_with(CertificateParams::default(), configure)
+    }
+
+    fn start_with(
+        mut authority: CertificateParams,
+        configure: impl FnOnce(Serve, &XdsServer) -> Serve,
+    ) -> Self {
+        authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let authority =
+            CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
+        let key = KeyPair::generate().unwrap();
+        let own = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        let files = TempDir::new().unwrap();
+        let write = |name: &str, content: String| {
+            fs::write(files.path().join(name), content).unwrap();
+            files.path().join(name)
+        };
+        let certificate = write("crt", own.signed_by(&key, &authority).unwrap().pem());
+        let tls = TlsFiles::new(certificate, write("key", key.serialize_pem()))
+            .with_client_ca(write("ca", authority.pem()));
+        let incoming = Incoming::bind("127.0.0.1:0").unwrap();
+        let address = incoming.local_addr().unwrap();
+        let xds = XdsServer::builder(Arc::new(TestSource::default())).build();
+        let serve = configure(xds.serve(incoming).with_tls(tls.load().unwrap()), &xds);
+        tokio::spawn(serve.until(std::future::pending::<()>()));
+        Self {
+            authority,
+            address,
+            _files: files,
+        }
+    }
+
+    /// A client that resumes its sessions if the server allows it.
+    fn client(
+        &self,
+        version: &'static SupportedProtocolVersion,
+        protocol: &str,
+        certificate: &CertificateParams,
+    ) -> TlsConnector {
+        let mut roots = RootCertStore::empty();
+        roots.add(self.authority.der().clone()).unwrap();
+        let key = KeyPair::generate().unwrap();
+        let certificate = certificate.signed_by(&key, &self.authority).unwrap();
+        let mut config = ClientConfig::builder_with_provider(ring::default_provider().into())
+            .with_protocol_versions(&[version])
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_client_auth_cert(
+                vec![certificate.into()],
+                key.serialize_der().try_into().unwrap(),
+            )
+            .unwrap();
+        config.alpn_protocols = vec![protocol.into()];
+        Arc::new(config).into()
+    }
+
+    /// Sends `request` on a new connection, and waits for the first byte of the response.
+    async fn exchange(
+        &self,
+        client: &TlsConnector,
+        request: &[u8],
+    ) -> io::Result<(u8, TlsStream<TcpStream>)> {
+        let exchange = async {
+            let stream = TcpStream::connect(self.address).await?;
+            let mut stream = client
+                .connect("localhost".try_into().unwrap(), stream)
+                .await?;
+            stream.write_all(request).await?;
+            Ok((stream.read_u8().await?, stream))
+        };
+        timeout(TOO_LONG, exchange).await.unwrap()
+    }
+}
+
+/// A resumed session would skip the check of the certificate, and so outlive it.
+#[tokio::test]
+async fn each_connection_with_a_client_certificate_has_a_full_handshake() {
+    let server = Server::start(|serve, _| serve);
+    for version in [&TLS12, &TLS13] {
+        let client = server.client(version, "h2", &CertificateParams::default());
+        for _ in 0..2 {
+            let (_, stream) = server.exchange(&client, PREFACE).await.unwrap();
+            assert_eq!(
+                stream.get_ref().1.handshake_kind(),
+                Some(HandshakeKind::Full)
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn http1_is_negotiated_if_the_transport_may_serve_it() {
+    let request = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
+    let server =
+        Server::start(|serve, xds| serve.with_transport(xds.transport().accept_http1(true)));
+    let client = server.client(&TLS13, "http/1.1", &CertificateParams::default());
+    assert_eq!(server.exchange(&client, request).await.unwrap().0, b'H');
+
+    let server = Server::start(|serve, _| serve);
+    let client = server.client(&TLS13, "http/1.1", &CertificateParams::default());
+    let error = server.exchange(&client, request).await.unwrap_err();
+    assert!(
+        error.to_string().contains("NoApplicationProtocol"),
+        "{error}"
+    );
+}
+
+/// The documentation states this limit of rustls. The test fails when the limit ends.
+#[tokio::test]
+async fn a_uri_under_a_name_constraint_is_refused() {
+    let permitted = [
+        &[0x30, 17, 0xa0, 15, 0x30, 13, 0x86, 11][..],
+        b"example.org",
+    ]
+    .concat();
+    let constraint = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], permitted);
+    for (extensions, is_accepted) in [(vec![], true), (vec![constraint], false)] {
+        let mut authority = CertificateParams::default();
+        authority.custom_extensions = extensions;
+        let server = Server::start_with(authority, |serve, _| serve);
+        let mut certificate = CertificateParams::default();
+        certificate.subject_alt_names =
+            vec![SanType::URI("spiffe://example.org/web".try_into().unwrap())];
+        let client = server.client(&TLS13, "h2", &certificate);
+        assert_eq!(server.exchange(&client, PREFACE).await.is_ok(), is_accepted);
+    }
+}
+
+/// The fields of the warnings.
+#[derive(Clone, Default)]
+struct Warnings(Arc<Mutex<Vec<String>>>);
+
+impl<S: Subscriber> Layer<S> for Warnings {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        if *event.metadata().level() == Level::WARN {
+            let mut line = String::new();
+            event.record(&mut |field: &Field, value: &dyn Debug| {
+                line += &format!("{field}={value:?} ")
+            });
+            self.0.lock().unwrap().push(line);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_failed_handshake_is_one_warning_with_the_peer_and_the_cause() {
+    let warnings = Warnings::default();
+    // With a single subscriber, `tracing` caches an event as disabled if the thread of another test logs it first.
+    let _second = tracing::Dispatch::new(registry());
+    let _guard = tracing::subscriber::set_default(registry().with(warnings.clone()));
+    let server = Server::start(|serve, _| serve);
+    let mut expired = CertificateParams::default();
+    expired.not_after = date_time_ymd(2000, 1, 1);
+    let expired = server.client(&TLS13, "h2", &expired);
+    for _ in 0..3 {
+        let mut health_check = TcpStream::connect(server.address).await.unwrap();
+        health_check.shutdown().await.unwrap();
+        // The server closes a connection after it has logged the failure.
+        let _ = health_check.read_to_end(&mut Vec::new()).await;
+        server.exchange(&expired, PREFACE).await.unwrap_err();
+    }
+    let valid = server.client(&TLS13, "h2", &CertificateParams::default());
+    server.exchange(&valid, PREFACE).await.unwrap();
+    let warnings = warnings.0.lock().unwrap();
+    let [line] = &warnings[..] else {
+        panic!("{warnings:?}");
+    };
+    for part in ["TLS handshake failed", "peer=127.0.0.1:", "expired"] {
+        assert!(line.contains(part), "{line}");
+    }
+}
