@@ -1,42 +1,69 @@
+//! Decides which clients may read the status of all nodes.
+
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
-use axum::middleware::{Next, from_fn};
-use axum::response::IntoResponse;
+use axum::extract::{ConnectInfo, Request};
+use axum::middleware::{Next, from_fn, map_request};
+use axum::response::{IntoResponse, Response};
+use http::{Extensions, HeaderMap, StatusCode, header};
 use portolan_core::Peer;
 use portolan_server::XdsServer;
+use portolan_server::transport::has_client_certificate;
+use tonic::Status;
+use tonic::transport::server::TcpConnectInfo;
 
 use crate::reply::Problem;
 
-/// Decides which clients may read the status of all nodes.
-#[derive(Clone)]
-pub(crate) struct Operators(pub(crate) Arc<dyn Fn(&Peer) -> bool + Send + Sync>);
+/// The clients that may use the routes.
+#[derive(Clone, Default)]
+pub(crate) enum Operators {
+    /// On a port with mutual TLS, each proxy has a valid certificate. It must not read the resources of other tenants.
+    #[default]
+    WithoutCertificate,
+    /// Those that the user's function accepts.
+    Chosen(Arc<dyn Fn(&Peer) -> bool + Send + Sync>),
+}
 
 impl Operators {
-    /// Denies the requests of all other clients.
+    /// Denies the requests of all other clients, on a server of the user.
     pub(crate) fn guard(&self, xds: &XdsServer, routes: Router) -> Router {
-        let (is_operator, xds) = (Arc::clone(&self.0), xds.clone());
+        let (operators, xds) = (self.clone(), xds.clone());
         routes.route_layer(from_fn(move |request: Request, next: Next| {
-            let peer = xds.peer_of(request.extensions());
-            let is_allowed = peer.is_some_and(|peer| is_operator(&peer));
+            let is_allowed = operators.include(&xds, request.extensions());
             async move {
                 match is_allowed {
                     true => next.run(request).await,
-                    false => Problem::denied("the client is not an operator").into_response(),
+                    false => denial(request.headers()),
                 }
             }
         }))
     }
-}
 
-impl Default for Operators {
-    /// On a port with mutual TLS, each proxy has a valid certificate. It must not read the resources of other tenants.
-    fn default() -> Self {
-        Self(Arc::new(|peer| {
-            peer.identity().is_none() && peer.certificates().is_empty()
-        }))
+    /// Like [`guard`](Self::guard), on a listener of our own without TLS. Its requests have a [`ConnectInfo`].
+    pub(crate) fn guard_listener(&self, xds: &XdsServer, routes: Router) -> Router {
+        match self {
+            // No client has a certificate here. The function of `with_peer` may expect another transport, so it is not called.
+            Self::WithoutCertificate => routes,
+            Self::Chosen(_) => self.guard(xds, routes).layer(map_request(as_from_tonic)),
+        }
+    }
+
+    fn include(&self, xds: &XdsServer, extensions: &Extensions) -> bool {
+        let Some(peer) = xds.peer_of(extensions) else {
+            return false;
+        };
+        match (self, peer.address().or_else(|| address_of(extensions))) {
+            // The function of `with_peer` may leave out the certificates of the connection.
+            (Self::WithoutCertificate, _) => {
+                let is_known = peer.identity().is_some() || !peer.certificates().is_empty();
+                !is_known && !has_client_certificate(extensions)
+            }
+            (Self::Chosen(is_operator), Some(address)) => is_operator(&peer.with_address(address)),
+            (Self::Chosen(is_operator), None) => is_operator(&peer),
+        }
     }
 }
 
@@ -44,4 +71,32 @@ impl fmt::Debug for Operators {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Operators")
     }
+}
+
+/// A gRPC client would read a body of JSON as a damaged message, and report that instead of the denial.
+fn denial(request: &HeaderMap) -> Response {
+    const REASON: &str = "the client is not an operator";
+    let content_type = request.get(header::CONTENT_TYPE);
+    if !content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
+        return Problem::denied(REASON).into_response();
+    }
+    let mut response = Status::permission_denied(REASON).into_http();
+    *response.status_mut() = StatusCode::FORBIDDEN;
+    response
+}
+
+/// The address of the client according to axum.
+fn address_of(extensions: &Extensions) -> Option<SocketAddr> {
+    let ConnectInfo(address) = extensions.get()?;
+    Some(*address)
+}
+
+/// Adds the address in the form that a function for `with_peer` usually reads.
+async fn as_from_tonic(mut request: Request) -> Request {
+    let info = TcpConnectInfo {
+        local_addr: None,
+        remote_addr: address_of(request.extensions()),
+    };
+    request.extensions_mut().insert(info);
+    request
 }

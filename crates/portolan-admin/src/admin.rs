@@ -1,5 +1,5 @@
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Router;
@@ -18,6 +18,7 @@ use tonic::service::Routes;
 use crate::access::Operators;
 use crate::fleet::{self, Fleet};
 use crate::groups::{self, GroupStore, Groups};
+use crate::problems::Origins;
 use crate::replica::{Replica, Replicas};
 use crate::reply::Problem;
 use crate::{client_status, compare, config_dump, node, page};
@@ -46,6 +47,7 @@ pub struct Admin {
     replicas: Replicas,
     groups: Option<Arc<dyn GroupStore>>,
     steering: Option<Steering>,
+    pub(crate) origins: Origins,
 }
 
 impl Admin {
@@ -58,6 +60,7 @@ impl Admin {
             replicas: Replicas(Arc::new(Vec::new)),
             groups: None,
             steering: None,
+            origins: Origins::default(),
         }
     }
 
@@ -73,13 +76,19 @@ impl Admin {
     /// Adds the rollbacks, rollouts and quarantines of the groups. Default: none.
     pub fn with_steering(mut self, steering: &Steering) -> Self {
         self.steering = Some(steering.clone());
+        self.origins.steering = Some(steering.clone());
         self
     }
 
-    /// Sets which clients may use the [routes](Self::routes). Others get the status 403, in gRPC `PERMISSION_DENIED`.
+    /// Sets which clients may use the page, the JSON and CSDS. Others get the status 403, in gRPC `PERMISSION_DENIED`.
+    ///
+    /// The rule applies to [`routes`](Self::routes), [`serve`](Self::serve) and [`serve_locally`](Self::serve_locally). The
+    /// last two have no TLS, so their clients have an address, but no certificate.
     ///
     /// Default: only clients without a certificate and an identity, see [`XdsServer::peer_of`]. So on a port with mutual TLS,
-    /// no proxy can read the resources of another.
+    /// no proxy can read the resources of another. The library sees the certificates of tonic's transport. If another server
+    /// terminates TLS, pass them on with [`with_peer`](portolan_server::XdsServerBuilder::with_peer), or all its clients are
+    /// admitted.
     ///
     /// ```
     /// use portolan_admin::Admin;
@@ -92,7 +101,7 @@ impl Admin {
         mut self,
         is_operator: impl Fn(&Peer) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.operators = Operators(Arc::new(is_operator));
+        self.operators = Operators::Chosen(Arc::new(is_operator));
         self
     }
 
@@ -145,7 +154,8 @@ impl Admin {
 
     fn unguarded_routes(&self) -> Router {
         let (name, replicas) = (self.replica.clone(), self.replicas.clone());
-        let fleet = Arc::new(Fleet::new(self.xds.clone(), name, replicas));
+        let fleet =
+            Arc::new(Fleet::new(self.xds.clone(), name, replicas).with_origins(&self.origins));
         let list = Router::new()
             .route("/api/v1/fleet", get(fleet::get))
             .with_state(Arc::clone(&fleet));
@@ -168,7 +178,7 @@ impl Admin {
     }
 
     fn group_routes(&self, store: &Arc<dyn GroupStore>) -> Router {
-        let groups = Groups::new(Arc::clone(store), self.xds.clone());
+        let groups = Groups::new(Arc::clone(store), self.xds.clone()).with_origins(&self.origins);
         Router::new()
             .route("/api/v1/groups", get(groups::list))
             .route("/api/v1/groups/{name}", get(groups::get))
@@ -187,17 +197,20 @@ impl Admin {
     }
 
     /// Serves the routes and gRPC reflection on a listener, until the future is dropped. On a loopback address, it denies requests like
-    /// [`serve_locally`](Self::serve_locally).
+    /// [`serve_locally`](Self::serve_locally). On another address, it admits all clients unless you set
+    /// [`with_operators`](Self::with_operators).
     ///
     /// # Errors
     /// Returns the error of the operating system if the listener has no address.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
         // A server of the user can have its own reflection service, so `routes` has none.
-        let mut routes = self.unguarded_routes().merge(client_status::reflection());
+        let routes = self.unguarded_routes().merge(client_status::reflection());
+        let mut routes = self.operators.guard_listener(&self.xds, routes);
         if listener.local_addr()?.ip().is_loopback() {
             routes = routes.layer(from_fn(only_local));
         }
-        axum::serve(listener, routes).await
+        let service = routes.into_make_service_with_connect_info::<SocketAddr>();
+        axum::serve(listener, service).await
     }
 }
 

@@ -7,6 +7,7 @@ mod client_status;
 mod compare;
 mod fleet;
 mod groups;
+mod operators;
 mod page;
 mod replicas;
 mod secrets;
