@@ -32,6 +32,7 @@ mod resource;
 mod resource_failure;
 mod resource_set;
 mod resource_type;
+mod secret_text;
 mod snapshot;
 mod source;
 mod stream_error;
@@ -63,6 +64,8 @@ pub use resource_type::{
     Draining, MissingName, OnInvalid, ResourceType, ResourceTypes, ResponseSplit, SotwMode,
     well_known,
 };
+#[doc(hidden)]
+pub use secret_text::{REDACTED, text_without_secrets, without_secrets};
 pub use snapshot::{Coverage, Generation, Publication, Referrer, Snapshot, SnapshotBuilder};
 pub use source::{Announced, Source, SubscriptionChange, TurnEnd, View};
 pub use stream_error::{StreamError, StreamErrorKind};

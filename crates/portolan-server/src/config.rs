@@ -127,7 +127,7 @@ impl XdsServerBuilder {
     }
 
     /// Sets how the server reads the [`Peer`] from the extensions of a call. Default: from tonic's transport, which
-    /// has the address and, with feature `tls-ring` or `tls-aws-lc`, the client certificate.
+    /// has the address and the client certificate.
     ///
     /// Use it for a transport of your own, or to derive another identity from the certificate. If the function panics,
     /// the server denies the call.

@@ -92,7 +92,7 @@
 //! | `load-reports` | `XdsServer::load_reports`: the load reporting service (LRS) |
 //! | `metrics` | metrics through the `metrics` facade |
 //! | `reflection` | `reflection`: the gRPC reflection service with the schema of the xDS APIs |
-//! | `tls-ring`, `tls-aws-lc` | TLS with certificates that are renewed without a restart, and access to client certificates |
+//! | `tls-ring`, `tls-aws-lc` | TLS with certificates that are renewed without a restart |
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

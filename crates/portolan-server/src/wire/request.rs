@@ -236,14 +236,15 @@ fn read_locator(locator: Bytes) -> Result<Bytes, RequestError> {
 }
 
 /// `google.rpc.Status`. Invalid UTF-8 at the end of the message is ignored, because Envoy truncates it at a fixed
-/// number of bytes. Otherwise, a NACK would close the stream.
+/// number of bytes. Otherwise, a NACK would close the stream. Envoy quotes invalid messages with their keys, and this text
+/// reaches the log and the fleet page.
 fn read_status(message: Bytes, error: &mut ErrorDetail) -> Result<(), RequestError> {
     let of = MessageName("google.rpc.Status");
     for field in Fields::of(message) {
         match field.map_err(|e| of.malformed(e))? {
             // Negative codes are encoded with 64 bits. The lower half is the code.
             (1, Value::Varint(code)) => error.code = code as u32 as i32,
-            (2, Value::Bytes(text)) => error.message = String::from_utf8_lossy(&text).into_owned(),
+            (2, Value::Bytes(text)) => error.message = portolan_core::text_without_secrets(&text),
             _ => {}
         }
     }

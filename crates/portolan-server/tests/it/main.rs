@@ -34,6 +34,7 @@ mod start_queue;
 mod status;
 mod tenants;
 mod tls_files;
+mod tls_handshakes;
 mod transitions;
 mod transport;
 mod ttl;

@@ -75,7 +75,8 @@ pub(super) fn run(
     match status.code() {
         Some(0) => Ok(Run::Accepted),
         Some(1) if output.contains(CANNOT) || output.contains(BROKEN) => {
-            Ok(Run::Rejected(reason(&output)))
+            let reason = portolan_core::text_without_secrets(reason(&output).as_bytes());
+            Ok(Run::Rejected(reason))
         }
         _ => Err(EnvoyGateError::Died {
             binary: binary.to_owned(),
