@@ -10,4 +10,5 @@ mod logs;
 mod network;
 mod own_process;
 mod publishing;
+mod released;
 mod testbed;

@@ -114,3 +114,17 @@ async fn a_quarantine_protects_the_nodes_of_another_replica() -> TestResult {
     assert_eq!(node.holdings().nacks, 0);
     Ok(())
 }
+
+/// `portolan-steering` tests that it reads these keys and values.
+#[tokio::test]
+async fn the_decisions_of_format_1_keep_their_place_in_etcd() -> TestResult {
+    let etcd = EtcdCluster::start(1).await?;
+    let store = EtcdDecisions::new(&Etcd::new(etcd.urls()).with_timeout(PATIENCE), "/d/");
+    let stored = include_str!("../../../../crates/portolan-steering/tests/format-1/decisions.txt");
+    for (key, value) in stored.lines().filter_map(|line| line.split_once(' ')) {
+        etcd.client().put(format!("/d/{key}"), value, None).await?;
+        assert_eq!(store.get(key).await?.unwrap().1, value.as_bytes());
+    }
+    assert_eq!(store.list("decisions/").await?.1.len(), 3);
+    Ok(())
+}

@@ -9,5 +9,6 @@ mod fleet;
 mod groups;
 mod operators;
 mod page;
+mod released;
 mod replicas;
 mod secrets;

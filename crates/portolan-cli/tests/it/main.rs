@@ -7,4 +7,5 @@
 
 mod bootstrap;
 mod check;
+mod released;
 mod serve;

@@ -6,6 +6,7 @@ mod bed;
 mod crash;
 mod disk;
 mod quarantine;
+mod released;
 mod rollback;
 mod rollout;
 mod stores;

@@ -1,4 +1,5 @@
 //! Tests of the complete control plane through its public API.
 
 mod change_times;
+mod released;
 mod secrets;

@@ -1,0 +1,152 @@
+//! The released metrics, REST routes and flags of the testbed exist. Lines can be added to these lists, but not changed.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::process::Command;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Request, StatusCode};
+use metrics_exporter_prometheus::PrometheusBuilder;
+use portolan::core::well_known::CLUSTER;
+use portolan::prelude::*;
+use portolan::steering::{RolloutPlan, Steering, Step, Until};
+use portolan::translator::{Feed, ModelSource};
+use portolan::types::envoy::config::core::v3::Node;
+use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
+use portolan::types::envoy::service::discovery::v3::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
+use portolan_tests::TestError;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tower::ServiceExt as _;
+
+type Model = Vec<&'static str>;
+
+fn translate(clusters: &Model, _: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
+    clusters
+        .iter()
+        .try_for_each(|name| out.add(&build::eds_cluster(*name)).map(drop))
+}
+
+struct Silent;
+
+impl ModelSource for Silent {
+    type Model = Model;
+
+    async fn watch(
+        &mut self,
+        _: &mut Feed<Model>,
+    ) -> Result<Infallible, portolan::translator::BoxError> {
+        std::future::pending().await
+    }
+}
+
+/// Lets a control plane record all metrics: a change, a rollback, a closed stream and a denied one.
+async fn cause_all_metrics() -> Result<(), TestError> {
+    let plan = RolloutPlan::new([Step::percent(100).with_soak_time(Duration::ZERO)]);
+    let plane = ControlPlane::builder(NodeId::default(), translate)
+        .with_steering(Steering::builder().with_rollout(plan))
+        .start();
+    let _follower = plane.publisher().follow("silent", Silent);
+    let (requests, outbound) = mpsc::channel(4);
+    let mut ads = AggregatedDiscoveryServiceClient::new(plane.xds().ads());
+    let opened = ads.delta_aggregated_resources(ReceiverStream::new(outbound));
+    let mut responses = opened.await?.into_inner();
+    let request = |nonce: String| DeltaDiscoveryRequest {
+        node: Some(Node {
+            id: "n".to_owned(),
+            ..Node::default()
+        }),
+        type_url: CLUSTER.to_string(),
+        response_nonce: nonce,
+        ..DeltaDiscoveryRequest::default()
+    };
+    requests.send(request(String::new())).await?;
+    for model in [vec!["a"], vec!["a", "b"]] {
+        plane.publish(model).await?;
+        while let Ok(response) = timeout(Duration::from_secs(10), responses.message()).await {
+            requests
+                .send(request(response?.ok_or("the stream ended")?.nonce))
+                .await?;
+        }
+    }
+    let steering = plane.steering().ok_or("no steering")?;
+    let first = steering.status("n").ok_or("no group")?.history[1].id;
+    steering.rollback("n", first, Until::Released).await?;
+    drop((requests, responses));
+    sleep(Duration::from_secs(10)).await;
+    plane.xds().drain();
+    assert!(
+        ads.delta_aggregated_resources(tokio_stream::empty())
+            .await
+            .is_err()
+    );
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_released_metrics_have_their_names_kinds_and_labels() -> Result<(), TestError> {
+    let recorder = PrometheusBuilder::new()
+        .set_buckets(&[1.0])?
+        .build_recorder();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    cause_all_metrics().await?;
+
+    let rendered = recorder.handle().render();
+    let mut found = BTreeSet::new();
+    for line in rendered.lines() {
+        if let Some(kind) = line.strip_prefix("# TYPE ") {
+            found.insert(kind.to_owned());
+        } else if let Some((series, _)) = line.rsplit_once("} ").filter(|_| !line.starts_with('#'))
+        {
+            // A series of another type or service has the same labels.
+            let (name, labels) = series.split_once('{').ok_or(line)?;
+            let labels = labels.split(',').map(|label| match label.split_once('=') {
+                Some((name @ ("type" | "service" | "le"), _)) => name,
+                _ => label,
+            });
+            found.insert(format!("{name} {}", labels.collect::<Vec<_>>().join(" ")));
+        }
+    }
+    let released = include_str!("released_metrics.txt").lines();
+    let (kept, missing): (Vec<_>, Vec<_>) = released.partition(|line| found.contains(*line));
+    assert!(
+        missing.is_empty() && !kept.is_empty(),
+        "missing: {missing:#?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_released_rest_routes_exist() -> Result<(), TestError> {
+    let plane = ControlPlane::builder(NodeId::default(), translate).start();
+    let status = async |kind: &str| {
+        let request = Request::post(format!("/v3/discovery:{kind}")).body(Body::from("no JSON"))?;
+        let response = portolan_rest::routes(plane.xds()).oneshot(request).await?;
+        Ok::<_, TestError>(response.status())
+    };
+    for kind in [
+        "listeners",
+        "routes",
+        "scoped-routes",
+        "clusters",
+        "endpoints",
+        "secrets",
+        "runtime",
+        "extension_configs",
+    ] {
+        assert_eq!(status(kind).await?, StatusCode::BAD_REQUEST, "{kind}");
+    }
+    assert_eq!(status("unknown").await?, StatusCode::NOT_FOUND);
+    Ok(())
+}
+
+#[test]
+fn the_testbed_accepts_its_released_flags() -> Result<(), TestError> {
+    let flags = "--xds-listen 127.0.0.1:1 --adapter-listen 127.0.0.1:2 --nack-retry 3 --help";
+    let mut testbed = Command::new(env!("CARGO_BIN_EXE_testbed-process"));
+    let output = testbed.args(flags.split(' ')).output()?;
+    assert!(output.status.success(), "{output:?}");
+    Ok(())
+}
