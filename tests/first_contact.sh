@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # The steps of "Serve a directory" in README.md, with `portolan`, `envoy` and `curl` from the PATH.
+# PORTOLAN and ENVOY_BIN can name other binaries by their absolute paths.
 # Needs the ports 10000, 18000 and 18001.
 set -euo pipefail
 work=$(mktemp -d)
@@ -21,9 +22,9 @@ expect() {
     exit 1
 }
 
-portolan serve resources --admin 18001 >portolan.log 2>&1 &
-portolan bootstrap --id proxy-1 --cluster edge >envoy.yaml
-envoy -c envoy.yaml --disable-hot-restart >envoy.log 2>&1 &
+"${PORTOLAN:-portolan}" serve resources --admin 18001 >portolan.log 2>&1 &
+"${PORTOLAN:-portolan}" bootstrap --id proxy-1 --cluster edge >envoy.yaml
+"${ENVOY_BIN:-envoy}" -c envoy.yaml --disable-hot-restart >envoy.log 2>&1 &
 expect hello curl -s localhost:10000
 expect proxy-1 curl -s localhost:18001/api/v1/fleet
 

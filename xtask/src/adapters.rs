@@ -1,26 +1,18 @@
-//! Gate: the workspace `adapters/`. Other commands run its slow tests.
+//! Gate: the tests of the workspace `adapters/`. Other commands run its slow tests.
 
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 
-use crate::ci::Outcome;
-use crate::interop;
-use crate::workspace::{Workspace, capture, succeed};
+use crate::workspace::{Workspace, succeed};
+use crate::{interop, tools};
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
-    for program in ["protoc", "etcd"] {
-        capture(workspace.command(program).arg("--version")).context("see adapters/README.md")?;
-    }
-    succeed(&mut cargo(workspace, "fmt --check"))?;
-    let built = cargo(workspace, "test --quiet --no-run").output()?;
-    let messages = String::from_utf8_lossy(&built.stderr);
-    // Warnings of the compiler have a place. Those about downloads do not.
-    let has_warnings = messages.contains("--> ");
-    ensure!(built.status.success() && !has_warnings, "{messages}");
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    tools::require(workspace, "protoc")?;
+    tools::require(workspace, "etcd")?;
     // The tests mostly wait for timeouts.
     succeed(&mut cargo(workspace, "test --quiet -- --test-threads 8"))?;
-    Ok(Outcome::passed())
+    Ok(String::new())
 }
 
 /// Runs the tests that need `kube-apiserver`.
@@ -38,11 +30,8 @@ pub(crate) fn faults(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
     succeed(faults.arg(envoy).args(arguments))
 }
 
-/// Compiles with clippy as the compiler, so that lints need no second pass over the dependencies.
 fn cargo(workspace: &Workspace, arguments: &str) -> Command {
     let mut cargo = workspace.cargo(arguments.split(' '));
-    cargo
-        .current_dir(workspace.path("adapters"))
-        .env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+    cargo.current_dir(workspace.path("adapters"));
     cargo
 }

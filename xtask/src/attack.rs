@@ -2,13 +2,12 @@
 
 use anyhow::Result;
 
-use crate::ci::Outcome;
 use crate::program::{self, Profile};
 use crate::workspace::{Workspace, succeed};
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     run_with(workspace, &[])?;
-    Ok(Outcome::passed())
+    Ok(String::new())
 }
 
 /// Runs the program `attack` with these arguments. The long forms are optimized, because their tables contain times.

@@ -1,209 +1,200 @@
-//! The gates for changes, ordered by cost, and the code that runs them.
+//! The gates for changes in their two tiers, and the code that runs them.
 
-use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::workspace::Workspace;
 use crate::{
-    adapters, api, attack, codegen, conformance, dependencies, docs, features, fmt, growth, grpc,
-    interop, layers, lint, minimal, msrv, package, page, prose, quick, sizes, test, traffic,
-    validate_diff, words,
+    adapters, api, attack, codegen, conformance, dependencies, docs, features, first_contact, fmt,
+    growth, grpc, interop, layers, lint, minimal, msrv, package, page, prose, quick, scripts,
+    sizes, status, test, traffic, validate_diff, words, workflows,
 };
 
-/// A check of the repository. To add one, create a module with a [`Run`] and add it to [`GATES`].
+/// A check of the repository. To add one, create a module with a [`Run`] and add it to [`CI`] or [`NIGHTLY`].
 pub(crate) struct Gate {
     pub(crate) name: &'static str,
     pub(crate) about: &'static str,
     run: Run,
 }
 
-type Run = fn(&Workspace) -> Result<Outcome>;
+/// Returns a short description of what was checked. A gate that cannot run returns an error, like one that finds a fault.
+type Run = fn(&Workspace) -> Result<String>;
 
-/// The result of a gate that did not fail, with a short description.
-pub(crate) enum Outcome {
-    Passed(String),
-    /// The gate cannot run on this machine. The text contains the reason.
-    Skipped(String),
-}
-
-impl Outcome {
-    pub(crate) fn passed() -> Self {
-        Self::Passed(String::new())
-    }
-}
-
-/// In the order of `ci`.
-pub(crate) const GATES: &[Gate] = &[
+/// The gates for each change. None of them depends on the speed of the machine.
+#[rustfmt::skip]
+pub(crate) const CI: &[Gate] = &[
     gate("fmt", "formatting", fmt::run),
-    gate("lint", "clippy on every target, warnings denied", lint::run),
-    gate(
-        "layers",
-        "crates depend on each other as designed",
-        layers::run,
-    ),
+    gate("layers", "crates depend on each other as designed", layers::run),
     gate("sizes", "files stay small", sizes::run),
-    gate(
-        "dependencies",
-        "permissive licences, one version of each crate, and few of them",
-        dependencies::run,
-    ),
     gate("words", "no machine paths, no registry hosts", words::run),
     gate("prose", "texts use the terms of the protocol", prose::run),
-    gate("codegen", "generated code is up to date", codegen::check),
-    gate("test", "the test command of README.md", test::run),
-    gate(
-        "conformance",
-        "each protocol rule and known fault has a passing test",
-        conformance::run,
-    ),
-    gate(
-        "schema",
-        "schema validation agrees with the reference implementation",
-        validate_diff::gate,
-    ),
-    gate(
-        "attack",
-        "hostile clients do not affect others",
-        attack::run,
-    ),
-    gate("interop", "a real Envoy obeys", interop::run),
-    gate(
-        "traffic",
-        "Envoy loses no requests while its configuration changes",
-        traffic::run,
-    ),
-    gate(
-        "grpc",
-        "gRPC clients lose no calls while their configuration changes",
-        grpc::run,
-    ),
-    gate("page", "the fleet page works in a browser", page::run),
-    gate(
-        "adapters",
-        "lints and tests of adapters/, with a real etcd",
-        adapters::run,
-    ),
+    gate("dependencies", "permissive licences, one version of each crate, and few of them", dependencies::run),
+    gate("workflows", "actionlint on the workflow files", workflows::run),
+    gate("scripts", "linters and type checkers for shell, Python and JavaScript", scripts::run),
+    gate("lint", "clippy on every target of every workspace, warnings denied", lint::run),
     gate("docs", "rustdoc, warnings denied", docs::run),
-    gate(
-        "features",
-        "each feature of each library compiles alone",
-        features::run,
-    ),
-    gate(
-        "api",
-        "docs/internals/api lists the public API as it is",
-        api::check,
-    ),
-    gate(
-        "package",
-        "each library builds from its package",
-        package::run,
-    ),
-    gate(
-        "growth",
-        "the cost of a stream does not grow with the number of resources",
-        growth::run,
-    ),
-    gate("msrv", "compiles with the oldest supported Rust", msrv::run),
-    gate(
-        "minimal",
-        "compiles with the oldest allowed dependencies",
-        minimal::run,
-    ),
+    gate("api", "the released API is unchanged, and the listings are current", api::check),
+    gate("test", "the test command of README.md, with the guards of released formats and names", test::run),
+    gate("conformance", "each protocol rule and known fault had a passing test in that run", conformance::run),
+    gate("first-contact", "the first steps of README.md work with a real Envoy", first_contact::run),
+    gate("interop", "a real Envoy obeys", interop::run),
+    gate("traffic", "Envoy loses no requests while its configuration changes", traffic::run),
+    gate("grpc", "grpcio loses no calls while its configuration changes", grpc::python),
 ];
 
-/// The first gates of the two lanes with which [`GATES`] ends. The lanes run at the same time, because a build often uses
-/// only one core. Their gates must not depend on timing, and those of the second must not build in `target/debug`.
-const LANES: [&str; 2] = ["docs", "growth"];
+/// The gates that take long, or that need a machine without other load.
+#[rustfmt::skip]
+pub(crate) const NIGHTLY: &[Gate] = &[
+    gate("steering", "quarantine, rollouts and restarts with real Envoys", traffic::steering),
+    gate("grpc-go", "grpc-go loses no calls while its configuration changes", grpc::go),
+    gate("attack", "hostile clients do not affect others", attack::run),
+    gate("page", "the fleet page works in a browser", page::run),
+    gate("status", "JSON, CSDS and metrics agree with 20 Envoys and gRPC clients", status::run),
+    gate("schema", "schema validation agrees with the reference implementation", validate_diff::gate),
+    gate("codegen", "generated code is up to date", codegen::check),
+    gate("adapters", "the tests of adapters/, with a real etcd", adapters::run),
+    gate("features", "each feature of each library compiles alone", features::run),
+    gate("package", "each library builds from its package", package::run),
+    gate("growth", "the cost of a stream does not grow with the number of resources", growth::run),
+    gate("msrv", "compiles with the oldest supported Rust", msrv::run),
+    gate("minimal", "compiles with the oldest allowed dependencies", minimal::run),
+];
 
-/// The last gate of [`GATES`] that [`quick()`] runs.
-const LAST_QUICK: &str = "prose";
-
-const QUICK_TESTS: Gate = gate("quick", "unit tests and conversations", quick::run);
+/// The gates that show most mistakes within two minutes, if only a few crates changed. They need only Rust.
+#[rustfmt::skip]
+pub(crate) const QUICK: &[Gate] = &[
+    gate("fmt", "", fmt::run),
+    gate("layers", "", layers::run),
+    gate("sizes", "", sizes::run),
+    gate("words", "", words::run),
+    gate("prose", "", prose::run),
+    gate("lint", "", lint::main_workspace),
+    gate("quick", "", quick::run),
+];
 
 const fn gate(name: &'static str, about: &'static str, run: Run) -> Gate {
     Gate { name, about, run }
 }
 
-pub(crate) fn is_gate(name: &str) -> bool {
-    GATES.iter().any(|gate| gate.name == name)
+/// Finds a gate of either tier.
+pub(crate) fn find(name: &str) -> Option<&'static Gate> {
+    CI.iter().chain(NIGHTLY).find(|gate| gate.name == name)
 }
 
-/// Runs all gates and returns an error with the names of the failed ones. With `fail_fast`, stops at the first failure.
-pub(crate) fn run(workspace: &Workspace, fail_fast: bool) -> Result<()> {
+/// Runs the gates of a tier with the options `--fail-fast` and `--skip GATE`. An error names the gates that failed.
+pub(crate) fn run(workspace: &Workspace, tier: &[Gate], arguments: &[&str]) -> Result<()> {
+    println!("{}", conclude(workspace, tier, arguments)?);
+    Ok(())
+}
+
+/// Returns the closing line.
+fn conclude(workspace: &Workspace, tier: &[Gate], arguments: &[&str]) -> Result<String> {
+    let Options { fail_fast, skipped } = Options::parse(tier, arguments)?;
     let started = Instant::now();
-    let (rest, second) = GATES.split_at(position(LANES[1])?);
-    let (alone, first) = rest.split_at(position(LANES[0])?);
-    let mut failed = run_all(workspace, alone, fail_fast);
-    if failed.is_empty() || !fail_fast {
-        thread::scope(|scope| {
-            let second = scope.spawn(|| run_all(workspace, second, fail_fast));
-            failed.extend(run_all(workspace, first, fail_fast));
-            failed.extend(second.join().expect("gates do not panic"));
-        });
+    let (mut lines, mut failed) = (Vec::new(), Vec::new());
+    for gate in tier.iter().filter(|gate| !skipped.contains(&gate.name)) {
+        let (holds, line) = report(gate, workspace);
+        lines.extend(line.lines().next().map(str::to_owned));
+        failed.extend((!holds).then_some(gate.name));
+        if fail_fast && !holds {
+            break;
+        }
     }
-    conclude(&failed, started)
-}
-
-/// Runs the gates that show most mistakes within two minutes, if only a few crates changed.
-pub(crate) fn quick(workspace: &Workspace) -> Result<()> {
-    let started = Instant::now();
-    let gates = GATES[..=position(LAST_QUICK)?].iter().chain([&QUICK_TESTS]);
-    conclude(&run_all(workspace, gates, true), started)
-}
-
-fn position(name: &str) -> Result<usize> {
-    let position = GATES.iter().position(|gate| gate.name == name);
-    position.context("no such gate")
-}
-
-/// Returns the names of the gates that failed.
-fn run_all<'a>(
-    workspace: &Workspace,
-    gates: impl IntoIterator<Item = &'a Gate>,
-    fail_fast: bool,
-) -> Vec<&'static str> {
-    let failed = gates.into_iter().filter(|gate| !report(gate, workspace));
-    let limit = if fail_fast { 1 } else { usize::MAX };
-    failed.take(limit).map(|gate| gate.name).collect()
-}
-
-fn conclude(failed: &[&str], started: Instant) -> Result<()> {
+    println!("\n{}", lines.join("\n"));
+    let seconds = started.elapsed().as_secs();
     ensure!(
         failed.is_empty(),
-        "failed: {} ({:.0} s)",
-        failed.join(", "),
-        started.elapsed().as_secs_f32()
+        "failed: {} ({seconds} s)",
+        failed.join(", ")
     );
-    println!("all gates hold ({:.0} s)", started.elapsed().as_secs_f32());
+    Ok(match skipped.is_empty() {
+        true => format!("all {} gates hold ({seconds} s)", tier.len()),
+        false => format!(
+            "{} of {} gates hold; skipped: {} ({seconds} s)",
+            lines.len(),
+            tier.len(),
+            skipped.join(", ")
+        ),
+    })
+}
+
+pub(crate) fn run_one(workspace: &Workspace, gate: &Gate) -> Result<()> {
+    ensure!(report(gate, workspace).0, "failed: {}", gate.name);
     Ok(())
 }
 
-pub(crate) fn run_one(workspace: &Workspace, name: &str) -> Result<()> {
-    if !report(&GATES[position(name)?], workspace) {
-        bail!("failed: {name}");
-    }
-    Ok(())
-}
-
-/// Runs `gate`, prints its result, and returns whether it passed.
-fn report(gate: &Gate, workspace: &Workspace) -> bool {
+/// Runs `gate` and prints its result. Returns whether it passed, and the printed text.
+fn report(gate: &Gate, workspace: &Workspace) -> (bool, String) {
     let started = Instant::now();
     let result = (gate.run)(workspace);
     let seconds = started.elapsed().as_secs_f32();
-    let line = |word: &str, text: &str| {
-        let line = format!("{word:<5} {:<11} {seconds:>6.1} s  {text}", gate.name);
-        println!("{}", line.trim_end());
+    let (word, text) = match &result {
+        Ok(text) => ("ok", text.clone()),
+        Err(error) => ("FAIL", format!("{error:#}")),
     };
-    match result {
-        Ok(Outcome::Passed(text)) => line("ok", &text),
-        Ok(Outcome::Skipped(text)) => line("skip", &text),
-        Err(error) => {
-            line("FAIL", &format!("{error:#}"));
-            return false;
+    let line = format!("{word:<5} {:<13} {seconds:>6.1} s  {text}", gate.name);
+    println!("{}", line.trim_end());
+    (result.is_ok(), line.trim_end().to_owned())
+}
+
+#[derive(Default)]
+struct Options<'a> {
+    fail_fast: bool,
+    skipped: Vec<&'a str>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(tier: &[Gate], arguments: &[&'a str]) -> Result<Self> {
+        let mut options = Self::default();
+        let mut arguments = arguments.iter();
+        while let Some(&argument) = arguments.next() {
+            match argument {
+                "--fail-fast" => options.fail_fast = true,
+                "--skip" => {
+                    let name = *arguments
+                        .next()
+                        .context("--skip needs the name of a gate")?;
+                    let is_known = tier.iter().any(|gate| gate.name == name);
+                    ensure!(is_known, "this tier has no gate `{name}`");
+                    options.skipped.push(name);
+                }
+                _ => bail!("unknown option `{argument}`; there are --fail-fast and --skip GATE"),
+            }
         }
+        Ok(options)
     }
-    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIER: &[Gate] = &[
+        gate("runs", "", |_| Ok(String::new())),
+        gate("no-tool", "", |_| bail!("cannot run")),
+    ];
+
+    fn closing_line(arguments: &[&str]) -> String {
+        let result = conclude(&Workspace::locate().unwrap(), TIER, arguments);
+        result.unwrap_or_else(|error| format!("error: {error}"))
+    }
+
+    #[test]
+    fn a_gate_that_cannot_run_fails_unless_a_flag_names_it() {
+        assert!(closing_line(&[]).starts_with("error: failed: no-tool"));
+        assert!(closing_line(&["--skip", "runs"]).starts_with("error: failed: no-tool"));
+        let skipped = closing_line(&["--skip", "no-tool"]);
+        assert!(skipped.starts_with("1 of 2 gates hold; skipped: no-tool"));
+    }
+
+    #[test]
+    fn a_misspelled_option_is_an_error() {
+        assert_eq!(
+            closing_line(&["--skip", "notool"]),
+            "error: this tier has no gate `notool`"
+        );
+        assert!(closing_line(&["--skip"]).starts_with("error: --skip needs"));
+        assert!(closing_line(&["--skip-all"]).starts_with("error: unknown option"));
+    }
 }

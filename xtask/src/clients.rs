@@ -24,7 +24,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
         }
     }
     let all: Vec<_> = all.iter().map(String::as_str).collect();
-    grpc::run_with(workspace, &[&all, arguments].concat()).map(drop)
+    grpc::run_with(workspace, &[&all, arguments].concat())
 }
 
 /// Returns the directory with the class and its libraries.

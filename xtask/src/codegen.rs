@@ -2,7 +2,6 @@
 
 use anyhow::Result;
 
-use crate::ci::Outcome;
 use crate::workspace::{Workspace, succeed};
 
 const RUN: [&str; 5] = ["run", "--quiet", "--package", "xtask-codegen", "--"];
@@ -13,7 +12,7 @@ pub(crate) fn write(workspace: &Workspace) -> Result<()> {
 }
 
 /// Gate: the committed code equals the output of [`write()`].
-pub(crate) fn check(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn check(workspace: &Workspace) -> Result<String> {
     succeed(workspace.cargo(RUN).arg("--check"))?;
-    Ok(Outcome::passed())
+    Ok(String::new())
 }

@@ -2,14 +2,13 @@
 
 use anyhow::{Context, Result};
 
-use crate::ci::Outcome;
 use crate::metadata::{Metadata, Package};
 use crate::workspace::{Workspace, succeed};
 
 /// Features with tests of their own. The normal tests leave them out, because their dependencies take long to compile.
 const TESTED: &[(&str, &str)] = &[("portolan-resources", "envoy-types")];
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let metadata = Metadata::load(workspace)?;
     let mut count = 0;
     for (package, feature) in combinations(&metadata.packages) {
@@ -36,7 +35,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
         ];
         succeed(&mut workspace.cargo(arguments)).with_context(|| format!("{package}/{feature}"))?;
     }
-    Ok(Outcome::Passed(format!("{count} combinations")))
+    Ok(format!("{count} combinations"))
 }
 
 /// Each library that has features with none of them, and with each alone. The features that it only forwards are one

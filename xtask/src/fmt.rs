@@ -1,11 +1,17 @@
-//! Gate: formatting.
+//! Gate: formatting, in all cargo workspaces.
 
 use anyhow::Result;
 
-use crate::ci::Outcome;
+use crate::lint::WORKSPACES;
 use crate::workspace::{Workspace, succeed};
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
-    succeed(&mut workspace.cargo(["fmt", "--all", "--check"]))?;
-    Ok(Outcome::passed())
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    for directory in WORKSPACES {
+        succeed(
+            workspace
+                .cargo(["fmt", "--check"])
+                .current_dir(workspace.path(directory)),
+        )?;
+    }
+    Ok(String::new())
 }

@@ -2,14 +2,13 @@
 //! does not depend on the machine and its load.
 
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::thread;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::ci::Outcome;
 use crate::program::Program;
-use crate::workspace::{Workspace, capture, succeed};
+use crate::tools;
+use crate::workspace::{Workspace, capture};
 
 /// Numbers of resources, in ascending order.
 const SIZES: [usize; 3] = [1_000, 10_000, 100_000];
@@ -24,12 +23,8 @@ const MAX_RATIO: f64 = 1.5;
 /// Allowed cost of a step relative to its reference step.
 const MAX_BESIDE: f64 = 1.05;
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
-    let Some(valgrind) = valgrind()? else {
-        return Ok(Outcome::Skipped(
-            "there is no valgrind, and no apt-get to install it".to_owned(),
-        ));
-    };
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    let valgrind = tools::require(workspace, "valgrind")?;
     let program = build(workspace)?;
     let profiles = workspace.path("target/growth");
     std::fs::create_dir_all(&profiles)?;
@@ -61,33 +56,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
     print!("{}", table(&costs));
     let grown: Vec<_> = costs.iter().filter_map(Cost::finding).collect();
     ensure!(grown.is_empty(), "{}", grown.join("\n"));
-    Ok(Outcome::Passed(format!(
-        "{} costs, {valgrind}",
-        costs.len()
-    )))
-}
-
-/// Returns the version of valgrind. Installs it if necessary and possible.
-fn valgrind() -> Result<Option<String>> {
-    let version = || capture(Command::new("valgrind").arg("--version"));
-    if let Ok(version) = version() {
-        return Ok(Some(version.trim().to_owned()));
-    }
-    let probe = Command::new("apt-get")
-        .arg("--version")
-        .stdout(Stdio::null())
-        .status();
-    if probe.is_err() {
-        return Ok(None);
-    }
-    let install = ["install", "--yes", "--no-install-recommends", "valgrind"];
-    for arguments in [&["update"][..], &install[..]] {
-        let mut apt = Command::new("apt-get");
-        apt.arg("--quiet=2").args(arguments);
-        succeed(apt.env("DEBIAN_FRONTEND", "noninteractive"))
-            .context("callgrind needs valgrind: install it")?;
-    }
-    Ok(Some(version()?.trim().to_owned()))
+    Ok(format!("{} costs, {valgrind}", costs.len()))
 }
 
 /// Builds the measured program and returns its path.

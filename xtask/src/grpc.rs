@@ -1,30 +1,43 @@
-//! Gate: gRPC clients lose no calls while their configuration changes.
+//! Gates: gRPC clients lose no calls while their configuration changes.
 
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use crate::ci::Outcome;
 use crate::workspace::{Workspace, succeed};
 use crate::{go, program, python};
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
-    run_with(workspace, &[])
+pub(crate) fn python(workspace: &Workspace) -> Result<String> {
+    let python = grpcio(workspace, "grpcio", "requirements.txt")?;
+    succeed(
+        program::command(workspace, "grpc")?
+            .arg("--python")
+            .arg(python),
+    )?;
+    Ok(String::new())
 }
 
-/// Runs the clients with additional arguments for the program `grpc`. Without Go or its modules, only the Python client
+pub(crate) fn go(workspace: &Workspace) -> Result<String> {
+    go::vet(workspace)?;
+    let client = go_client(workspace)?;
+    succeed(program::command(workspace, "grpc")?.arg("--go").arg(client))?;
+    Ok(String::new())
+}
+
+fn go_client(workspace: &Workspace) -> Result<PathBuf> {
+    go::build(workspace, "tests/clients/go", "grpc-client").context("no grpc-go")
+}
+
+/// Runs both clients with additional arguments for the program `grpc`. Without Go or its modules, only the Python client
 /// runs.
-pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<Outcome> {
+pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
     let python = grpcio(workspace, "grpcio", "requirements.txt")?;
     let mut program = program::command(workspace, "grpc")?;
     program.arg("--python").arg(python);
-    let clients = match go::build(workspace, "tests/clients/go", "grpc-client") {
-        Ok(client) => {
-            program.arg("--go").arg(client);
-            "grpcio and grpc-go".to_owned()
-        }
-        Err(error) => format!("grpcio; without grpc-go: {error:#}"),
-    };
+    match go_client(workspace) {
+        Ok(client) => drop(program.arg("--go").arg(client)),
+        Err(error) => eprintln!("{error:#}"),
+    }
     for argument in arguments {
         program.arg(argument);
         if *argument == "--peer" {
@@ -35,8 +48,7 @@ pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<Outc
             )?);
         }
     }
-    succeed(&mut program)?;
-    Ok(Outcome::Passed(clients))
+    succeed(&mut program)
 }
 
 /// Returns a Python with the version of `grpcio` that a file of `tests/clients/python` requires.

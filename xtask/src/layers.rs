@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
-use crate::ci::Outcome;
 use crate::metadata::{Metadata, Package};
 use crate::workspace::Workspace;
 
@@ -47,7 +46,11 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "portolan-translator",
-        &["portolan-consistency", "portolan-core"],
+        &[
+            "portolan-consistency",
+            "portolan-core",
+            "portolan-references",
+        ],
     ),
     (
         "portolan-steering",
@@ -67,6 +70,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-files",
             "portolan-server",
             "portolan-steering",
+            "portolan-translator",
             "portolan-types",
         ],
     ),
@@ -124,7 +128,7 @@ const TESTED_WITH: &[(&str, &str)] = &[
 const PURE: &[&str] = &["portolan-core", "portolan-engine", "portolan-references"];
 const IMPURE: &[&str] = &["hyper", "prost", "tokio", "tonic"];
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let metadata = Metadata::load(workspace)?;
     let mut findings = wrong_arrows(&metadata.packages);
     for package in PURE {
@@ -137,10 +141,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
         }));
     }
     ensure!(findings.is_empty(), "{}", findings.join("\n"));
-    Ok(Outcome::Passed(format!(
-        "{} packages",
-        metadata.packages.len()
-    )))
+    Ok(format!("{} packages", metadata.packages.len()))
 }
 
 fn wrong_arrows(packages: &[Package]) -> Vec<String> {

@@ -1,20 +1,44 @@
-//! Gate: clippy on every target of every crate.
+//! Gate: clippy on every target of every crate, with all features that add code.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
-use crate::ci::Outcome;
+use crate::metadata::Metadata;
+use crate::tools;
 use crate::workspace::{Workspace, succeed};
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
-    let arguments = [
+/// The directories of all cargo workspaces.
+pub(crate) const WORKSPACES: [&str; 4] = [".", "adapters", "fuzz", "tests/clients/rust"];
+
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    tools::require(workspace, "protoc")?;
+    for directory in WORKSPACES {
+        clippy(workspace, directory).context(directory)?;
+    }
+    Ok(format!("{} workspaces", WORKSPACES.len()))
+}
+
+/// Lints the workspace that needs only Rust.
+pub(crate) fn main_workspace(workspace: &Workspace) -> Result<String> {
+    clippy(workspace, ".")?;
+    Ok(String::new())
+}
+
+fn clippy(workspace: &Workspace, directory: &str) -> Result<()> {
+    let features = Metadata::load_in(workspace, directory)?.all_features();
+    let mut cargo = workspace.cargo([
         "clippy",
         "--quiet",
         "--workspace",
         "--all-targets",
-        "--",
-        "-D",
-        "warnings",
-    ];
-    succeed(&mut workspace.cargo(arguments))?;
-    Ok(Outcome::passed())
+        &features,
+    ]);
+    // The workspaces share most dependencies.
+    cargo
+        .arg("--target-dir")
+        .arg(Metadata::load(workspace)?.target_directory);
+    succeed(
+        cargo
+            .args(["--", "-D", "warnings"])
+            .current_dir(workspace.path(directory)),
+    )
 }

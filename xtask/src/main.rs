@@ -10,6 +10,7 @@ mod conformance;
 mod dependencies;
 mod docs;
 mod features;
+mod first_contact;
 mod fmt;
 mod go;
 mod growth;
@@ -27,12 +28,15 @@ mod program;
 mod prose;
 mod python;
 mod quick;
+mod scripts;
 mod sizes;
 mod status;
 mod test;
+mod tools;
 mod traffic;
 mod validate_diff;
 mod words;
+mod workflows;
 mod workspace;
 
 use std::process::ExitCode;
@@ -42,6 +46,9 @@ use anyhow::{Result, bail};
 use crate::workspace::Workspace;
 
 fn main() -> ExitCode {
+    if let Some(code) = api::act_as_rustdoc() {
+        return code;
+    }
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match dispatch(&arguments) {
@@ -56,37 +63,46 @@ fn main() -> ExitCode {
 fn dispatch(arguments: &[&str]) -> Result<()> {
     let workspace = Workspace::locate()?;
     match arguments {
-        ["ci"] => ci::run(&workspace, false),
-        ["ci", "--fail-fast"] => ci::run(&workspace, true),
+        ["ci", rest @ ..] => ci::run(&workspace, ci::CI, rest),
+        ["nightly", rest @ ..] => ci::run(&workspace, ci::NIGHTLY, rest),
         ["faults", rest @ ..] => adapters::faults(&workspace, rest),
         ["kubernetes"] => adapters::kubernetes(&workspace),
-        ["quick"] => ci::quick(&workspace),
+        ["quick"] => ci::run(&workspace, ci::QUICK, &["--fail-fast"]),
         ["codegen"] => codegen::write(&workspace),
         ["api", "--bless"] => api::bless(&workspace),
+        ["api", "--release"] => api::release(&workspace),
         ["page", "--measure"] => page::measure(&workspace),
-        ["status"] => status::run(&workspace),
         ["prose", "--list", area] => prose::list(&workspace, area),
         ["prose", "--lower"] => prose::lower(&workspace),
-        ["codegen", "--check"] => ci::run_one(&workspace, "codegen"),
+        ["codegen", "--check"] => codegen::check(&workspace).map(drop),
         ["attack", rest @ ..] if !rest.is_empty() => attack::run_with(&workspace, rest),
         ["clients", rest @ ..] => clients::run(&workspace, rest),
-        ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest).map(drop),
-        ["traffic", "--steering"] => traffic::steering(&workspace),
+        ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest),
+        ["traffic", "--steering"] => traffic::steering(&workspace).map(drop),
         [program @ ("compare" | "storm"), rest @ ..] => load::run(&workspace, program, rest),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
         ["validate-diff", rest @ ..] => validate_diff::run(&workspace, rest),
-        [gate] if ci::is_gate(gate) => ci::run_one(&workspace, gate),
-        _ => bail!("unknown command\n\n{}", usage()),
+        _ => match (
+            arguments.first().and_then(|name| ci::find(name)),
+            arguments.len(),
+        ) {
+            (Some(gate), 1) => ci::run_one(&workspace, gate),
+            _ => bail!("unknown command\n\n{}", usage()),
+        },
     }
 }
 
 fn usage() -> String {
     let mut text = "usage: cargo xtask <command>\n\n".to_owned();
     let chores = [
-        ("ci [--fail-fast]", "every gate below, in this order"),
+        (
+            "ci",
+            "the gates for each change; --skip GATE leaves one out, --fail-fast stops at a failure",
+        ),
+        ("nightly", "the slower gates, with the same options"),
         (
             "quick",
-            "the gates up to `prose`, unit tests, and conversations on one source",
+            "formatting, lints, texts, unit tests, and conversations on one source",
         ),
         (
             "codegen [--check]",
@@ -94,15 +110,15 @@ fn usage() -> String {
         ),
         ("page --measure", "time the fleet page with 10,000 nodes"),
         (
-            "status",
-            "compare JSON, CSDS and metrics with 20 Envoys and gRPC clients; needs Go and Prometheus",
-        ),
-        (
             "faults",
             "kill replicas and etcd under load; --help lists the options",
         ),
         ("kubernetes", "test the adapter with a real kube-apiserver"),
         ("api --bless", "rewrite the listings in docs/internals/api"),
+        (
+            "api --release",
+            "add the present API to the released one, see RELEASING.md",
+        ),
         (
             "prose --list <area>",
             "list the phrases that the gate counts in a crate, or in `docs`",
@@ -133,11 +149,7 @@ fn usage() -> String {
         ),
         (
             "grpc --runs N",
-            "the gate grpc, with each run N times; --only TEXT selects",
-        ),
-        (
-            "traffic --steering",
-            "the part of the gate traffic with quarantine, rollouts and restarts",
+            "the gates grpc and grpc-go, with each run N times; --only TEXT selects",
         ),
         (
             "traffic --all",
@@ -148,12 +160,14 @@ fn usage() -> String {
             "compare the validation of 100,000 or n random messages with the reference implementation",
         ),
     ];
-    let gates = ci::GATES
-        .iter()
-        .filter(|gate| gate.name != "codegen")
-        .map(|gate| (gate.name, gate.about));
-    for (name, about) in chores.into_iter().chain(gates) {
+    for (name, about) in chores {
         text += &format!("  {name:<19} {about}\n");
+    }
+    for (tier, gates) in [("ci", ci::CI), ("nightly", ci::NIGHTLY)] {
+        text += &format!("\nthe gates of `{tier}`, each a command too:\n\n");
+        for gate in gates {
+            text += &format!("  {:<19} {}\n", gate.name, gate.about);
+        }
     }
     text
 }

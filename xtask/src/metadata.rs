@@ -8,6 +8,9 @@ use serde_json::Value;
 
 use crate::workspace::{Workspace, capture};
 
+/// The package with the generated messages.
+pub(crate) const TYPES: &str = "portolan-types";
+
 /// The packages of the workspace and the graph of all dependencies.
 #[derive(Debug)]
 pub(crate) struct Metadata {
@@ -21,12 +24,17 @@ pub(crate) struct Metadata {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Package {
     pub(crate) name: String,
+    pub(crate) version: String,
     /// Relative to the workspace root, with `/` on every platform.
     pub(crate) directory: String,
     pub(crate) rust_version: Option<String>,
+    /// Whether users can depend on it: it is published, and has a library.
+    pub(crate) is_library: bool,
     pub(crate) features: Vec<String>,
     /// The features that enable one feature of a required dependency, and nothing else.
     pub(crate) forwarded: BTreeSet<String>,
+    /// The features that only enable a feature of [`TYPES`].
+    pub(crate) messages: BTreeSet<String>,
     /// Declared dependencies that a user of the library compiles, with any feature.
     pub(crate) dependencies: BTreeSet<String>,
     pub(crate) dev_dependencies: BTreeSet<String>,
@@ -34,8 +42,24 @@ pub(crate) struct Package {
 
 impl Metadata {
     pub(crate) fn load(workspace: &Workspace) -> Result<Self> {
-        let text = capture(&mut workspace.cargo(["metadata", "--format-version", "1"]))?;
+        Self::load_in(workspace, ".")
+    }
+
+    /// Loads the metadata of the cargo workspace in a directory of the repository.
+    pub(crate) fn load_in(workspace: &Workspace, directory: &str) -> Result<Self> {
+        let mut cargo = workspace.cargo(["metadata", "--format-version", "1"]);
+        let text = capture(cargo.current_dir(workspace.path(directory)))?;
         Self::parse(&serde_json::from_str(&text)?).context("cargo metadata is not as expected")
+    }
+
+    pub(crate) fn libraries(&self) -> impl Iterator<Item = &Package> {
+        self.packages.iter().filter(|package| package.is_library)
+    }
+
+    /// The option of cargo that enables the [own features](Package::own_features) of all libraries.
+    pub(crate) fn all_features(&self) -> String {
+        let features: Vec<_> = self.libraries().flat_map(Package::own_features).collect();
+        format!("--features={}", features.join(","))
     }
 
     fn parse(json: &Value) -> Option<Self> {
@@ -77,6 +101,16 @@ impl Metadata {
 }
 
 impl Package {
+    /// The features that add code to this package, as `package/feature`. The TLS back ends add the same code, so one of them
+    /// is left out, and so are the additional generated messages.
+    pub(crate) fn own_features(&self) -> impl Iterator<Item = String> {
+        let features = self.features.iter();
+        features
+            .filter(|name| !["default", "tls-aws-lc"].contains(&name.as_str()))
+            .filter(|name| self.name != TYPES && !self.messages.contains(*name))
+            .map(|name| format!("{}/{name}", self.name))
+    }
+
     fn parse(json: &Value, root: &str) -> Option<Self> {
         let manifest = json["manifest_path"]
             .as_str()?
@@ -84,11 +118,15 @@ impl Package {
             .replace('\\', "/");
         let mut package = Self {
             name: json["name"].as_str()?.to_owned(),
+            version: json["version"].as_str()?.to_owned(),
             directory: manifest
                 .strip_suffix("/Cargo.toml")?
                 .trim_start_matches('/')
                 .to_owned(),
             rust_version: json["rust_version"].as_str().map(str::to_owned),
+            is_library: json["publish"].is_null()
+                && (json["targets"].as_array().into_iter().flatten())
+                    .any(|target| target["kind"][0] == "lib"),
             features: json["features"].as_object()?.keys().cloned().collect(),
             ..Self::default()
         };
@@ -111,6 +149,9 @@ impl Package {
                 && is_required(dependency)
             {
                 package.forwarded.insert(feature.clone());
+                package
+                    .messages
+                    .extend((dependency == TYPES).then(|| feature.clone()));
             }
         }
         Some(package)
@@ -133,7 +174,7 @@ mod tests {
             "target_directory": "/w/target", "workspace_root": "/r",
             "workspace_members": ["a 1"],
             "packages": [
-                { "id": "a 1", "name": "a", "manifest_path": "/r/crates/a/Cargo.toml", "rust_version": "1.88",
+                { "id": "a 1", "name": "a", "version": "1.0.0", "manifest_path": "/r/crates/a/Cargo.toml", "rust_version": "1.88",
                   "features": { "f": [], "g": ["b/g"] },
                   "dependencies": [{ "name": "b", "kind": null, "optional": false }, { "name": "c", "kind": "dev" }] },
                 { "id": "b 1", "name": "b" },

@@ -5,13 +5,12 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::ci::Outcome;
 use crate::workspace::{Workspace, succeed};
 
 /// A workspace with only the libraries, because the tools in this repository need newer dependencies.
 const DIRECTORY: &str = "target/minimal-versions";
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let directory = workspace.path(DIRECTORY);
     let manifest = fs::read_to_string(workspace.path("Cargo.toml"))?;
     fs::create_dir_all(&directory)?;
@@ -26,7 +25,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
         // This only enables the unstable option.
         succeed(cargo.env("RUSTC_BOOTSTRAP", "1"))?;
     }
-    Ok(Outcome::passed())
+    Ok(String::new())
 }
 
 /// The root manifest with only the libraries as members.

@@ -1,12 +1,13 @@
 //! Gate: everything compiles with the `rust-version` of the manifests.
 
-use anyhow::{Context, Result};
+use std::process::Command;
 
-use crate::ci::Outcome;
+use anyhow::{Context, Result, ensure};
+
 use crate::metadata::Metadata;
 use crate::workspace::{Workspace, capture, succeed};
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let metadata = Metadata::load(workspace)?;
     let version = metadata
         .packages
@@ -14,33 +15,34 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
         .find_map(|package| package.rust_version.clone())
         .context("no package states a rust-version")?;
 
-    let Ok(listing) = capture(workspace.command("rustup").args(["toolchain", "list"])) else {
-        return Ok(Outcome::Skipped("there is no rustup".to_owned()));
-    };
-    let toolchain = match installed(&listing, &version) {
-        Some(toolchain) => toolchain.to_owned(),
-        None => {
-            let arguments = ["toolchain", "install", "--profile", "minimal", &version];
-            if let Err(error) = capture(workspace.command("rustup").args(arguments)) {
-                return Ok(Outcome::Skipped(format!(
-                    "Rust {version} cannot be installed: {error}"
-                )));
-            }
-            version
-        }
-    };
-    let cargo = [
-        "run",
-        &toolchain,
-        "cargo",
+    let mut cargo = cargo(workspace, &version)?;
+    cargo.args([
         "check",
         "--quiet",
         "--workspace",
         "--all-targets",
         "--target-dir=target/msrv",
-    ];
-    succeed(workspace.command("rustup").args(cargo))?;
-    Ok(Outcome::Passed(toolchain))
+    ]);
+    succeed(&mut cargo)?;
+    Ok(version)
+}
+
+/// The cargo of this version, from rustup or from `.ci/install`.
+fn cargo(workspace: &Workspace, version: &str) -> Result<Command> {
+    let listing = capture(workspace.command("rustup").args(["toolchain", "list"]));
+    if let Some(toolchain) = installed(&listing.unwrap_or_default(), version) {
+        let mut cargo = workspace.command("rustup");
+        cargo.args(["run", toolchain, "cargo"]);
+        return Ok(cargo);
+    }
+    let programs = workspace.path(&format!("target/rust-{version}/bin"));
+    ensure!(
+        programs.is_dir(),
+        "no Rust {version}; run `rustup toolchain install {version}` or `.ci/install nightly`"
+    );
+    let mut cargo = workspace.command(&programs.join("cargo").to_string_lossy());
+    cargo.env("RUSTC", programs.join("rustc"));
+    Ok(cargo)
 }
 
 /// The toolchain in `listing` with this version, with or without a patch number.

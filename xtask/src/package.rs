@@ -1,82 +1,66 @@
 //! Gate: each library builds from its package.
+//!
+//! The verification of `cargo package` would unpack the packages in cargo's home directory. Cargo identifies them there only
+//! by name and version, and would use stale ones later. So this gate unpacks and builds them in `target/`.
 
-use std::env;
 use std::fs;
-use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use crate::ci::Outcome;
 use crate::metadata::Metadata;
 use crate::workspace::{Workspace, succeed};
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let metadata = Metadata::load(workspace)?;
-    let mut package = workspace.cargo(["package", "--quiet", "--workspace", "--allow-dirty"]);
-    let mut libraries = Vec::new();
-    for member in &metadata.packages {
-        match member.directory.starts_with("crates/") {
-            true => libraries.push(member.name.as_str()),
-            false => drop(package.args(["--exclude", &member.name])),
-        }
+    let packages = metadata.packages.iter();
+    let packages: Vec<_> = packages
+        .filter(|package| package.directory.starts_with("crates/"))
+        .collect();
+    let mut cargo = workspace.cargo([
+        "package",
+        "--quiet",
+        "--allow-dirty",
+        "--no-verify",
+        "--exclude-lockfile",
+    ]);
+    succeed(
+        cargo.args(
+            packages
+                .iter()
+                .flat_map(|package| ["--package", &package.name]),
+        ),
+    )?;
+
+    let unpacked = metadata.target_directory.join("package/unpacked");
+    if unpacked.exists() {
+        fs::remove_dir_all(&unpacked)?;
     }
-    let mut kept = vec![metadata.target_directory.join("debug/.fingerprint")];
-    if let Some(home) = cargo_home() {
-        kept.extend(entries(&home.join("registry/src")));
-        kept.extend(entries(&home.join("registry/cache")));
+    fs::create_dir_all(unpacked.join("packages"))?;
+    let mut manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"packages/*\"]\n\
+                        [profile.dev]\ndebug = false\n[patch.crates-io]\n"
+        .to_owned();
+    for package in &packages {
+        let name = format!("{}-{}", package.name, package.version);
+        let archive = metadata
+            .target_directory
+            .join(format!("package/{name}.crate"));
+        // The files get the present time, so that cargo does not reuse the build of an earlier package.
+        let mut tar = workspace.command("tar");
+        succeed(
+            tar.current_dir(unpacked.join("packages"))
+                .arg("-xmzf")
+                .arg(archive),
+        )?;
+        manifest += &format!("{} = {{ path = \"packages/{name}\" }}\n", package.name);
     }
-    forget(&libraries, &kept)?;
-    let packaged = succeed(&mut package);
-    forget(&libraries, &kept)?;
-    packaged?;
-    Ok(Outcome::Passed(format!("{} packages", libraries.len())))
-}
-
-/// Deletes earlier packages and their builds. Cargo identifies them only by name and version, and would use them again.
-fn forget(libraries: &[&str], kept: &[PathBuf]) -> Result<()> {
-    for path in kept.iter().flat_map(|directory| entries(directory)) {
-        if !libraries.iter().any(|library| is_of(&path, library)) {
-            continue;
-        }
-        let removed = match path.is_dir() {
-            true => fs::remove_dir_all(&path),
-            false => fs::remove_file(&path),
-        };
-        removed.with_context(|| format!("cannot remove {}", path.display()))?;
-    }
-    Ok(())
-}
-
-fn cargo_home() -> Option<PathBuf> {
-    let home = || Some(env::home_dir()?.join(".cargo"));
-    env::var_os("CARGO_HOME").map(PathBuf::from).or_else(home)
-}
-
-/// The entries of a directory, or none if it does not exist.
-fn entries(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.map(|entry| entry.path()).collect()
-}
-
-/// Whether the file or directory belongs to this library: `name-0.1.0`, `name-0.1.0.crate`, `name-0123456789abcdef`.
-fn is_of(path: &Path, library: &str) -> bool {
-    let name = path.file_name().and_then(|name| name.to_str());
-    let rest = name.and_then(|name| name.strip_prefix(library)?.strip_prefix('-'));
-    rest.is_some_and(|rest| {
-        let is_hash = rest.len() == 16 && rest.bytes().all(|byte| byte.is_ascii_hexdigit());
-        is_hash || rest.starts_with(|c: char| c.is_ascii_digit())
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_packages_and_builds_of_the_library_match() {
-        let is_of = |path: &str| is_of(Path::new(path), "a");
-        assert!(is_of("x/a-0.1.0") && is_of("x/a-0.1.0.crate"));
-        assert!(is_of("x/a-fedcba9876543210"));
-        assert!(!is_of("x/a-b-0.1.0") && !is_of("x/ab-0.1.0") && !is_of("a-0.1.0/x"));
-    }
+    fs::write(unpacked.join("Cargo.toml"), manifest)?;
+    fs::copy(workspace.path("Cargo.lock"), unpacked.join("Cargo.lock"))?;
+    let mut check = workspace.cargo(["check", "--quiet", "--workspace", &metadata.all_features()]);
+    succeed(
+        check
+            .current_dir(&unpacked)
+            .arg("--target-dir")
+            .arg(&metadata.target_directory),
+    )?;
+    Ok(format!("{} packages", packages.len()))
 }

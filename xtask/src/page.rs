@@ -3,9 +3,8 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
-use crate::ci::Outcome;
 use crate::program::{self, Profile};
 use crate::python;
 use crate::workspace::{Workspace, capture, succeed};
@@ -25,24 +24,17 @@ pinned = pathlib.Path('tests/page/requirements.txt').read_text()
 assert f'playwright=={importlib.metadata.version(\"playwright\")}\\n' in pinned
 ";
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     script(workspace, "tests/page/test_page.py", Profile::Test)
 }
 
 /// Prints the times of the page with 10,000 nodes.
 pub(crate) fn measure(workspace: &Workspace) -> Result<()> {
-    match script(workspace, "tests/page/measure.py", Profile::Release)? {
-        Outcome::Passed(_) => Ok(()),
-        Outcome::Skipped(reason) => bail!(reason),
-    }
+    script(workspace, "tests/page/measure.py", Profile::Release).map(drop)
 }
 
-fn script(workspace: &Workspace, path: &str, profile: Profile) -> Result<Outcome> {
-    let Some(browser) = browser(workspace) else {
-        return Ok(Outcome::Skipped(
-            "no Chromium; CHROMIUM_BIN can name a binary".to_owned(),
-        ));
-    };
+fn script(workspace: &Workspace, path: &str, profile: Profile) -> Result<String> {
+    let browser = browser(workspace).context("no Chromium; CHROMIUM_BIN can name a binary")?;
     let requirements = ["-r", "tests/page/requirements.txt"];
     let python = python::with_packages(workspace, "playwright", &requirements, CHECK)
         .context("no Playwright")?;
@@ -53,7 +45,7 @@ fn script(workspace: &Workspace, path: &str, profile: Profile) -> Result<Outcome
         .env("FLEET", fleet)
         .env("CHROMIUM_BIN", &browser);
     succeed(&mut tests)?;
-    Ok(Outcome::Passed(browser.display().to_string()))
+    Ok(browser.display().to_string())
 }
 
 fn browser(workspace: &Workspace) -> Option<PathBuf> {

@@ -1,6 +1,6 @@
 //! Builds programs with cargo, and finds them by its messages.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -26,7 +26,7 @@ pub(crate) fn command(workspace: &Workspace, name: &str) -> Result<Command> {
 pub(crate) fn binary(workspace: &Workspace, name: &str, profile: Profile) -> Result<PathBuf> {
     let mut cargo = workspace.cargo(["build", "--quiet", "--workspace", "--bin", name]);
     // Any test target enables the features of all dev-dependencies, so that tests share the build. This one is small.
-    cargo.args(["--test", "publishing_cost"]);
+    cargo.args(["--test", "heap"]);
     if let Profile::Release = profile {
         cargo.arg("--release");
     }
@@ -42,8 +42,6 @@ pub(crate) struct Program {
     /// The name of its target.
     pub(crate) name: String,
     pub(crate) path: PathBuf,
-    /// The directory of its package. Tests run there.
-    pub(crate) directory: PathBuf,
     pub(crate) is_test: bool,
 }
 
@@ -58,20 +56,15 @@ impl Program {
         let mut programs = Vec::new();
         for line in messages.lines() {
             let message: Value = serde_json::from_str(line).context("cargo's messages are JSON")?;
-            let (Some(path), Some(name), Some(manifest)) = (
+            let (Some(path), Some(name)) = (
                 message["executable"].as_str(),
                 message["target"]["name"].as_str(),
-                message["manifest_path"].as_str(),
             ) else {
                 continue;
             };
             programs.push(Self {
                 name: name.to_owned(),
                 path: path.into(),
-                directory: Path::new(manifest)
-                    .parent()
-                    .unwrap_or_else(|| Path::new(""))
-                    .into(),
                 is_test: message["profile"]["test"] == true,
             });
         }
@@ -93,8 +86,7 @@ mod tests {
             panic!("one of them is a program");
         };
         assert_eq!((&*it.name, it.is_test), ("it", true));
-        assert_eq!(it.path, Path::new("/t/it-1"));
-        assert_eq!(it.directory, Path::new("/w/a"));
+        assert_eq!(it.path, PathBuf::from("/t/it-1"));
         assert!(Program::read("no JSON").is_err());
     }
 }

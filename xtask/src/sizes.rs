@@ -4,7 +4,6 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::ci::Outcome;
 use crate::workspace::Workspace;
 
 /// Maximum number of lines in a file, including tests.
@@ -15,7 +14,7 @@ const MEDIAN: usize = 200;
 
 const ROOTS: &[&str] = &["benches/", "crates/", "examples/", "tests/", "xtask/"];
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let mut sizes = Vec::new();
     for path in workspace
         .files()?
@@ -25,7 +24,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
         let text = fs::read_to_string(workspace.path(&path)).with_context(|| path.clone())?;
         sizes.push((text.lines().count(), path));
     }
-    judge(sizes).map(Outcome::Passed)
+    judge(sizes)
 }
 
 fn is_counted(path: &str) -> bool {

@@ -1,16 +1,15 @@
-//! Compares the status of a fleet with real clients, and reads it with the tools of operators.
+//! Gate: the status of a fleet agrees with real clients, when the tools of operators read it.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::program::{Profile, binary};
 use crate::workspace::{Workspace, capture, succeed};
-use crate::{interop, python};
+use crate::{interop, python, tools};
 
 const GRPCURL: &str = "github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.3";
 
-pub(crate) fn run(workspace: &Workspace) -> Result<()> {
-    capture(workspace.command("prometheus").arg("--version"))
-        .context("install Prometheus, for example with `apt-get install prometheus`")?;
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    tools::require(workspace, "prometheus")?;
     let programs = workspace.path("target/go");
     let mut go = workspace.command("go");
     capture(go.args(["install", GRPCURL]).env("GOBIN", &programs))?;
@@ -24,5 +23,6 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
         .env("PORTOLAN", binary(workspace, "portolan", Profile::Test)?)
         .env("ENVOY_BIN", interop::envoy(workspace)?)
         .env("GRPCURL", programs.join("grpcurl"));
-    succeed(&mut tests)
+    succeed(&mut tests)?;
+    Ok(String::new())
 }

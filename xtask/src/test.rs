@@ -1,23 +1,57 @@
 //! Gate: the tests. Runs the command from README.md, which therefore stays correct.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
-use crate::ci::Outcome;
-use crate::workspace::{Workspace, succeed};
+use crate::workspace::Workspace;
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+/// The complete output of the last run, with a line for each test.
+const RESULTS: &str = "target/test-results.txt";
+
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let readme = fs::read_to_string(workspace.path("README.md")).context("README.md")?;
     let script = script(&readme).context("README.md has no fenced command under `## Test`")?;
-    succeed(
-        workspace
-            .command("bash")
-            .args(["-euo", "pipefail", "-c", &script]),
-    )?;
-    Ok(Outcome::Passed(
-        script.lines().collect::<Vec<_>>().join(" && "),
-    ))
+    let arguments = script
+        .strip_prefix("cargo ")
+        .filter(|rest| !rest.contains('\n'));
+    let arguments = arguments.context("the test command of README.md is not one call of cargo")?;
+    let mut cargo = workspace.cargo(arguments.split_whitespace());
+    // These options change only the report: all programs run, and the gate `conformance` needs the names of their tests.
+    cargo.args(["--no-fail-fast", "--", "--format", "pretty"]);
+    let mut child = cargo
+        .stdout(Stdio::piped())
+        .spawn()
+        .context("cannot run cargo")?;
+    let mut results = String::new();
+    for line in BufReader::new(child.stdout.take().context("no output")?).split(b'\n') {
+        let line = String::from_utf8_lossy(&line?).into_owned();
+        if !(line.is_empty() || line.starts_with("running ") || line.ends_with("... ok")) {
+            println!("{line}");
+        }
+        results += &(line + "\n");
+    }
+    fs::create_dir_all(workspace.path("target"))?;
+    fs::write(workspace.path(RESULTS), &results).context(RESULTS)?;
+    ensure!(child.wait()?.success(), "`{script}` failed");
+    let passed = results.lines().filter(|line| line.ends_with("... ok"));
+    Ok(format!("{script}: {} tests", passed.count()))
+}
+
+/// Returns the output of the last run, unless a Rust file has changed since.
+pub(crate) fn results(workspace: &Workspace) -> Result<String> {
+    let modified = |path: &str| fs::metadata(workspace.path(path))?.modified();
+    let ran = modified(RESULTS).context("no results; run `cargo xtask test` first")?;
+    for path in workspace.files()? {
+        let is_newer = path.ends_with(".rs") && modified(&path)? > ran;
+        ensure!(
+            !is_newer,
+            "{path} has changed; run `cargo xtask test` first"
+        );
+    }
+    Ok(fs::read_to_string(workspace.path(RESULTS))?)
 }
 
 /// The first fenced block of the section `## Test`.

@@ -3,33 +3,24 @@
 
 use std::process::Command;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result};
 
-use crate::ci::Outcome;
 use crate::workspace::{Workspace, succeed};
 use crate::{go, interop};
-
-/// Exit code of the program if the machine is too busy for a valid result.
-const CANNOT_TELL: i32 = 3;
 
 /// Requests per second. This is less than the default, because the gate shares the machine with other programs.
 const RATE: &str = "400";
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
-    steering(workspace)?;
-    let status = program(workspace)?
-        .args(["--gate", "--rate", RATE])
-        .status()?;
-    match status.code() {
-        Some(0) => Ok(Outcome::passed()),
-        Some(CANNOT_TELL) => Ok(Outcome::Skipped("could not keep the pace".to_owned())),
-        _ => bail!("requests were lost, or none where some must be: see above"),
-    }
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    succeed(program(workspace)?.args(["--gate", "--rate", RATE]))
+        .context("requests were lost, or none where some must be: see above")?;
+    Ok(String::new())
 }
 
-/// Checks quarantine, rollouts, a rollback and restarts with a small fleet.
-pub(crate) fn steering(workspace: &Workspace) -> Result<()> {
-    succeed(program(workspace)?.arg("--steering"))
+/// Gate: quarantine, rollouts, a rollback and restarts with a small fleet.
+pub(crate) fn steering(workspace: &Workspace) -> Result<String> {
+    succeed(program(workspace)?.arg("--steering"))?;
+    Ok(String::new())
 }
 
 /// Runs all scenarios, or the ones that the arguments select, and prints a table. Without Go or its modules, the table

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::ci::Outcome;
 use crate::workspace::{Workspace, capture, succeed};
 
 /// The reference, the module with its annotations, and the newest protobuf that it works with.
@@ -20,12 +19,9 @@ const PACKAGES: [&str; 3] = [
 /// The number of messages in CI.
 const FEW: &str = "20000";
 
-pub(crate) fn gate(workspace: &Workspace) -> Result<Outcome> {
-    match python(workspace) {
-        Ok(python) => compare(workspace, &python, &[FEW])?,
-        Err(error) => return Ok(Outcome::Skipped(format!("no reference: {error:#}"))),
-    }
-    Ok(Outcome::Passed(format!("{FEW} messages, {}", PACKAGES[0])))
+pub(crate) fn gate(workspace: &Workspace) -> Result<String> {
+    compare(workspace, &python(workspace)?, &[FEW])?;
+    Ok(format!("{FEW} messages, {}", PACKAGES[0]))
 }
 
 /// Prints a table, and fails if a result differs and the reason is not a known fault of the reference. The arguments are

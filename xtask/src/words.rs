@@ -4,7 +4,6 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 
-use crate::ci::Outcome;
 use crate::workspace::Workspace;
 
 /// Prefixes of absolute paths that depend on the machine. They are split so that this file passes.
@@ -26,7 +25,7 @@ const HOSTS: &[&str] = &[
     concat!("repo.maven.apache", ".org"),
 ];
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let mut findings = Vec::new();
     let mut count = 0;
     for path in workspace.files()? {
@@ -43,7 +42,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
         }
     }
     ensure!(findings.is_empty(), "{}", findings.join("\n"));
-    Ok(Outcome::Passed(format!("{count} files")))
+    Ok(format!("{count} files"))
 }
 
 fn offence(line: &str) -> Option<&'static str> {

@@ -1,5 +1,6 @@
 //! The repository, and commands that run in its root directory.
 
+use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -12,7 +13,7 @@ pub(crate) struct Workspace {
 impl Workspace {
     /// The workspace of the running `cargo xtask`.
     pub(crate) fn locate() -> Result<Self> {
-        let package = std::env::var_os("CARGO_MANIFEST_DIR").context("run it as `cargo xtask`")?;
+        let package = env::var_os("CARGO_MANIFEST_DIR").context("run it as `cargo xtask`")?;
         let root = Path::new(&package)
             .parent()
             .context("xtask lies below the workspace root")?;
@@ -25,22 +26,23 @@ impl Workspace {
         self.root.join(relative)
     }
 
-    /// Creates a command for `program` in the root directory.
+    /// Creates a command for `program` in the root directory. The tools of `.ci/install` are at the end of its `PATH`.
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.current_dir(&self.root);
+        let path = env::var_os("PATH").unwrap_or_default();
+        let directories = env::split_paths(&path).chain([self.path("target/tools/bin")]);
+        if let Ok(path) = env::join_paths(directories) {
+            command.env("PATH", path);
+        }
         command
     }
 
     /// Creates a command for the current cargo in the root directory.
     pub(crate) fn cargo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Command {
-        let mut command = self.command("cargo");
-        if let Some(cargo) = std::env::var_os("CARGO") {
-            command = Command::new(cargo);
-            command.current_dir(&self.root);
-        }
+        let mut command = self.command(env::var("CARGO").as_deref().unwrap_or("cargo"));
         // `cargo xtask` sets these for this program. Build scripts that watch them would run again.
-        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         for name in names {
             if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
                 command.env_remove(name);

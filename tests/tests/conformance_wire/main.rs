@@ -10,13 +10,15 @@ mod services;
 
 use std::process::ExitCode;
 
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Arguments, Failed, FormatSetting, Trial};
 use portolan_testkit::conformance::{self, Run};
 
 use crate::server::{Store, WireServer};
 
 fn main() -> ExitCode {
-    let arguments = Arguments::from_args();
+    let mut arguments = Arguments::from_args();
+    // Cargo does not pass `--quiet` to this harness, and a line for each of its tests would fill a terminal.
+    arguments.format.get_or_insert(FormatSetting::Terse);
     let runs = conformance::runs(conformance::cases());
     let trials = runs.into_iter().filter(|run| !run.has_slow_reader());
     let trials = trials.filter(|run| services::path(&run.requirements()).is_some());

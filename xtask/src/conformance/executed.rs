@@ -1,15 +1,4 @@
 use std::collections::BTreeMap;
-use std::process::Command;
-
-use anyhow::{Context, Result};
-
-use crate::program::Program;
-use crate::workspace::Workspace;
-
-/// Filters that select all tests of rules and faults, and few others.
-const FILTERS: [&str; 15] = [
-    "c0", "c1", "c2", "c3", "c4", "b0", "b1", "b2", "b3", "b4", "b5", "b6", "b7", "b8", "b9",
-];
 
 /// The results of tests that prove rules or faults.
 #[derive(Debug, Default)]
@@ -17,27 +6,6 @@ pub(super) struct Executed {
     pub(super) tests: usize,
     passed: BTreeMap<String, usize>,
     failed: BTreeMap<String, usize>,
-}
-
-/// Runs all tests that may prove a rule or fault.
-pub(super) fn collect(workspace: &Workspace) -> Result<Executed> {
-    let mut executed = Executed::default();
-    // The same build as for `cargo test --workspace`.
-    let mut cargo = workspace.cargo(["test", "--workspace", "--no-run"]);
-    let programs = Program::build(&mut cargo)?;
-    for test in programs.iter().filter(|program| program.is_test) {
-        let mut command = Command::new(&test.path);
-        command.current_dir(&test.directory);
-        // These tests only consist of conformance cases, and accept only one filter.
-        if !test.name.starts_with("conformance") {
-            command.args(FILTERS);
-        }
-        let output = command
-            .output()
-            .with_context(|| format!("cannot run {}", test.path.display()))?;
-        executed.read(&String::from_utf8_lossy(&output.stdout));
-    }
-    Ok(executed)
 }
 
 impl Executed {

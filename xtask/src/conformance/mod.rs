@@ -2,7 +2,7 @@
 //!
 //! The rules are in docs/internals/protocol.md, and the faults in docs/internals/known-faults.md. A test name starts with the rules and
 //! faults that it proves, for example `c078_c119_names_count` or `b01_no_loop`. Conformance cases have names like
-//! `c078_c119/sotw/ads …`. The gate runs the tests and only counts those that passed.
+//! `c078_c119/sotw/ads …`. The gate reads the results of the gate `test`, and only counts tests that passed.
 
 mod catalogue;
 mod executed;
@@ -13,26 +13,27 @@ use anyhow::{Context, Result, bail, ensure};
 
 use self::catalogue::{Catalogue, Deviation, Faults, Level};
 use self::executed::Executed;
-use crate::ci::Outcome;
+use crate::test;
 use crate::workspace::Workspace;
 
 /// Maximum number of deviations.
 const MAX_DEVIATIONS: usize = 25;
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let read = |path: &str| fs::read_to_string(workspace.path(path)).context(path.to_owned());
     let catalogue = Catalogue::parse(&read("docs/internals/protocol.md")?)
         .context("docs/internals/protocol.md")?;
     let faults = Faults::parse(&read("docs/internals/known-faults.md")?)
         .context("docs/internals/known-faults.md")?;
-    let executed = executed::collect(workspace)?;
+    let mut executed = Executed::default();
+    executed.read(&test::results(workspace)?);
     print!("{}", table(&catalogue, &faults, &executed));
     let findings = findings(&catalogue, &faults, &executed);
     if !findings.is_empty() {
         bail!("{}", findings.join("\n"));
     }
     let (rules, tests) = (catalogue.rules.len(), executed.tests);
-    Ok(Outcome::Passed(format!("{rules} rules, {tests} tests")))
+    Ok(format!("{rules} rules, {tests} tests"))
 }
 
 fn table(catalogue: &Catalogue, faults: &Faults, executed: &Executed) -> String {

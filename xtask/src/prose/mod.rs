@@ -8,7 +8,6 @@ use std::fs;
 use anyhow::{Result, ensure};
 
 use self::text::{HABITS, habits, paragraphs, sentences};
-use crate::ci::Outcome;
 use crate::workspace::Workspace;
 
 const CEILINGS: &str = "xtask/prose.txt";
@@ -23,7 +22,7 @@ struct Count {
 
 type Counts = BTreeMap<String, Count>;
 
-pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let ceilings = parse(&fs::read_to_string(workspace.path(CEILINGS))?);
     let mut rises = Vec::new();
     let counts = count(workspace, |_, _, _, _| {})?;
@@ -44,10 +43,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<Outcome> {
     let total = counts
         .values()
         .map(|count| count.habits.iter().sum::<usize>());
-    Ok(Outcome::Passed(format!(
-        "{} phrases left",
-        total.sum::<usize>()
-    )))
+    Ok(format!("{} phrases left", total.sum::<usize>()))
 }
 
 /// Prints each counted phrase of an area.

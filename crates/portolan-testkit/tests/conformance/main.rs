@@ -6,7 +6,7 @@ mod on_demand;
 
 use std::process::ExitCode;
 
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Arguments, Failed, FormatSetting, Trial};
 use portolan_cache::{
     LinearCache, LinearCacheReader, LinearCacheWriter, SnapshotCache, SnapshotCacheReader,
     SnapshotCacheWriter,
@@ -16,7 +16,9 @@ use portolan_testkit::TestSource;
 use portolan_testkit::conformance::{self, NODE, Run, SourceUnderTest};
 
 fn main() -> ExitCode {
-    let arguments = Arguments::from_args();
+    let mut arguments = Arguments::from_args();
+    // Cargo does not pass `--quiet` to this harness, and a line for each of its tests would fill a terminal.
+    arguments.format.get_or_insert(FormatSetting::Terse);
     let mut trials = Vec::new();
     for run in conformance::runs(conformance::cases()) {
         trials.push(trial("test_source", run.clone(), TestSource::new));
