@@ -21,17 +21,18 @@ class Fleet:
 
     def publish(self, group: str, *clusters: str) -> None:
         """Replaces the clusters of a group."""
-        self._send("publish", group, *clusters)
+        self.send("publish", group, *clusters)
 
     def connect(self, *nodes: str) -> None:
         """Connects nodes. The group of a node is its id up to the last `-`."""
-        self._send("connect", *nodes)
+        self.send("connect", *nodes)
 
     def add_replica(self, name: str, other: "Fleet") -> None:
         """Adds the nodes of another control plane to the page."""
-        self._send("replica", name, other.address)
+        self.send("replica", name, other.address)
 
-    def _send(self, *command: str) -> None:
+    def send(self, *command: str) -> None:
+        """Runs a command. The documentation of the program lists them."""
         print(json.dumps(command), file=self.process.stdin, flush=True)
         answer = self.process.stdout.readline()
         assert answer == "done\n", f"{command[0]} failed"

@@ -9,6 +9,41 @@ from playwright.sync_api import Page, expect, sync_playwright
 
 MARKUP = "<img src=x onerror=\"document.title='run'\">"
 
+SERVICES = [f"service-{number}" for number in range(12)]
+GOOD = ("publish", "edge", *SERVICES)
+
+
+def with_cluster(name: str) -> list[tuple[str, ...]]:
+    return [("try", "edge", *SERVICES, name)]
+
+
+# The commands that cause a problem, its title, a part of its reason, and the command that ends it.
+CAUSES = [
+    ([("source", "away")], "The source is unavailable", "refused", ("source", "current")),
+    ([("source", "invalid")], "The source is invalid", "line 7", ("source", "current")),
+    (with_cluster("fails"), "The translator failed", "has no port", GOOD),
+    (with_cluster("panics"), "The translation panicked", "out of bounds", GOOD),
+    (with_cluster("hangs"), "The translation timed out", "after 10s", GOOD),
+    (with_cluster("torn"), "A resource is malformed", '"torn"', GOOD),
+    (with_cluster("missing"), "The checks denied the model", "no such Cluster", GOOD),
+    (with_cluster("forbidden"), "A gate denied the model", "<b>forbidden</b>", GOOD),
+    (with_cluster("unapproved"), "A gate holds resources back", "no approval", GOOD),
+    (
+        [("try", "edge", *SERVICES[:5], *[f"{name}*0" for name in SERVICES[5:]])],
+        "A loss of endpoints is denied",
+        "5 of 12 endpoints",
+        GOOD,
+    ),
+    ([("try", "edge", *SERVICES[:5])], "A mass deletion is denied", "7 of 12", ("confirm", "edge")),
+    ([("rollback", "edge")], "A rollback is in effect", "operator", ("release", "edge")),
+    (
+        [("rollback", "edge"), ("store", "fails"), ("release", "edge")],
+        "A store fails",
+        "no leader",
+        ("store", "works"),
+    ),
+]
+
 # Only a test that fails waits so long.
 expect.set_options(timeout=25_000)
 
@@ -20,7 +55,9 @@ class PageTest(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.playwright = sync_playwright().start()
         cls.addClassCleanup(cls.playwright.stop)
-        cls.browser = cls.playwright.chromium.launch(executable_path=os.environ["CHROMIUM_BIN"])
+        cls.browser = cls.playwright.chromium.launch(
+            executable_path=os.environ["CHROMIUM_BIN"], args=["--disable-background-networking"]
+        )
         cls.addClassCleanup(cls.browser.close)
 
     def setUp(self) -> None:
@@ -54,11 +91,57 @@ class PageTest(unittest.TestCase):
         self.open("#view=group&name=edge")
         notices, group = self.page.locator("#steering"), self.page.locator("#group")
         expect(group).to_contain_text("invalid-1 is left out for all nodes", timeout=60_000)
+        expect(self.page.locator("#headline")).to_contain_text("Resources are quarantined")
         self.fleet.publish("edge", "cart", "search")
         expect(notices).to_contain_text("Rollout in step 1 of 1", timeout=60_000)
         self.fleet.publish("edge", "cart", "search", "invalid-2")
-        expect(notices).to_contain_text("failed in step 1: 3 nodes NACKed", timeout=60_000)
+        problems = self.page.locator("#problems")
+        expect(problems).to_contain_text("failed in step 1: 3 nodes NACKed", timeout=60_000)
         expect(group).to_contain_text("model, rolled back", timeout=60_000)
+
+    def start_guarded(self) -> None:
+        self.fleet.kill()
+        self.fleet = Fleet(options=("--guarded",))
+        self.fleet.publish("edge", *SERVICES)
+        self.fleet.connect("edge-1", "edge-2", "edge-3")
+
+    def test_each_cause_changes_the_headline_until_its_repair(self) -> None:
+        self.start_guarded()
+        self.open()
+        problems = self.page.locator("#problems")
+        for commands, title, reason, repair in CAUSES:
+            with self.subTest(title):
+                self.expect_headline("All 3 nodes are on the latest")
+                expect(problems).to_be_hidden()
+                for command in commands:
+                    self.fleet.send(*command)
+                self.expect_headline(f"{title}; 3 of 3 on the last publication")
+                expect(self.page).to_have_title(title)
+                expect(problems.locator("li")).to_have_count(1)
+                expect(problems.locator(".reason")).to_contain_text(reason)
+                self.fleet.send(*repair)
+        self.expect_headline("All 3 nodes are on the latest")
+
+    def test_the_page_of_a_group_has_its_denial_and_its_findings(self) -> None:
+        self.start_guarded()
+        self.fleet.send("try", "edge", *SERVICES, "missing")
+        self.fleet.send("source", "away")
+        self.open()
+        expect(self.page.locator("#headline")).to_contain_text("unavailable, and 1 more problem")
+        self.page.locator("#problems").get_by_role("link", name="edge").click()
+        expect(self.page.locator("#group .problems")).to_contain_text("still follow the model")
+        expect(self.page.locator(".findings")).to_contain_text('"missing": there is no such Cluster')
+        self.fleet.publish("edge", *SERVICES)
+        expect(self.page.locator(".findings")).to_have_count(0)
+
+    def test_the_problem_of_another_replica_changes_the_headline(self) -> None:
+        other = Fleet()
+        self.addCleanup(other.kill)
+        other.send("source", "invalid")
+        self.fleet.add_replica("other", other)
+        self.open()
+        expect(self.page.locator("#headline")).to_contain_text("The source is invalid")
+        expect(self.page.locator("#problems")).to_contain_text("on other")
 
     def test_changes_appear_without_a_reload(self) -> None:
         self.open()

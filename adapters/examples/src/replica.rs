@@ -80,6 +80,7 @@ impl Instance {
             .start();
         let source = EtcdSource::new(&etcd, services::PREFIX, services::read);
         let source = Follower::spawn("services", source, publish(plane.publisher().clone()));
+        plane.publisher().show_source(&source);
         Self {
             plane,
             source,

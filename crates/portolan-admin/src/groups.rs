@@ -7,7 +7,6 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use http::Uri;
 use portolan_cache::{PastPublication, SnapshotCacheWriter};
-use portolan_core::node_hash::group_name;
 use portolan_core::{Generation, GroupKey, Resource, Snapshot, TypeUrl};
 use portolan_files::Printer;
 use portolan_server::{NodeStatus, StreamStatus, XdsServer};
@@ -15,8 +14,9 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
+use crate::findings::Findings;
 use crate::names::type_name;
-use crate::problems::Origins;
+use crate::problems::{Line, Origins};
 use crate::query::Query;
 use crate::reply::{Json, Problem};
 use crate::secret::SecretSummary;
@@ -43,12 +43,13 @@ impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
     fn groups(&self) -> Vec<(String, Option<PastPublication>)> {
         let keys = Self::groups(self).into_iter();
         let last = |key: &K| Self::publications(self, key).pop();
-        keys.map(|key| (group_name(&key), last(&key))).collect()
+        keys.map(|key| (self.group_name(&key), last(&key)))
+            .collect()
     }
 
     fn publications(&self, name: &str) -> Option<Vec<PastPublication>> {
         let mut keys = Self::groups(self).into_iter();
-        let key = keys.find(|key| group_name(key) == name)?;
+        let key = keys.find(|key| self.group_name(key) == name)?;
         Some(Self::publications(self, &key))
     }
 }
@@ -72,7 +73,6 @@ impl Groups {
         }
     }
 
-    #[allow(dead_code, reason = "the routes do not list problems yet")]
     pub(crate) fn with_origins(mut self, origins: &Origins) -> Self {
         self.origins = origins.clone();
         self
@@ -175,7 +175,11 @@ pub(crate) async fn get(
             current.current = true;
         }
         described.reverse();
+        let status = groups.origins.publishing.as_ref();
+        let findings = status.and_then(|status| status.findings(&name));
         Ok(GroupDetails {
+            problems: groups.origins.lines_of(&name),
+            findings: findings.as_deref().map(Findings::of).unwrap_or_default(),
             resources: last.map_or_else(Vec::new, |last| resources(last, &groups.xds)),
             publications: described,
             name,
@@ -190,6 +194,8 @@ pub(crate) struct GroupDetails {
     /// Newest first.
     publications: Vec<Published>,
     resources: Vec<ListedResource>,
+    problems: Vec<Line>,
+    findings: Findings,
 }
 
 #[derive(Serialize)]

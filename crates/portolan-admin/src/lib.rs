@@ -5,11 +5,11 @@
 //! | path | content |
 //! |---|---|
 //! | `/` | the page |
-//! | `/api/v1/fleet` | all connected nodes with their states |
+//! | `/api/v1/fleet` | all connected nodes with their states, and the [problems](#problems) that hold changes back |
 //! | `/api/v1/nodes/{id}` | a node with its streams, types, NACKs and delays |
 //! | `/api/v1/nodes/{id}/compare` | the resources that differ from those in the dump of a node, see [below](#comparison) |
 //! | `/api/v1/groups` | the node groups with their last publication |
-//! | `/api/v1/groups/{name}` | the resources of a group, its publications, and which nodes have not ACKed them |
+//! | `/api/v1/groups/{name}` | the resources of a group, its publications, which nodes have not ACKed them, its `problems`, and the `findings` of the checks |
 //! | `/api/v1/groups/{name}/diff?from=5&to=7` | the difference between two publications |
 //! | `/api/v1/steering` | the groups with a rollback, a rollout, a quarantine, a restored snapshot or an error of a store |
 //! | `/api/v1/steering/{name}` | the same for one group, with its earlier configurations and last decisions |
@@ -44,6 +44,25 @@
 //! | `disconnected` | the client closed its last stream within the last ten minutes, and has not returned |
 //! | `nacking` | the client NACKed a resource and keeps an earlier version |
 //!
+//! # Problems
+//!
+//! A node is `latest` if it has the newest publication, even if the newest model was not published. The fleet has the model
+//! only if `problems` has no entries other than warnings. There is one entry for each cause, source and replica.
+//! [`Admin::with_publish_status`] and [`Admin::with_steering`] provide them.
+//!
+//! | field of a problem | meaning |
+//! |---|---|
+//! | `cause` | the name of a [`Cause`](portolan_translator::Cause::name) or a [`HoldCause`](portolan_steering::HoldCause::name) |
+//! | `title`, `next_step` | texts for people |
+//! | `warning` | `true` if the cause withholds nothing |
+//! | `source` | the name of the source, or `null` if the problem is not in a source |
+//! | `groups`, `group_count` | the 20 groups that have had the problem longest, and the number of all |
+//! | `reason`, `since` | the error and its start, for the first group. The JSON of a group has its own |
+//! | `deletion` | the id for [`confirm_deletion_with_id`](portolan_translator::Publisher::confirm_deletion_with_id) of the first group, or `null` |
+//! | `frozen` | whether all endpoints and secrets of a group are held back too; `null` if the cause does not affect them |
+//! | `withheld`, `withheld_count` | the first five and the number of the changed assignments and secrets that do not pass a denial |
+//! | `replica` | the [replica](#replicas) with the problem, or `null` for this one |
+//!
 //! # Changes
 //!
 //! To wait for a change, send the `ETag` of `/api/v1/fleet` as `If-None-Match` with the parameter `wait`, in seconds. The
@@ -75,6 +94,7 @@ mod admin;
 mod client_status;
 mod compare;
 mod config_dump;
+mod findings;
 mod fleet;
 mod groups;
 mod nack;

@@ -2,14 +2,15 @@ use std::borrow::Cow;
 
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{
-    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, LOCALITY_ENDPOINT, ROUTE, RUNTIME, SCOPED_ROUTE,
-    SECRET, VIRTUAL_HOST,
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, LOCALITY_ENDPOINT, ROUTE, RUNTIME,
+    SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
 };
 
-const NAMES: [(TypeUrl, &str); 10] = [
+const NAMES: [(TypeUrl, &str); 11] = [
     (CLUSTER, "cluster"),
     (ENDPOINT, "endpoint"),
     (EXTENSION_CONFIG, "extension_config"),
+    (FILTER_CHAIN, "filter_chain"),
     (LISTENER, "listener"),
     (LOCALITY_ENDPOINT, "locality_endpoint"),
     (ROUTE, "route"),

@@ -10,6 +10,8 @@ use portolan_translator::{
 };
 
 use crate::ControlPlane;
+#[cfg(feature = "consistency")]
+use crate::default_checks::with_default_checks;
 
 /// Configures and starts a [`ControlPlane`]. Created by [`ControlPlane::builder`].
 ///
@@ -58,9 +60,9 @@ pub struct ControlPlaneBuilder<M, H: NodeHash, D = ()> {
     steering: Option<crate::steering::SteeringBuilder>,
 }
 
-/// The loop's builder needs the cache, which exists only at the start.
-type BuildLoop<M, K, D> =
-    dyn FnOnce(Arc<dyn SnapshotWriter<K>>, WatchedGroups<K>) -> PublishLoopBuilder<M, K, D> + Send;
+/// The loop's builder needs the cache and the server, which exist only at the start.
+type BuildLoop<M, K, D> = dyn FnOnce(Arc<dyn SnapshotWriter<K>>, WatchedGroups<K>, &XdsServer) -> PublishLoopBuilder<M, K, D>
+    + Send;
 
 impl<M: Send + Sync + 'static, H: NodeHash> ControlPlaneBuilder<M, H> {
     pub(crate) fn new(node_hash: H, translator: impl Translator<M, H::Key>) -> Self {
@@ -69,8 +71,8 @@ impl<M: Send + Sync + 'static, H: NodeHash> ControlPlaneBuilder<M, H> {
         let cache = cache.with_publications(8, std::time::SystemTime::now);
         Self {
             cache,
-            publish_loop: Box::new(|writer, groups| {
-                PublishLoop::builder(translator, writer, groups)
+            publish_loop: Box::new(|writer, groups, xds| {
+                with_default_checks(PublishLoop::builder(translator, writer, groups), xds)
             }),
             server: Box::new(|server| server),
             #[cfg(feature = "steering")]
@@ -95,8 +97,8 @@ where
         let before = self.publish_loop;
         ControlPlaneBuilder {
             cache: self.cache,
-            publish_loop: Box::new(|writer, groups| {
-                before(writer, groups).with_incremental_translator(incremental)
+            publish_loop: Box::new(|writer, groups, xds| {
+                before(writer, groups, xds).with_incremental_translator(incremental)
             }),
             server: self.server,
             #[cfg(feature = "steering")]
@@ -104,8 +106,11 @@ where
         }
     }
 
-    /// Checks each snapshot for inconsistent resources. Default: no checks. See
-    /// [`PublishLoopBuilder::with_checks`].
+    /// Sets the checks for inconsistent resources, see [`PublishLoopBuilder::with_checks`]. Default: all checks except
+    /// those of the schema run and deny nothing. The log and the group's page have their findings.
+    ///
+    /// To deny each error, pass [`Checks::strict()`](crate::consistency::Checks::strict). To run no checks, use
+    /// [`PublishLoopBuilder::without_checks`].
     #[cfg(feature = "consistency")]
     pub fn with_checks(self, checks: crate::consistency::Checks) -> Self {
         self.with_publish_loop(|publish_loop| publish_loop.with_checks(checks))
@@ -154,7 +159,7 @@ where
         + 'static,
     ) -> Self {
         let before = self.publish_loop;
-        self.publish_loop = Box::new(|writer, groups| change(before(writer, groups)));
+        self.publish_loop = Box::new(|writer, groups, xds| change(before(writer, groups, xds)));
         self
     }
 
@@ -217,12 +222,12 @@ where
             }
             None => (None, writer, source),
         };
-        let publish_loop = (self.publish_loop)(writer, groups);
+        let xds = (self.server)(XdsServer::builder(source)).build();
+        let publish_loop = (self.publish_loop)(writer, groups, &xds);
         #[cfg(feature = "metrics")]
         let publish_loop = publish_loop.with_observer(times);
         let (publisher, publish_loop) = publish_loop.with_tracker(tracker).build();
         publish_loop.spawn();
-        let xds = (self.server)(XdsServer::builder(source)).build();
         ControlPlane {
             publisher,
             snapshots,
@@ -231,6 +236,11 @@ where
             steering,
         }
     }
+}
+
+#[cfg(not(feature = "consistency"))]
+fn with_default_checks<B>(publish_loop: B, _: &XdsServer) -> B {
+    publish_loop
 }
 
 impl<M, H: NodeHash, D> fmt::Debug for ControlPlaneBuilder<M, H, D> {

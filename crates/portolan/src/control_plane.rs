@@ -58,10 +58,49 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
     /// Replaces the model, and waits until it is published for each group that has nodes. Short for
     /// [`Publisher::publish`].
     ///
+    /// **Before the first node connects, the call returns `Ok` without running the translator.** Use
+    /// [`validate`](Self::validate) to find errors at the start.
+    ///
     /// # Errors
     /// Returns the reason if the model was not published for a group. The group keeps its last known good snapshot.
     pub async fn publish(&self, model: impl Into<Arc<M>>) -> Result<Reports<K>, PublishError<K>> {
         self.publisher.publish(model).await
+    }
+
+    /// Translates a model for these groups and runs all gates, but publishes nothing. The groups need no nodes. Short
+    /// for [`Publisher::validate`].
+    ///
+    /// ```
+    /// use portolan::consistency::Checks;
+    /// use portolan::prelude::*;
+    ///
+    /// fn translate(port: &u16, _: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
+    ///     out.add(&build::http_listener("ingress", ([0, 0, 0, 0], *port).into(), "routes"))?;
+    ///     Ok(())
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() {
+    /// let plane = ControlPlane::builder(NodeId::default(), translate)
+    ///     .with_checks(Checks::strict())
+    ///     .start();
+    /// let error = plane.validate(10000, ["envoy-1".to_owned()]).await.unwrap_err();
+    /// assert!(error.to_string().ends_with("there is no such RouteConfiguration"));
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the reason if the model would not be published for one of the groups.
+    pub async fn validate(
+        &self,
+        model: impl Into<Arc<M>>,
+        groups: impl IntoIterator<Item = K>,
+    ) -> Result<Reports<K>, PublishError<K>>
+    where
+        M: Send + Sync + 'static,
+        D: 'static,
+    {
+        self.publisher.validate(model, groups).await
     }
 
     /// Serves clients that connect to `incoming`. Short for [`XdsServer::serve`].
@@ -71,7 +110,8 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
         self.xds.serve(incoming)
     }
 
-    /// Shows the status of each node as a page and as JSON, with the last 8 publications of each group.
+    /// Shows the status of each node as a page and as JSON, with the problems that hold changes back and the last 8
+    /// publications of each group.
     /// [`SnapshotCache::with_publications`](portolan_cache::SnapshotCache::with_publications) changes their number.
     ///
     /// ```no_run
@@ -82,7 +122,9 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
     /// ```
     #[cfg(feature = "admin")]
     pub fn admin(&self) -> portolan_admin::Admin {
-        let admin = portolan_admin::Admin::new(&self.xds).with_groups(&self.snapshots);
+        let admin = portolan_admin::Admin::new(&self.xds)
+            .with_groups(&self.snapshots)
+            .with_publish_status(self.publisher.status());
         #[cfg(feature = "steering")]
         if let Some(steering) = &self.steering {
             return admin.with_steering(steering);

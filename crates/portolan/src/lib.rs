@@ -33,12 +33,16 @@
 //! }
 //! ```
 //!
+//! The translator runs for a node when this node connects. So this first `publish` returns `Ok` without a translation,
+//! even if the translator would fail. To find such errors at the start, call [`ControlPlane::validate`] before it.
+//!
 //! # Why Portolan
 //!
 //! - **Updates lose no requests.** The server changes a route to a new cluster when Envoy can use the cluster, and
 //!   removes the old cluster when Envoy no longer uses it.
 //! - **Errors do not reach your proxies.** If building the resources fails, panics or takes too long, the proxies keep
-//!   their last known good configuration. The same applies to an update that would delete most of their resources.
+//!   their last known good configuration. The same applies to an update that would delete most of their resources,
+//!   but their endpoints and secrets then [still follow](translator::PastDenial) the model.
 //! - **The cost depends on the change**, not on the number of resources. All streams share the encoded resources.
 //! - **You see the state of each proxy**: which version it uses, which resources it NACKed, and why. See
 //!   [`XdsServer::status`](server::XdsServer::status).
@@ -174,12 +178,12 @@
 //! | `admin` | the module `admin`, and `ControlPlane::admin`: a page and JSON with the status of each node |
 //! | `steering` | the module `steering`, and `ControlPlaneBuilder::with_steering`: rollbacks, rollouts in steps, quarantine |
 //! | `store` | `steering`, and `steering::DiskStore` for restarts without the source |
-//! | `tls-ring`, `tls-aws-lc` | access to the client certificates of tonic's own TLS support |
+//! | `tls-ring`, `tls-aws-lc` | TLS with certificates that are renewed without a restart |
 //! | `health` | the gRPC health service, which reports the readiness of the control plane |
 //! | `load-reports` | the load reporting service (LRS), see `XdsServer::load_reports` |
 //! | `reflection` | the gRPC reflection service with the schema of the xDS APIs |
 //! | `metrics` | metrics through the `metrics` facade, for any recorder that you install |
-//! | `consistency` | the module `consistency`, and `ControlPlaneBuilder::with_checks`, which reports or denies inconsistent resources |
+//! | `consistency` (default) | the module `consistency`, and checks that report inconsistent resources; with `ControlPlaneBuilder::with_checks` they can deny them |
 //! | `schema` | `consistency`, and `consistency::schema`, which validates fields with the rules of the API's schema |
 //! | `clusters`, `extensions`, `http-filters`, `load-balancing`, `network-filters`, `services`, `telemetry`, `transport-sockets` | more messages of the xDS APIs, see [`types`]; by default only the common ones |
 //! | `full-types` | all of these messages |
@@ -191,6 +195,8 @@ mod builder;
 #[cfg(feature = "metrics")]
 mod change_times;
 mod control_plane;
+#[cfg(feature = "consistency")]
+mod default_checks;
 mod tokio_clock;
 
 pub use builder::ControlPlaneBuilder;

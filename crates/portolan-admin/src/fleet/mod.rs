@@ -67,7 +67,6 @@ impl Fleet {
         }
     }
 
-    #[allow(dead_code, reason = "the routes do not list problems yet")]
     pub(crate) fn with_origins(mut self, origins: &Origins) -> Self {
         self.origins = origins.clone();
         self

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::Fleet;
 use super::listed_node::{Fields, ListedNode};
+use crate::problems::Line;
 use crate::replica::Replica;
 use crate::verdict::State;
 
@@ -35,7 +36,10 @@ impl Reading {
     pub(super) fn new(fleet: &Fleet, max: usize, answers: &[Answer]) -> Self {
         let (at, now) = (Instant::now(), SystemTime::now());
         let mut others = ListedNode::of_ended_streams(&fleet.xds, now);
-        let other_replicas = answers.iter().map(|answer| add(&mut others, answer));
+        let mut problems = fleet.origins.lines();
+        let other_replicas = answers
+            .iter()
+            .map(|answer| add(&mut others, &mut problems, answer));
         let mut other_replicas: Vec<_> = other_replicas.collect();
         let (status, mut connected) = (fleet.xds.status(), fleet.connected.blocking_lock());
         let connected =
@@ -65,6 +69,7 @@ impl Reading {
             other_replicas,
             omitted: summary.nodes - nodes.len(),
             summary,
+            problems,
         };
         let body = listed.json(&nodes);
         Self {
@@ -115,11 +120,18 @@ fn current_entries<'a>(entries: impl Iterator<Item = &'a ListedNode>) -> Vec<&'a
     entries.into_iter().map(|(_, node)| node).collect()
 }
 
-/// Adds the nodes of another replica.
-fn add<'a>(nodes: &mut Vec<ListedNode>, (replica, body): &'a Answer) -> OtherReplica<'a> {
+/// Adds the nodes and the problems of another replica.
+fn add<'a>(
+    nodes: &mut Vec<ListedNode>,
+    problems: &mut Vec<Line>,
+    (replica, body): &'a Answer,
+) -> OtherReplica<'a> {
     #[derive(Deserialize)]
     struct List {
         nodes: Vec<Fields<'static>>,
+        /// Replicas of earlier releases have no such field.
+        #[serde(default)]
+        problems: Vec<Line>,
     }
     let name = replica.name();
     let added = body.clone().and_then(|body| {
@@ -130,6 +142,10 @@ fn add<'a>(nodes: &mut Vec<ListedNode>, (replica, body): &'a Answer) -> OtherRep
                 .into_iter()
                 .map(|node| ListedNode::of_replica(node, name)),
         );
+        for mut problem in list.problems {
+            problem.replica = Some(name.to_owned());
+            problems.push(problem);
+        }
         Ok(())
     });
     OtherReplica {
@@ -157,6 +173,7 @@ struct Listed<'a> {
     other_replicas: Vec<OtherReplica<'a>>,
     summary: Summary,
     omitted: usize,
+    problems: Vec<Line>,
 }
 
 impl Listed<'_> {

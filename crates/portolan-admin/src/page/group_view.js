@@ -4,6 +4,7 @@ import * as address from "./address.js";
 import { showChange } from "./change.js";
 import { h, render } from "./dom.js";
 import { listenToFolds } from "./fold.js";
+import { problemSections } from "./problems.js";
 import { Document } from "./service.js";
 import { followSteering, steeringSections } from "./steering.js";
 import { count, number, since } from "./text.js";
@@ -72,6 +73,7 @@ function draw() {
   render(
     page,
     heading,
+    problemSections(group.data),
     steeringSections(current.name),
     h(
       "div.halves",

@@ -2,29 +2,36 @@
 
 import * as address from "./address.js";
 import { h, render } from "./dom.js";
+import { problemsHeadline } from "./problems.js";
 import { count, duration, number } from "./text.js";
 
 const headline = document.getElementById("headline");
 const connection = document.getElementById("connection");
 
-/** Shows how many nodes are in each state, as one sentence. Its parts are filters. */
-export function showHeadline(summary) {
+/**
+ * Shows how many nodes are in each state, as one sentence. Its parts are filters. While a problem holds changes back, the
+ * sentence starts with it, because the last publication is then not the latest model.
+ */
+export function showHeadline(summary, problems) {
   const nodes = Object.values(summary).reduce((sum, n) => sum + n, 0);
-  const problems = summary.nacking + summary.behind;
-  document.title = problems
-    ? `${number(problems)} of ${number(nodes)} not on the latest`
-    : "Fleet: all on the latest";
-  if (summary.latest === nodes) {
+  const late = summary.nacking + summary.behind;
+  const problem = problemsHeadline(problems);
+  document.title =
+    problem ??
+    (late ? `${number(late)} of ${number(nodes)} not on the latest` : "Fleet: all on the latest");
+  if (summary.latest === nodes && !problem) {
     render(headline, allOnLatest(nodes));
     return;
   }
+  const latest = problem ? "on the last publication" : "on the latest";
   const part = (state, text) =>
     summary[state] > 0 && h(`a.${state}`, { href: address.link({ state }) }, text);
   const parts = [
+    problem && h("span.nacking", problem),
     h(
       "a",
       { href: address.link({ state: "latest" }) },
-      `${number(summary.latest)} of ${number(nodes)} on the latest`,
+      `${number(summary.latest)} of ${number(nodes)} ${latest}`,
     ),
     part("nacking", `${number(summary.nacking)} NACK`),
     part("behind", `${number(summary.behind)} behind for more than 30 s`),

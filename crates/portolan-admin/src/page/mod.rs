@@ -26,6 +26,7 @@ const STYLES: &str = concat!(
     include_str!("page.css"),
     include_str!("lists.css"),
     include_str!("details.css"),
+    include_str!("problems.css"),
     include_str!("steering.css")
 );
 
@@ -45,6 +46,7 @@ const FILES: &[(&str, &str)] = &[
     file!("node_view.js"),
     file!("nodes_view.js"),
     ("page.css", STYLES),
+    file!("problems.js"),
     file!("service.js"),
     file!("steering.js"),
     file!("text.js"),

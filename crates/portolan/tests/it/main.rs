@@ -3,3 +3,4 @@
 mod change_times;
 mod released;
 mod secrets;
+mod stuck;

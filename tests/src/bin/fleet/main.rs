@@ -6,16 +6,23 @@
 //! | command | effect |
 //! |---|---|
 //! | `["publish", GROUP, CLUSTER…]` | replaces the clusters of a group |
+//! | `["try", GROUP, CLUSTER…]` | the same for a model that the loop may not publish |
+//! | `["confirm", GROUP]` | confirms a denied deletion |
+//! | `["rollback", GROUP]`, `["release", GROUP]` | rolls a group back to its first configuration, and ends that |
+//! | `["source", STATE]` | makes the source `away`, `invalid`, `silent` or `current` |
+//! | `["store", STATE]` | lets the decision store work, unless the state is `fails` |
 //! | `["connect", NODE…]` | connects nodes. The group of a node is its id up to the last `-` |
 //! | `["replica", NAME, ADDRESS]` | adds the nodes of another replica to the page |
 //!
 //! Clusters whose name starts with `invalid` have an invalid field, and clients NACK them. If the name starts with `slow`,
-//! clients do not answer. The group `grpc` has a listener for gRPC clients.
+//! clients do not answer. The group `grpc` has a listener for gRPC clients. The translator `fails`, `panics` or `hangs`
+//! for a cluster with this name. The cluster `missing` has only a route, and `torn` a malformed body. A cluster has as
+//! many endpoints as a number after `*` in its name, or else one.
 
 mod client;
+mod faults;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future::pending;
 use std::net::Ipv4Addr;
 
@@ -23,14 +30,18 @@ use axum::Router;
 use clap::Parser;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use portolan::admin::Replica;
-use portolan::core::NodeHash;
+use portolan::consistency::Checks;
+use portolan::core::well_known::CLUSTER;
+use portolan::core::{NodeHash, Resource};
 use portolan::prelude::*;
-use portolan::steering::{RolloutPlan, Steering};
-use portolan::translator::{BoxError, Feed, ModelSource};
+use portolan::steering::{MemoryStore, RolloutPlan, Steering, Until};
+use portolan::translator::{BoxError, Follower, MassDeletionGuard};
 use portolan::types::prost_types::Duration;
 use portolan_tests::TestError;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+
+use crate::faults::{ByName, Source, Store};
 
 #[derive(Debug, Parser)]
 struct Args {
@@ -40,6 +51,9 @@ struct Args {
     /// Roll changes out without ever completing, and quarantine NACKed resources.
     #[arg(long)]
     steering: bool,
+    /// Use every kind of gate, and allow rollbacks.
+    #[arg(long, conflicts_with = "steering")]
+    guarded: bool,
 }
 
 /// The clusters of each group.
@@ -58,12 +72,23 @@ async fn main() -> Result<(), TestError> {
 
     let by_prefix = NodeId::default().map(|id: String| group_of(&id).to_owned());
     let mut plane = ControlPlane::builder(by_prefix, translate);
+    let (store, fails) = watch::channel(false);
+    let steering = Steering::builder().with_decisions(Store(MemoryStore::default(), fails));
     if args.steering {
         let plan = RolloutPlan::new([]).with_health_check(|_| pending());
-        plane = plane.with_steering(Steering::builder().with_rollout(plan).with_quarantine());
+        plane = plane.with_steering(steering.with_rollout(plan).with_quarantine());
+    } else if args.guarded {
+        let guard = MassDeletionGuard::default().with_max_endpoint_percent(50);
+        plane = plane
+            .with_steering(steering)
+            .with_checks(Checks::strict())
+            .with_gate(ByName)
+            .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard));
     }
     let plane = plane.start();
-    let _source = plane.publisher().follow("silent", Silent);
+    let (source, state) = watch::channel(String::new());
+    let follower = Follower::spawn("services", Source(state), drop);
+    plane.publisher().show_source(&follower);
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let xds = incoming.local_addr()?;
     tokio::spawn(plane.serve(incoming).until(pending::<()>()));
@@ -81,31 +106,46 @@ async fn main() -> Result<(), TestError> {
         let line = line?;
         let command: Vec<String> = serde_json::from_str(&line)?;
         match command.split_first() {
-            Some((name, [group, names @ ..])) if name == "publish" => {
-                clusters.insert(group.clone(), names.to_vec());
-                plane.publish(clusters.clone()).await?;
-            }
+            Some((name, [state])) if name == "source" => drop(source.send_replace(state.clone())),
+            Some((name, [state])) if name == "store" => drop(store.send_replace(state == "fails")),
             Some((name, nodes)) if name == "connect" => client::connect(xds, nodes).await?,
             Some((name, [replica, address])) if name == "replica" => {
                 let replica = Replica::new(replica.as_str(), address)?;
                 replicas.send_modify(|replicas| replicas.push(replica));
             }
-            _ => return Err(format!("unknown command: {line}").into()),
+            _ => change(&plane, &mut clusters, &command).await?,
         }
         println!("done");
     }
     Ok(())
 }
 
-/// A source that never responds, so that the metrics have a lag.
-struct Silent;
-
-impl ModelSource for Silent {
-    type Model = Clusters;
-
-    async fn watch(&mut self, _: &mut Feed<Clusters>) -> Result<Infallible, BoxError> {
-        pending().await
+/// Runs a command that changes the model or the decisions.
+async fn change(
+    plane: &ControlPlane<Clusters, String>,
+    clusters: &mut Clusters,
+    command: &[String],
+) -> Result<(), TestError> {
+    let steering = plane.steering().ok_or("there is no steering");
+    match command {
+        [name, group, names @ ..] if name == "publish" || name == "try" => {
+            clusters.insert(group.clone(), names.to_vec());
+            let result = plane.publish(clusters.clone()).await;
+            if name == "publish" {
+                result?;
+            }
+        }
+        [name, group] if name == "confirm" => plane.publisher().confirm_deletion(group).await?,
+        [name, group] if name == "rollback" => {
+            let status = steering?.status(group).ok_or("there is no such group")?;
+            let first = status.history.last().ok_or("the group has no history")?;
+            steering?.rollback(group, first.id, Until::Released).await?;
+        }
+        // While the store fails, this replica obeys the command and returns an error.
+        [name, group] if name == "release" => drop(steering?.release(group).await),
+        _ => return Err(format!("unknown command: {command:?}").into()),
     }
+    Ok(())
 }
 
 fn group_of(id: &str) -> &str {
@@ -113,15 +153,14 @@ fn group_of(id: &str) -> &str {
 }
 
 /// A listener with a route to each cluster.
-fn translate(
-    model: &Clusters,
-    group: &String,
-    out: &mut SnapshotBuilder,
-) -> Result<(), ResourceError> {
+fn translate(model: &Clusters, group: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let clusters = model.get(group).map_or(&[][..], Vec::as_slice);
-    let routes = clusters
+    let clusters = clusters
         .iter()
-        .map(|name| build::prefix_route(format!("/{name}/"), name));
+        .map(|name| name.split_once('*').unwrap_or((name, "1")));
+    let routes = clusters
+        .clone()
+        .map(|(name, _)| build::prefix_route(format!("/{name}/"), name));
     let all = build::virtual_host("all", ["*"], routes);
     let address = (Ipv4Addr::LOCALHOST, 0).into();
     let listener = match group.as_str() {
@@ -130,14 +169,28 @@ fn translate(
     };
     out.add(&listener)?
         .add(&build::route_configuration("routes", [all]))?;
-    for name in clusters {
+    for (name, endpoints) in clusters {
+        match name {
+            "fails" => return Err("the service \"cart\" has no port".into()),
+            "panics" => panic!("index out of bounds"),
+            "hangs" => loop {
+                std::thread::park();
+            },
+            "missing" => continue,
+            "torn" => {
+                out.insert(Resource::builder(CLUSTER, name, &b"\x0a\x04to"[..]))?;
+                continue;
+            }
+            _ => {}
+        }
         let mut cluster = build::eds_cluster(name);
         if name.starts_with(client::INVALID) {
             cluster.connect_timeout = Some(Duration::default());
         }
-        let endpoint = (Ipv4Addr::LOCALHOST, 9).into();
+        let ports = (9..).take(endpoints.parse()?);
+        let endpoints = ports.map(|port| (Ipv4Addr::LOCALHOST, port).into());
         out.add(&cluster)?
-            .add(&build::assignment(name, [endpoint]))?;
+            .add(&build::assignment(name, endpoints))?;
     }
     Ok(())
 }

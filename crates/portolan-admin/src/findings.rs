@@ -1,0 +1,48 @@
+//! The findings of the consistency checks in a group.
+
+use portolan_consistency::{Finding, Policy, Report};
+use serde::Serialize;
+
+use crate::names::type_name;
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Findings {
+    omitted: usize,
+    /// The most severe first.
+    listed: Vec<ListedFinding>,
+}
+
+#[derive(Debug, Serialize)]
+struct ListedFinding {
+    kind: String,
+    severity: String,
+    #[serde(rename = "type")]
+    type_name: String,
+    name: String,
+    text: String,
+    remedy: Option<&'static str>,
+    denies: bool,
+}
+
+impl Findings {
+    pub(crate) fn of(report: &Report) -> Self {
+        Self {
+            omitted: report.total() - report.findings().len(),
+            listed: report.findings().iter().map(ListedFinding::of).collect(),
+        }
+    }
+}
+
+impl ListedFinding {
+    fn of(finding: &Finding) -> Self {
+        Self {
+            kind: finding.kind().to_string(),
+            severity: finding.severity().to_string(),
+            type_name: type_name(finding.type_url()).into_owned(),
+            name: finding.name().to_string(),
+            text: finding.to_string(),
+            remedy: finding.remedy(),
+            denies: finding.policy() == Policy::Deny,
+        }
+    }
+}

@@ -1,0 +1,136 @@
+// The reasons why nodes do not get the newest model, and the findings of the checks in a group.
+
+import * as address from "./address.js";
+import { h, render } from "./dom.js";
+import { count, number, since } from "./text.js";
+
+/**
+ * @typedef {object} Problem All problems with one cause, see `problems` in `api/v1/fleet`.
+ * @property {string} cause
+ * @property {string} title
+ * @property {boolean} warning
+ * @property {string | null} source
+ * @property {string[]} groups
+ * @property {number} group_count
+ * @property {string} reason
+ * @property {string} since
+ * @property {string | null} deletion
+ * @property {boolean | null} frozen
+ * @property {string[]} withheld
+ * @property {number} withheld_count
+ * @property {string} next_step
+ * @property {string | null} replica
+ */
+
+/**
+ * @typedef {object} Finding
+ * @property {string} severity
+ * @property {string} text
+ * @property {string | null} remedy
+ * @property {boolean} denies
+ */
+
+/** The number of groups that a line names. */
+const MAX_GROUPS = 5;
+
+/**
+ * Shows one line for each cause below the headline.
+ * @param {Problem[]} problems
+ */
+export function showProblems(problems) {
+  const list = /** @type {HTMLElement} */ (document.getElementById("problems"));
+  list.hidden = problems.length === 0;
+  render(list, problems.map(line));
+}
+
+/**
+ * The start of the headline, or `null` if nothing is held back.
+ * @param {Problem[]} problems
+ */
+export function problemsHeadline(problems) {
+  const [first, ...others] = new Set(problems.filter((p) => !p.warning).map((p) => p.title));
+  if (!first) return null;
+  return others.length > 0 ? `${first}, and ${count(others.length, "more problem")}` : first;
+}
+
+/**
+ * The problems and the findings of one group.
+ * @param {{ problems: Problem[], findings: { listed: Finding[], omitted: number } }} group
+ */
+export function problemSections({ problems, findings: { listed, omitted } }) {
+  return h(
+    "div.checked",
+    { "data-key": "problems" },
+    problems.length > 0 && h("section", h("h3", "Problems"), h("ul.problems", problems.map(line))),
+    listed.length > 0 &&
+      h(
+        "section",
+        h("h3", "Findings", h("small", "in the newest checked model")),
+        h(
+          "ul.findings",
+          listed.map(finding),
+          omitted > 0 && h("li.empty", count(omitted, "more finding")),
+        ),
+      ),
+  );
+}
+
+/** @param {Problem} problem */
+function line(problem) {
+  const { cause, source, replica, deletion } = problem;
+  return h(
+    problem.warning ? "li.warning" : "li",
+    { "data-key": JSON.stringify([cause, source, replica]) },
+    h(
+      "p",
+      h("b", problem.title),
+      replica !== null && [" on ", h("span.name", replica)],
+      place(problem),
+      " for ",
+      since(problem.since),
+      ": ",
+      h("span.reason", problem.reason),
+    ),
+    h(
+      "p.next",
+      endpoints(problem),
+      problem.next_step,
+      deletion !== null && problem.group_count === 1 && [" Its id is ", h("code", deletion), "."],
+    ),
+  );
+}
+
+/** @param {Problem} problem */
+function place({ source, groups, group_count }) {
+  if (source !== null) return [" (", h("span.name", source), ", all groups)"];
+  const shown = groups.slice(0, MAX_GROUPS);
+  const rest = group_count - shown.length;
+  return [
+    shown.map((name, index) => [
+      index === 0 ? " in " : ", ",
+      h("a.name", { href: address.link({ view: "group", name }) }, name),
+    ]),
+    rest > 0 && ` and ${count(rest, "more group")}`,
+  ];
+}
+
+/** @param {Problem} problem */
+function endpoints({ frozen, withheld, withheld_count }) {
+  if (frozen === null) return null;
+  if (frozen) return h("strong", "Endpoints and secrets are frozen too. ");
+  if (withheld_count === 0) return "Endpoints and secrets still follow the model. ";
+  const names = [...withheld, ...(withheld_count > withheld.length ? ["…"] : [])].join(", ");
+  return [
+    "Endpoints and secrets still follow the model, ",
+    h("strong", `except for ${number(withheld_count)} (${names}). `),
+  ];
+}
+
+/** @param {Finding} entry */
+function finding({ severity, text, remedy, denies }) {
+  return h(
+    "li",
+    h(`b.${severity}`, denies ? "denied" : severity),
+    h("span", text, remedy !== null && `; ${remedy}`),
+  );
+}
