@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import unittest
@@ -56,6 +57,9 @@ class StatusTest(unittest.TestCase):
         cls.states = dict.fromkeys([*envoys, *GRPC], "latest")
         eventually(cls.check_states)
         # A rate needs a sample from before the update.
+        lab.scrape(NACKING, HEALTHY[0])
+        eventually(lambda: cls.query("count(envoy_control_plane_connected_state) == 2"))
+        eventually(lambda: cls.query("count_over_time(envoy_server_live[1m]) > 2"))
         eventually(lambda: cls.query(f"sum(portolan_streams) == {len(cls.states)}"))
 
         cls.dump_of_paused = lab.dump(PAUSED)
@@ -151,8 +155,9 @@ class StatusTest(unittest.TestCase):
         subprocess.check_output(["promtool", "check", "rules", MONITORING / "alerts.yaml"])
         for group in fetch(f"{self.prometheus}/rules")["data"]["groups"]:
             for rule in group["rules"]:
-                eventually(lambda: self.query(rule["query"].replace(" > ", " > bool ")))
-        for alert in ["PortolanNodesNack", "PortolanNodesBehind"]:
+                query = re.sub(r" (>|==) ", r" \1 bool ", rule["query"])
+                eventually(lambda: self.query(query))
+        for alert in ["PortolanNodesNack", "PortolanNodesBehind", "EnvoyRejectsUpdates"]:
             eventually(lambda: self.query(f'ALERTS{{alertname="{alert}"}}'))
         self.assertEqual(self.query("sum(portolan_rejecting_streams)"), [1])
 

@@ -1,4 +1,5 @@
-# Alerts for the metrics of Portolan. docs/operate/debugging.md explains what to do about them.
+# Alerts for the metrics of Portolan and of Envoy. docs/operate/debugging.md explains what to do about them.
+# Test them with `promtool test rules alerts.test.yaml`.
 groups:
 - name: portolan
   rules:
@@ -36,3 +37,68 @@ groups:
     labels: { severity: warning }
     annotations:
       summary: "The model from {{ $labels.source }} was last confirmed {{ $value | humanizeDuration }} ago"
+  - alert: PortolanSourceFails
+    expr: max by (source, cause) (portolan_source_problem{cause=~"source_unavailable|source_invalid"}) > 0
+    for: 2m
+    labels: { severity: critical }
+    annotations:
+      summary: "No change from {{ $labels.source }} arrives, not even endpoints: {{ $labels.cause }}"
+  - alert: PortolanTranslationFails
+    expr: max by (cause) (portolan_stuck_groups{cause=~"translator_failed|panicked|timed_out"}) > 0
+    for: 2m
+    labels: { severity: critical }
+    annotations:
+      summary: "{{ $value }} groups get no change, not even endpoints: {{ $labels.cause }}"
+  - alert: PortolanModelDenied
+    expr: max by (cause) (portolan_stuck_groups{cause=~"malformed|mass_deletion|endpoint_loss|inconsistent|gate_denied"}) > 0
+    for: 2m
+    labels: { severity: critical }
+    annotations:
+      summary: "{{ $value }} groups keep their last good configuration: {{ $labels.cause }}"
+  - alert: PortolanResourcesRepaired
+    expr: max(portolan_stuck_groups{cause="repaired"}) > 0
+    for: 10m
+    labels: { severity: warning }
+    annotations:
+      summary: "A gate holds resources of {{ $value }} groups back"
+  # Also fires if the translations are too slow for the changes, or if the cause keeps changing.
+  - alert: PortolanChangeUnpublished
+    expr: max(portolan_unpublished_change_age_seconds) > 600
+    labels: { severity: warning }
+    annotations:
+      summary: "A change of the model has been unpublished for {{ $value | humanizeDuration }}"
+  - alert: PortolanStoreFails
+    expr: max by (cause) (portolan_steering_holds{cause=~"store_failed|store_slow|store_damaged"}) > 0
+    for: 2m
+    labels: { severity: warning }
+    annotations:
+      summary: "A restart can lose rollbacks or snapshots: {{ $labels.cause }}"
+  - alert: PortolanSteeringWithholds
+    expr: max by (cause) (portolan_steering_holds{cause=~"rollback|quarantine|restored|replicas_differ|missing_secret"}) > 0
+    for: 10m
+    labels: { severity: warning }
+    annotations:
+      summary: "{{ $value }} groups do not get their model: {{ $labels.cause }}"
+  - alert: PortolanClustersWithoutEndpoints
+    expr: sum(increase(portolan_empty_clusters_total[10m])) > 0
+    labels: { severity: warning }
+    annotations:
+      summary: "Clients were sent a cluster without endpoints, so its requests fail"
+# These alerts need a job that scrapes /stats/prometheus of each Envoy. They also work while the control plane is down.
+- name: envoy
+  rules:
+  - alert: EnvoyDisconnected
+    expr: envoy_control_plane_connected_state == 0
+    for: 5m
+    labels: { severity: critical }
+    annotations:
+      summary: "{{ $labels.instance }} has no stream to the control plane, so its endpoints do not change"
+  # Envoy has one counter for each type. A rate drops the name of a series, so the label `stat` keeps them apart.
+  - alert: EnvoyRejectsUpdates
+    expr: >-
+      sum by (instance) (increase(
+        label_replace({__name__=~"envoy_.*update_rejected"}, "stat", "$1", "__name__", "(.*)")[10m:]
+      )) > 0
+    labels: { severity: warning }
+    annotations:
+      summary: "{{ $labels.instance }} NACKed an update within the last ten minutes"
