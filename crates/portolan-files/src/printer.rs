@@ -3,7 +3,7 @@ use prost::Message as _;
 use prost_reflect::{DynamicMessage, SerializeOptions};
 use serde_json::{Value, json};
 
-use crate::redact::redacted;
+use crate::redact::{has_secret, redacted};
 use crate::schema::Schema;
 
 /// Shows encoded messages without their secrets, for people and tools.
@@ -11,6 +11,9 @@ use crate::schema::Schema;
 /// The schema marks the fields with secrets, such as private keys, passwords and tokens. Their text is replaced by
 /// `[redacted]`, and their numbers are left out. This also applies to messages in an `Any`. Messages that the schema does not
 /// have are replaced by their size.
+///
+/// In all other fields, the printer replaces private keys in PEM or DER format and the secret members of JSON Web Keys, also if
+/// the whole value is in Base64. It does not recognize other secrets there, such as a token in a header.
 ///
 /// ```
 /// use portolan_files::Printer;
@@ -51,6 +54,15 @@ impl Printer {
     /// The message without its secrets, encoded.
     #[must_use]
     pub fn redacted(self, type_url: &str, body: &[u8]) -> Any {
-        redacted(type_url, body)
+        redacted(type_url, body).message
+    }
+
+    /// Whether the message has a secret that the printer hides. Use it to keep such messages out of a store.
+    ///
+    /// The path of a file with a secret does not count. A message that the schema does not have counts if it is in a sensitive
+    /// field, or has a key in the form of text.
+    #[must_use]
+    pub fn has_secret(self, type_url: &str, body: &[u8]) -> bool {
+        has_secret(type_url, body)
     }
 }

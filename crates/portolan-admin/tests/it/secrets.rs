@@ -76,3 +76,18 @@ async fn no_response_has_a_private_key() {
     let contains = |text: &str| all.windows(text.len()).any(|part| part == text.as_bytes());
     assert!(contains("[redacted]") && !contains(KEY));
 }
+
+#[tokio::test]
+async fn a_key_that_a_nack_quotes_is_not_shown() {
+    let bed = Bed::new();
+    bed.publish("edge", [build::eds_cluster("c").to_resource()]);
+    let mut client = Client::connect(&bed.xds, "n", "edge").await;
+    client.subscribe(&CLUSTER, &[]).await;
+    let response = client.next().await;
+    let pem = format!("-----BEGIN PRIVATE KEY-----\n{KEY}\n-----END PRIVATE KEY-----");
+    let error = format!("invalid: {pem:?} in cluster c");
+    client.answer(&response, Some(&error)).await;
+    let has_nack = |node: &serde_json::Value| node.to_string().contains("in cluster c");
+    let node = bed.json_when("/api/v1/nodes/n", has_nack).await.to_string();
+    assert!(node.contains("[redacted]") && !node.contains(KEY), "{node}");
+}

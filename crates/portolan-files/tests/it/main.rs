@@ -8,6 +8,7 @@
 mod dumps;
 mod forms;
 mod hostile;
+mod keys;
 mod secrets;
 mod values;
 

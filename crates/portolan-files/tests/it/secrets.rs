@@ -138,6 +138,12 @@ fn no_sensitive_field_of_any_type_is_shown() {
             let type_url = format!("type.googleapis.com/{}", message.descriptor().full_name());
             let body = message.encode_to_vec();
             check(field.full_name(), &type_url, &body);
+            let text = message.to_text_format();
+            let is_location = ["filename", "environment_variable", "watched_directory"]
+                .iter()
+                .any(|name| text.contains(name));
+            let has_secret = Printer::new().has_secret(&type_url, &body);
+            assert!(has_secret || is_location, "{text}");
 
             let mut outer = DynamicMessage::new(socket.clone());
             let inner = any(&any_type, &message);
