@@ -3,6 +3,9 @@
 #[doc = include_str!("../../README.md")]
 mod readme {}
 
+#[doc = include_str!("../../docs/guide/access-rules.md")]
+mod access_rules {}
+
 #[doc = include_str!("../../docs/guide/clients.md")]
 mod clients {}
 

@@ -147,7 +147,7 @@ impl Gateway {
     }
 }
 
-fn listeners() -> [(&'static str, Listener); 4] {
+fn listeners() -> [(&'static str, Listener); 5] {
     let of = |manager| build::listener("ingress", ANYWHERE, [build::http_filter_chain(&manager)]);
     let manager = || build::http_connection_manager("routes");
     let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
@@ -162,6 +162,10 @@ fn listeners() -> [(&'static str, Listener); 4] {
         (
             "HTTP with inline routes",
             of(manager().with_inline_routes(inline)),
+        ),
+        (
+            "HTTP at the edge",
+            of(manager().with_trusted_hops(1)).with_edge_settings(),
         ),
         ("TCP", build::tcp_listener("tcp", ANYWHERE, "web")),
     ]
@@ -178,7 +182,7 @@ fn clusters() -> [(&'static str, Cluster); 6] {
     ]
 }
 
-fn managers() -> [(&'static str, HttpConnectionManager); 8] {
+fn managers() -> [(&'static str, HttpConnectionManager); 10] {
     let manager = || build::http_connection_manager("routes");
     let keys = "https://issuer.example/keys";
     let issuer = build::jwt_provider("issuer", keys, "other").with_audiences(["web"]);
@@ -197,6 +201,17 @@ fn managers() -> [(&'static str, HttpConnectionManager); 8] {
         (
             "RBAC",
             manager().with_filter("rbac", &build::rbac([("reads", reads)])),
+        ),
+        (
+            "RBAC without principals and paths",
+            manager().with_filter(
+                "rbac",
+                &build::rbac([("none", build::rbac_policy([]).with_path_prefixes([""; 0]))]),
+            ),
+        ),
+        (
+            "local rate limit of 0",
+            manager().with_filter("limit", &build::local_rate_limit(0, Duration::from_secs(1))),
         ),
         (
             "local rate limit",
@@ -246,7 +261,7 @@ fn tls_chains() -> [(&'static str, Vec<FilterChain>); 5] {
     ]
 }
 
-fn routes() -> [(&'static str, Route); 7] {
+fn routes() -> [(&'static str, Route); 8] {
     let route = || build::prefix_route("/api", "web");
     let policy = build::cors_policy(["https://web.example"])
         .with_methods(["GET", "PUT"])
@@ -279,6 +294,14 @@ fn routes() -> [(&'static str, Route); 7] {
                 build::limit_by_value("route", "api"),
             ]),
         ),
+        (
+            "route that changes headers",
+            route()
+                .with_request_header("x-client", "%DOWNSTREAM_REMOTE_ADDRESS%")
+                .without_request_header("x-debug")
+                .with_response_header("x-frame-options", "DENY")
+                .without_response_header("x-powered-by"),
+        ),
         ("route without a filter", route().without_filter("limit")),
         (
             "route with a CORS policy",
@@ -287,7 +310,7 @@ fn routes() -> [(&'static str, Route); 7] {
     ]
 }
 
-fn eds_clusters() -> [(&'static str, Cluster); 7] {
+fn eds_clusters() -> [(&'static str, Cluster); 10] {
     let cluster = || build::eds_cluster("web");
     let tls = || build::upstream_tls("web.example", "ca").with_alpn(["h2"]);
     let check = build::http_health_check("/healthz")
@@ -298,6 +321,18 @@ fn eds_clusters() -> [(&'static str, Cluster); 7] {
         (
             "cluster with mutual TLS",
             cluster().with_tls(&tls().with_client_certificate("certificate")),
+        ),
+        (
+            "cluster with TLS for an IP address",
+            cluster().with_tls(&build::upstream_tls("192.0.2.1", "ca")),
+        ),
+        (
+            "cluster with TLS for a URI",
+            cluster().with_tls(&build::upstream_tls("spiffe://example/ns/web", "ca")),
+        ),
+        (
+            "cluster at the edge",
+            cluster().with_http2().with_edge_settings(),
         ),
         ("HTTP health check", cluster().with_health_check(check)),
         (

@@ -1,5 +1,6 @@
+use std::net::IpAddr;
+
 use portolan_resources::build::{self, setters::*};
-use portolan_types::envoy::config::cluster::v3::cluster::{ClusterDiscoveryType, DiscoveryType};
 use portolan_types::envoy::config::cluster::v3::{Cluster, OutlierDetection};
 use portolan_types::envoy::config::core::v3::HealthCheck;
 
@@ -29,16 +30,20 @@ pub fn bootstrap_cluster(name: &str, replicas: &[Replica], group: &str) -> Clust
         .flat_map(|assignment| assignment.endpoints)
         .zip(0..)
         .map(|(locality, priority)| locality.with_priority(priority));
+    // Envoy would query its name server for an address of the family that it does not prefer.
+    let is_address = |replica: &Replica| replica.host().parse::<IpAddr>().is_ok();
+    let without_endpoints = match replicas.iter().all(is_address) {
+        true => build::static_cluster(name, []),
+        false => build::strict_dns_cluster(name, "", 0),
+    };
     let check = build::grpc_health_check();
     Cluster {
-        cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::StrictDns as i32)),
         load_assignment: Some(build::zoned_assignment(name, localities)),
-        ..build::static_cluster(name, [])
+        ..without_endpoints
     }
     .with_health_check(HealthCheck {
         healthy_threshold: Some(1),
         unhealthy_threshold: Some(1),
-        no_traffic_interval: check.interval,
         // A replica answers late during a reconnect storm.
         timeout: check.interval,
         ..check

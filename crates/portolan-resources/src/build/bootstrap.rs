@@ -6,16 +6,23 @@ use portolan_types::envoy::config::bootstrap::v3::bootstrap::{DynamicResources, 
 use portolan_types::envoy::config::bootstrap::v3::runtime_layer::{AdminLayer, LayerSpecifier};
 use portolan_types::envoy::config::bootstrap::v3::{Bootstrap, LayeredRuntime, RuntimeLayer};
 use portolan_types::envoy::config::cluster::v3::Cluster;
+use portolan_types::envoy::config::core::v3::address::Address;
 use portolan_types::envoy::config::core::v3::api_config_source::ApiType;
 use portolan_types::envoy::config::core::v3::config_source::ConfigSourceSpecifier;
-use portolan_types::envoy::config::core::v3::grpc_service::TargetSpecifier;
+use portolan_types::envoy::config::core::v3::grpc_service::{EnvoyGrpc, TargetSpecifier};
+use portolan_types::envoy::config::core::v3::health_check::HealthChecker;
+use portolan_types::envoy::config::core::v3::socket_address::PortSpecifier;
+use portolan_types::envoy::config::core::v3::transport_socket::ConfigType;
 use portolan_types::envoy::config::core::v3::{
     ApiConfigSource, BackoffStrategy, Node, RetryPolicy,
 };
+use portolan_types::envoy::config::endpoint::v3::lb_endpoint::HostIdentifier;
+use portolan_types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
 use portolan_types::prost_types::{Struct, Value, value};
 
 use super::cluster::HTTP_OPTIONS;
 use super::duration::duration;
+use super::sealed::Sealed;
 use super::{ClusterExt, ads, socket_address, source};
 
 /// The runtime flag that selects Envoy's implementation of the protocol.
@@ -25,6 +32,9 @@ const UNIFIED_MUX: &str = "envoy.reloadable_features.unified_mux";
 ///
 /// `server` is the cluster of the control plane. Unless it has HTTP options, it uses HTTP/2, and Envoy reconnects if the
 /// server does not respond to a ping within 10 s. Envoy sends a ping every 30 s.
+///
+/// A load balancer in front of the control plane may route by `:authority`. Envoy sends the DNS name that it verifies with TLS,
+/// or else the host of the first endpoint, and the port unless it is the default. [`AuthorityExt`] sets another value.
 ///
 /// Envoy reads the encoded message from a file that ends with `.pb`. The crate `portolan-files` writes it as YAML.
 ///
@@ -49,7 +59,8 @@ pub fn bootstrap(node: Node, server: Cluster) -> Bootstrap {
         Some(_) => server,
         None => server.with_keepalive(Duration::from_secs(30), Duration::from_secs(10)),
     };
-    Bootstrap {
+    let authority = authority_of(&server);
+    let bootstrap = Bootstrap {
         node: Some(node),
         dynamic_resources: Some(DynamicResources {
             ads_config: Some(source::service(server.name.clone(), ApiType::DeltaGrpc)),
@@ -62,10 +73,39 @@ pub fn bootstrap(node: Node, server: Cluster) -> Bootstrap {
             ..StaticResources::default()
         }),
         ..Bootstrap::default()
-    }
+    };
+    bootstrap.with_authority(authority.unwrap_or_default())
+}
+
+/// The authority of a URL for this cluster, if its first endpoint has a host and a port.
+fn authority_of(server: &Cluster) -> Option<String> {
+    let localities = server.load_assignment.iter().flat_map(|all| &all.endpoints);
+    let first = localities.flat_map(|all| &all.lb_endpoints).next()?;
+    let HostIdentifier::Endpoint(endpoint) = first.host_identifier.as_ref()? else {
+        return None;
+    };
+    let Address::SocketAddress(address) = endpoint.address.as_ref()?.address.as_ref()? else {
+        return None;
+    };
+    let tls = server.transport_socket.as_ref().and_then(|socket| {
+        let ConfigType::TypedConfig(config) = socket.config_type.as_ref()?;
+        config.unpack::<UpstreamTlsContext>().ok()
+    });
+    let default_port = if tls.is_some() { 443 } else { 80 };
+    let host = match tls {
+        Some(tls) if !tls.sni.is_empty() => tls.sni,
+        _ if address.address.contains(':') => format!("[{}]", address.address),
+        _ => address.address.clone(),
+    };
+    Some(match address.port_specifier {
+        Some(PortSpecifier::PortValue(port)) if port != default_port => format!("{host}:{port}"),
+        _ => host,
+    })
 }
 
 /// A client with its id, and the name of the group of clients that it belongs to.
+///
+/// Envoy does not start if one of them is empty, unless its command line supplies the value.
 #[must_use]
 pub fn node(id: impl Into<String>, cluster: impl Into<String>) -> Node {
     Node {
@@ -134,13 +174,22 @@ impl BootstrapExt for Bootstrap {
             name: name.to_owned(),
             layer_specifier: Some(specifier),
         };
-        self.layered_runtime = Some(LayeredRuntime {
-            layers: vec![
-                layer("static", LayerSpecifier::StaticLayer(flags)),
-                // Without a runtime of its own, Envoy has this layer by default.
-                layer("admin", LayerSpecifier::AdminLayer(AdminLayer {})),
-            ],
+        let runtime = self.layered_runtime.get_or_insert_with(|| LayeredRuntime {
+            // Without a runtime of its own, Envoy has this layer by default.
+            layers: vec![layer("admin", LayerSpecifier::AdminLayer(AdminLayer {}))],
         });
+        let mut layers = runtime.layers.iter_mut().rev();
+        let last_static = layers.find_map(|layer| match &mut layer.layer_specifier {
+            Some(LayerSpecifier::StaticLayer(flags)) => Some(flags),
+            _ => None,
+        });
+        match last_static {
+            Some(existing) => existing.fields.extend(flags.fields),
+            None => {
+                let flags = layer("static", LayerSpecifier::StaticLayer(flags));
+                runtime.layers.insert(0, flags);
+            }
+        }
         self
     }
 
@@ -149,13 +198,11 @@ impl BootstrapExt for Bootstrap {
             base_interval: Some(duration(first)),
             max_interval: Some(duration(longest)),
         };
-        for service in services(&mut self).flat_map(|service| &mut service.grpc_services) {
-            if let Some(TargetSpecifier::EnvoyGrpc(target)) = &mut service.target_specifier {
-                target.retry_policy = Some(RetryPolicy {
-                    retry_back_off: Some(back_off),
-                    ..RetryPolicy::default()
-                });
-            }
+        for target in services(&mut self).flat_map(targets) {
+            target.retry_policy = Some(RetryPolicy {
+                retry_back_off: Some(back_off),
+                ..RetryPolicy::default()
+            });
         }
         self
     }
@@ -177,6 +224,55 @@ impl BootstrapExt for Bootstrap {
     }
 }
 
+/// The setter for bootstraps whose control plane is behind a load balancer.
+pub trait AuthorityExt: Sealed {
+    /// Sets the `:authority` of the streams to the control plane, of load reports, and of gRPC health checks of its cluster.
+    /// [`bootstrap`] describes the default.
+    #[must_use]
+    fn with_authority(self, authority: impl Into<String>) -> Self;
+}
+
+impl AuthorityExt for Bootstrap {
+    fn with_authority(mut self, authority: impl Into<String>) -> Self {
+        let authority = authority.into();
+        let Some(server) = services(&mut self).flat_map(targets).next().cloned() else {
+            return self;
+        };
+        // Load reports and health checks for which the user has chosen another value keep it.
+        let follow = |other: &mut String| {
+            if *other == server.authority {
+                other.clone_from(&authority);
+            }
+        };
+        let reports = self.cluster_manager.iter_mut();
+        let reports = reports.flat_map(|manager| &mut manager.load_stats_config);
+        for target in reports.flat_map(targets) {
+            follow(&mut target.authority);
+        }
+        let clusters = self.static_resources.iter_mut();
+        let clusters = clusters.flat_map(|resources| &mut resources.clusters);
+        let clusters = clusters.filter(|cluster| cluster.name == server.cluster_name);
+        for check in clusters.flat_map(|cluster| &mut cluster.health_checks) {
+            if let Some(HealthChecker::GrpcHealthCheck(check)) = &mut check.health_checker {
+                follow(&mut check.authority);
+            }
+        }
+        for target in services(&mut self).flat_map(targets) {
+            target.authority.clone_from(&authority);
+        }
+        self
+    }
+}
+
+/// The clusters that a service uses.
+fn targets(service: &mut ApiConfigSource) -> impl Iterator<Item = &mut EnvoyGrpc> {
+    let services = service.grpc_services.iter_mut();
+    services.filter_map(|service| match &mut service.target_specifier {
+        Some(TargetSpecifier::EnvoyGrpc(target)) => Some(target),
+        _ => None,
+    })
+}
+
 /// The services from which a bootstrap requests resources.
 fn services(bootstrap: &mut Bootstrap) -> impl Iterator<Item = &mut ApiConfigSource> {
     let resources = bootstrap.dynamic_resources.iter_mut();
@@ -195,7 +291,9 @@ fn services(bootstrap: &mut Bootstrap) -> impl Iterator<Item = &mut ApiConfigSou
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::static_cluster;
+    use crate::build::{
+        grpc_health_check, static_cluster, strict_dns_cluster, upstream_tls_from_file,
+    };
 
     fn bootstrap() -> Bootstrap {
         super::bootstrap(node("edge-1", "edge"), static_cluster("xds", []))
@@ -211,6 +309,51 @@ mod tests {
         assert_eq!(first, last);
         let mut separate = last;
         assert_eq!(services(&mut separate).count(), 2);
+    }
+
+    #[test]
+    fn the_authority_names_the_control_plane_as_a_url_does() {
+        let tls = |name| upstream_tls_from_file(name, "ca.crt");
+        let named = |port| strict_dns_cluster("xds", "xds.example", port);
+        let at = |address: &str| static_cluster("xds", [address.parse().unwrap()]);
+        for (server, expected) in [
+            (named(18000), "xds.example:18000"),
+            (named(80), "xds.example"),
+            (named(443).with_tls(&tls("xds.example")), "xds.example"),
+            (named(1).with_tls(&tls("spiffe://a/b")), "xds.example:1"),
+            (at("192.0.2.1:1").with_tls(&tls("a.example")), "a.example:1"),
+            (at("[::1]:1"), "[::1]:1"),
+            (static_cluster("xds", []), ""),
+        ] {
+            let mut bootstrap = super::bootstrap(node("edge-1", "edge"), server);
+            let target = services(&mut bootstrap).flat_map(targets).next().unwrap();
+            assert_eq!(target.authority, expected);
+        }
+    }
+
+    #[test]
+    fn the_authority_applies_to_streams_load_reports_and_health_checks() {
+        let server = strict_dns_cluster("xds", "old.example", 80);
+        let server = server.with_health_check(grpc_health_check());
+        let bootstrap = super::bootstrap(node("edge-1", "edge"), server)
+            .with_separate_streams()
+            .with_load_reports()
+            .with_authority("new.example");
+        let text = format!("{bootstrap:?}");
+        assert_eq!(text.matches(r#"authority: "new.example""#).count(), 4);
+    }
+
+    #[test]
+    fn selecting_the_mux_keeps_other_runtime_layers() {
+        let with_layer = |mut bootstrap: Bootstrap| {
+            let runtime = bootstrap.layered_runtime.as_mut().unwrap();
+            runtime.layers.push(RuntimeLayer::default());
+            bootstrap
+        };
+        assert_eq!(
+            with_layer(bootstrap().with_unified_mux(true)).with_unified_mux(false),
+            with_layer(bootstrap().with_unified_mux(false))
+        );
     }
 
     #[test]

@@ -6,7 +6,7 @@ use portolan_types::envoy::config::cluster::v3::cluster::common_lb_config::{
     LocalityConfigSpecifier, LocalityWeightedLbConfig,
 };
 use portolan_types::envoy::config::cluster::v3::cluster::{
-    ClusterDiscoveryType, CustomClusterType, DiscoveryType, EdsClusterConfig, LbPolicy,
+    ClusterDiscoveryType, CustomClusterType, DiscoveryType, DnsLookupFamily, EdsClusterConfig, LbPolicy,
 };
 use portolan_types::envoy::config::cluster::v3::{Cluster, OutlierDetection};
 use portolan_types::envoy::config::core::v3::config_source::ConfigSourceSpecifier;
@@ -53,13 +53,16 @@ pub fn static_cluster(
     }
 }
 
-/// A cluster whose endpoints are all addresses that DNS returns for a host name.
+/// A cluster whose endpoints are all IPv4 addresses that DNS returns for a host name. If there are none, they are its IPv6
+/// addresses.
 #[must_use]
 pub fn strict_dns_cluster(name: impl Into<String>, host: impl Into<String>, port: u16) -> Cluster {
     let cluster = of_type(name, DiscoveryType::StrictDns);
     let host = endpoint::at(address::host_and_port(host.into(), port));
     Cluster {
         load_assignment: Some(endpoint::of(cluster.name.clone(), vec![host])),
+        // Envoy's default ignores the IPv4 addresses of a name that has an IPv6 address, as `localhost` usually does.
+        dns_lookup_family: DnsLookupFamily::V4Preferred.into(),
         ..cluster
     }
 }
@@ -124,7 +127,7 @@ pub trait ClusterExt: Sized {
 
 impl ClusterExt for Cluster {
     fn with_http2(self) -> Self {
-        with_http2_options(self, Http2ProtocolOptions::default())
+        with_http2_options(self, |_| {})
     }
 
     fn with_keepalive(self, interval: Duration, timeout: Duration) -> Self {
@@ -133,11 +136,7 @@ impl ClusterExt for Cluster {
             timeout: Some(duration(timeout)),
             ..KeepaliveSettings::default()
         };
-        let options = Http2ProtocolOptions {
-            connection_keepalive: Some(keepalive),
-            ..Http2ProtocolOptions::default()
-        };
-        with_http2_options(self, options)
+        with_http2_options(self, |http2| http2.connection_keepalive = Some(keepalive))
     }
 
     fn with_tls(mut self, tls: &UpstreamTlsContext) -> Self {
@@ -177,17 +176,38 @@ impl ClusterExt for Cluster {
     }
 }
 
-fn with_http2_options(mut cluster: Cluster, options: Http2ProtocolOptions) -> Cluster {
+/// Selects HTTP/2 and changes its options. The other HTTP options remain, so setters apply in any order.
+pub(super) fn with_http2_options(
+    mut cluster: Cluster,
+    change: impl FnOnce(&mut Http2ProtocolOptions),
+) -> Cluster {
+    let mut http2 = http2_options(&cluster).unwrap_or_default();
+    change(&mut http2);
     let explicit = ExplicitHttpConfig {
-        protocol_config: Some(ProtocolConfig::Http2ProtocolOptions(options)),
+        protocol_config: Some(ProtocolConfig::Http2ProtocolOptions(http2)),
     };
     let options = HttpProtocolOptions {
         upstream_protocol_options: Some(UpstreamProtocolOptions::ExplicitHttpConfig(explicit)),
-        ..HttpProtocolOptions::default()
+        ..http_options(&cluster).unwrap_or_default()
     };
     let all = &mut cluster.typed_extension_protocol_options;
     all.insert(HTTP_OPTIONS.to_owned(), Any::pack(&options));
     cluster
+}
+
+/// The options of a cluster that always uses HTTP/2.
+pub(super) fn http2_options(cluster: &Cluster) -> Option<Http2ProtocolOptions> {
+    match http_options(cluster)?.upstream_protocol_options? {
+        UpstreamProtocolOptions::ExplicitHttpConfig(ExplicitHttpConfig {
+            protocol_config: Some(ProtocolConfig::Http2ProtocolOptions(options)),
+        }) => Some(options),
+        _ => None,
+    }
+}
+
+fn http_options(cluster: &Cluster) -> Option<HttpProtocolOptions> {
+    let options = cluster.typed_extension_protocol_options.get(HTTP_OPTIONS)?;
+    options.unpack().ok()
 }
 
 fn of_type(name: impl Into<String>, discovery: DiscoveryType) -> Cluster {
@@ -195,5 +215,17 @@ fn of_type(name: impl Into<String>, discovery: DiscoveryType) -> Cluster {
         name: name.into(),
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(discovery as i32)),
         ..Cluster::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selecting_http2_keeps_the_keepalive() {
+        let second = Duration::from_secs(1);
+        let cluster = eds_cluster("web").with_keepalive(second, second);
+        assert_eq!(cluster.clone().with_http2(), cluster);
     }
 }

@@ -2,7 +2,7 @@ use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::ConfigSource;
 use portolan_types::envoy::config::route::v3::RouteConfiguration;
 use portolan_types::envoy::extensions::filters::http::router::v3::Router;
-use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::RouteSpecifier;
+use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::{PathWithEscapedSlashesAction, RouteSpecifier};
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::{
     HttpConnectionManager, HttpFilter, Rds, http_filter as http,
 };
@@ -13,8 +13,22 @@ use super::{access_log, ads, http_filter};
 /// An HTTP connection manager that requests the route configuration `routes`. It has one filter, the router.
 ///
 /// Its statistics have the prefix `http.` and the name of the route configuration, unless you set `stat_prefix`.
+///
+/// Envoy normalizes the path before filters and routes see it, so that they decide about the same path as the backend. It
+/// resolves `..`, merges repeated slashes, and redirects a path with `%2F` or `%5C` to its unescaped form. If your backends need
+/// such paths unchanged, set `merge_slashes` or `path_with_escaped_slashes_action`, and do not control access by path.
 #[must_use]
 pub fn http_connection_manager(routes: impl Into<String>) -> HttpConnectionManager {
+    HttpConnectionManager {
+        normalize_path: Some(true),
+        merge_slashes: true,
+        path_with_escaped_slashes_action: PathWithEscapedSlashesAction::UnescapeAndRedirect.into(),
+        ..with_router_only(routes)
+    }
+}
+
+/// A connection manager without the settings that only Envoy reads.
+pub(super) fn with_router_only(routes: impl Into<String>) -> HttpConnectionManager {
     let routes = routes.into();
     HttpConnectionManager {
         stat_prefix: routes.clone(),

@@ -35,18 +35,19 @@ pub fn tcp_health_check() -> HealthCheck {
 /// Ejects an endpoint after this number of consecutive responses with a status of 500 or more.
 ///
 /// Envoy's defaults apply to everything else: it ejects an endpoint for 30 s, then longer each time, and at most 10 % of
-/// the endpoints at once.
+/// the endpoints at once. In a cluster with fewer than ten endpoints, it ejects one. gRPC clients do not count such responses.
 #[must_use]
 pub fn outlier_detection(consecutive_5xx: u32) -> OutlierDetection {
     OutlierDetection {
         consecutive_5xx: Some(consecutive_5xx),
+        always_eject_one_host: Some(true),
         ..OutlierDetection::default()
     }
 }
 
 /// Setters for health checks.
 pub trait HealthCheckExt: Sized {
-    /// Sets the time between two checks of an endpoint.
+    /// Sets the time between two checks of an endpoint, whether or not the cluster has had requests.
     #[must_use]
     fn with_interval(self, interval: Duration) -> Self;
 
@@ -57,6 +58,10 @@ pub trait HealthCheckExt: Sized {
 
 impl HealthCheckExt for HealthCheck {
     fn with_interval(mut self, interval: Duration) -> Self {
+        // Envoy's default for a cluster without requests is 60 s. A value that the user has chosen remains.
+        if self.no_traffic_interval.is_none() || self.no_traffic_interval == self.interval {
+            self.no_traffic_interval = Some(duration(interval));
+        }
         self.interval = Some(duration(interval));
         self
     }
@@ -76,4 +81,21 @@ fn of(checker: HealthChecker) -> HealthCheck {
     }
     .with_interval(Duration::from_secs(5))
     .with_timeout(Duration::from_secs(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_interval_also_applies_to_a_cluster_without_requests() {
+        let seconds = |seconds| Some(duration(Duration::from_secs(seconds)));
+        let mut check = tcp_health_check();
+        assert_eq!(check.no_traffic_interval, seconds(5));
+        check = check.with_interval(Duration::from_secs(2));
+        assert_eq!(check.no_traffic_interval, seconds(2));
+        check.no_traffic_interval = seconds(60);
+        check = check.with_interval(Duration::from_secs(3));
+        assert_eq!(check.no_traffic_interval, seconds(60));
+    }
 }

@@ -2,6 +2,8 @@ use std::time::Duration;
 
 use portolan_types::envoy::config::core::v3::HttpUri;
 use portolan_types::envoy::config::core::v3::http_uri::HttpUpstreamType;
+use portolan_types::envoy::config::route::v3::RouteMatch;
+use portolan_types::envoy::config::route::v3::route_match::{ConnectMatcher, PathSpecifier};
 use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::jwt_provider::JwksSourceSpecifier;
 use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::jwt_requirement::RequiresType;
 use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::requirement_rule::RequirementType;
@@ -23,17 +25,25 @@ pub fn jwt_authentication(provider: JwtProvider) -> JwtAuthentication {
     let requirement = JwtRequirement {
         requires_type: Some(RequiresType::ProviderName(PROVIDER.to_owned())),
     };
+    let rule = |requests| RequirementRule {
+        r#match: Some(requests),
+        requirement_type: Some(RequirementType::Requires(requirement.clone())),
+    };
+    // A CONNECT request has no path, and the filter allows requests that match no rule.
+    let connect = RouteMatch {
+        path_specifier: Some(PathSpecifier::ConnectMatcher(ConnectMatcher {})),
+        ..RouteMatch::default()
+    };
     JwtAuthentication {
         providers: [(PROVIDER.to_owned(), provider)].into(),
-        rules: vec![RequirementRule {
-            r#match: Some(prefix_match("/")),
-            requirement_type: Some(RequirementType::Requires(requirement)),
-        }],
+        rules: vec![rule(prefix_match("/")), rule(connect)],
         ..JwtAuthentication::default()
     }
 }
 
 /// An issuer of JWTs. Envoy requests its keys from the URL `jwks` through `cluster`, within 5 s.
+///
+/// With an empty `issuer`, Envoy accepts each JWT that these keys have signed.
 #[must_use]
 pub fn jwt_provider(
     issuer: impl Into<String>,
@@ -57,7 +67,7 @@ pub fn jwt_provider(
 
 /// Setters for issuers of JWTs.
 pub trait JwtProviderExt: Sized {
-    /// Accepts only JWTs for one of these audiences. By default, the audience is not checked.
+    /// Accepts only JWTs for one of these audiences. By default, and with an empty list, the audience is not checked.
     #[must_use]
     fn with_audiences<S: Into<String>>(self, audiences: impl IntoIterator<Item = S>) -> Self;
 }

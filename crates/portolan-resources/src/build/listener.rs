@@ -13,6 +13,8 @@ use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::TcpProxy
 use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::tcp_proxy::ClusterSpecifier;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::DownstreamTlsContext;
 
+use super::client_address;
+use super::connection_manager::with_router_only;
 use super::route::route;
 use super::tls::tls_socket;
 use super::{
@@ -98,7 +100,7 @@ pub const GRPC_SERVER_LISTENER_TEMPLATE: &str = "grpc/server?xds.resource.listen
 pub fn grpc_server_listener(address: SocketAddr) -> Listener {
     let all = route("/", Action::NonForwardingAction(NonForwardingAction {}));
     let routes = route_configuration("inbound", [virtual_host("all", ["*"], [all])]);
-    let manager = http_connection_manager("inbound").with_inline_routes(routes);
+    let manager = with_router_only("inbound").with_inline_routes(routes);
     let name = GRPC_SERVER_LISTENER_TEMPLATE.replace("%s", &address.to_string());
     Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
@@ -116,11 +118,14 @@ pub fn filter_chain(filters: impl IntoIterator<Item = Filter>) -> FilterChain {
 }
 
 /// A filter chain for HTTP.
+///
+/// Unless the manager has [trusted hops](super::TrustedHopsExt::with_trusted_hops), its [`remote_range`](super::remote_range)
+/// rules and its [rate limits](super::limit_by_address) use the address of the connection.
 #[must_use]
 pub fn http_filter_chain(manager: &HttpConnectionManager) -> FilterChain {
     filter_chain([network_filter(
         "envoy.filters.network.http_connection_manager",
-        manager,
+        &client_address::resolved(manager.clone()),
     )])
 }
 
@@ -130,7 +135,8 @@ pub trait FilterChainExt: Sized {
     #[must_use]
     fn with_tls(self, tls: &DownstreamTlsContext) -> Self;
 
-    /// Matches only TLS connections for these server names. `*.example.com` matches all subdomains.
+    /// Matches only TLS connections for these server names. `*.example.com` matches all subdomains. An empty list removes
+    /// the condition.
     #[must_use]
     fn with_server_names<S: Into<String>>(self, names: impl IntoIterator<Item = S>) -> Self;
 }

@@ -4,6 +4,9 @@
 //! such as [`ClusterExt`], add setters to these messages; [`setters`] imports all of them. Resources refer to each other
 //! through ADS, unless you pass another `ConfigSource`.
 //!
+//! Access rules hold by default: listeners normalize paths, and rules by address trust no header. For a proxy behind a load
+//! balancer, see [`TrustedHopsExt`]. For one that faces the internet, see [`EdgeExt`].
+//!
 //! ```
 //! use std::time::Duration;
 //!
@@ -31,17 +34,21 @@
 mod access_log;
 mod address;
 mod bootstrap;
+mod client_address;
 mod cluster;
 mod connection_manager;
 mod cors;
 mod duration;
+mod edge;
 mod endpoint;
 mod extension;
 mod filter_config;
 mod global_rate_limit;
+mod headers;
 mod health;
 mod jwt;
 mod listener;
+mod overload;
 mod rate_limit;
 mod rbac;
 mod route;
@@ -52,14 +59,17 @@ mod tls;
 
 pub use access_log::{FileAccessLogExt, file_access_log};
 pub use address::socket_address;
-pub use bootstrap::{BootstrapExt, bootstrap, node};
+pub use bootstrap::{AuthorityExt, BootstrapExt, bootstrap, node};
+pub use client_address::TrustedHopsExt;
 pub use cluster::{ClusterExt, aggregate_cluster, eds_cluster, static_cluster, strict_dns_cluster};
 pub use connection_manager::{HttpConnectionManagerExt, http_connection_manager};
 pub use cors::{CorsPolicyExt, cors, cors_policy};
+pub use edge::EdgeExt;
 pub use endpoint::{LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment};
 pub use extension::{access_log, http_filter, listener_filter, network_filter, transport_socket};
 pub use filter_config::FilterConfigExt;
 pub use global_rate_limit::{global_rate_limit, limit_by_address, limit_by_header, limit_by_value};
+pub use headers::HeadersExt;
 pub use health::{
     HealthCheckExt, grpc_health_check, http_health_check, outlier_detection, tcp_health_check,
 };
@@ -68,6 +78,7 @@ pub use listener::{
     FilterChainExt, GRPC_SERVER_LISTENER_TEMPLATE, api_listener, filter_chain,
     grpc_server_listener, http_filter_chain, http_listener, listener, tcp_listener,
 };
+pub use overload::OverloadExt;
 pub use rate_limit::local_rate_limit;
 pub use rbac::{RbacPolicyExt, authenticated, rbac, rbac_policy, remote_range};
 pub use route::{
@@ -83,9 +94,32 @@ pub use tls::{
 /// All setters of this module, for a glob import.
 pub mod setters {
     pub use super::{
-        BootstrapExt as _, ClusterExt as _, CorsPolicyExt as _, DownstreamTlsExt as _,
-        FileAccessLogExt as _, FilterChainExt as _, FilterConfigExt as _, HealthCheckExt as _,
-        HttpConnectionManagerExt as _, JwtProviderExt as _, LocalityExt as _, RbacPolicyExt as _,
-        RouteExt as _, UpstreamTlsExt as _,
+        AuthorityExt as _, BootstrapExt as _, ClusterExt as _, CorsPolicyExt as _,
+        DownstreamTlsExt as _, EdgeExt as _, FileAccessLogExt as _, FilterChainExt as _,
+        FilterConfigExt as _, HeadersExt as _, HealthCheckExt as _, HttpConnectionManagerExt as _,
+        JwtProviderExt as _, LocalityExt as _, OverloadExt as _, RbacPolicyExt as _, RouteExt as _,
+        TrustedHopsExt as _, UpstreamTlsExt as _,
     };
+}
+
+mod sealed {
+    use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
+    use portolan_types::envoy::config::cluster::v3::Cluster;
+    use portolan_types::envoy::config::listener::v3::Listener;
+    use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
+    use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
+    use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
+
+    /// Other crates cannot implement a trait with this supertrait, so a new setter in it breaks no program.
+    #[expect(unnameable_types, reason = "that is its purpose")]
+    pub trait Sealed: Sized {}
+
+    impl Sealed for Bootstrap {}
+    impl Sealed for Cluster {}
+    impl Sealed for ClusterWeight {}
+    impl Sealed for HttpConnectionManager {}
+    impl Sealed for Listener {}
+    impl Sealed for Route {}
+    impl Sealed for RouteConfiguration {}
+    impl Sealed for VirtualHost {}
 }

@@ -25,7 +25,8 @@ pub fn local_rate_limit(requests: u32, interval: Duration) -> LocalRateLimit {
         stat_prefix: "http_local_rate_limiter".to_owned(),
         token_bucket: Some(TokenBucket {
             max_tokens: requests,
-            tokens_per_fill: Some(requests),
+            // Envoy rejects 0 here. An empty bucket stays empty anyway.
+            tokens_per_fill: Some(requests.max(1)),
             fill_interval: Some(duration(interval)),
         }),
         filter_enabled: Some(always.clone()),

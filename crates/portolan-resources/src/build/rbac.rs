@@ -1,8 +1,9 @@
 use std::net::IpAddr;
 
+use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::CidrRange;
 use portolan_types::envoy::config::rbac::v3::permission::Rule;
-use portolan_types::envoy::config::rbac::v3::principal::{Authenticated, Identifier};
+use portolan_types::envoy::config::rbac::v3::principal::{Authenticated, Identifier, Set};
 use portolan_types::envoy::config::rbac::v3::{Permission, Policy, Principal, Rbac as Rules, rbac};
 use portolan_types::envoy::extensions::filters::http::rbac::v3::Rbac;
 use portolan_types::envoy::r#type::matcher::v3::{PathMatcher, path_matcher};
@@ -27,17 +28,23 @@ pub fn rbac<S: Into<String>>(policies: impl IntoIterator<Item = (S, Policy)>) ->
     }
 }
 
-/// Allows all requests of these principals, unless you add conditions.
+/// Allows all requests of these principals, unless you add conditions. Without principals, it allows none.
 #[must_use]
 pub fn rbac_policy(principals: impl IntoIterator<Item = Principal>) -> Policy {
+    let mut principals: Vec<_> = principals.into_iter().collect();
+    // Clients NACK an empty list, and would keep the previous rule after its last principal was removed.
+    if principals.is_empty() {
+        let all = principal(Identifier::Any(true));
+        principals.push(principal(Identifier::NotId(all.into())));
+    }
     Policy {
         permissions: vec![permission(Rule::Any(true))],
-        principals: principals.into_iter().collect(),
+        principals,
         ..Policy::default()
     }
 }
 
-/// Clients whose certificate has this URI, for example a SPIFFE ID, or this DNS name if it has no URI.
+/// Clients whose certificate has this name as a URI, for example a SPIFFE ID, as a DNS name, or as its subject.
 ///
 /// The listener must validate client certificates, see
 /// [`DownstreamTlsExt::with_client_ca`](super::DownstreamTlsExt::with_client_ca).
@@ -48,19 +55,80 @@ pub fn authenticated(name: impl Into<String>) -> Principal {
     }))
 }
 
-/// Clients in a range of IP addresses. The settings of the connection manager decide whether Envoy reads the address from
-/// `x-forwarded-for`.
+/// Clients in a range of IP addresses. A client cannot enter the range by sending a header.
+///
+/// In a filter of a connection manager, [`http_filter_chain`](super::http_filter_chain) makes it match the address of the
+/// connection (`direct_remote_ip`). Behind a load balancer, that is the address of the load balancer, so set
+/// [trusted hops](super::TrustedHopsExt::with_trusted_hops) there. It then matches the forwarded address (`remote_ip`).
+///
+/// In other places, such as the override of a route, the trusted hops are not known, so both addresses must be in the range.
+/// To deny a range there, or to allow one behind a load balancer, create the `Principal` with one of these two fields.
 #[must_use]
 pub fn remote_range(address: IpAddr, prefix_length: u8) -> Principal {
-    principal(Identifier::RemoteIp(CidrRange {
+    let range = CidrRange {
         address_prefix: address.to_string(),
         prefix_len: Some(prefix_length.into()),
+    };
+    let both = [
+        Identifier::DirectRemoteIp(range.clone()),
+        Identifier::RemoteIp(range),
+    ];
+    principal(Identifier::AndIds(Set {
+        ids: both.map(principal).into(),
     }))
+}
+
+/// The address that a [`remote_range`] matches.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum AddressOf {
+    /// The other end of the TCP connection.
+    Connection,
+    /// The one that the connection manager determines.
+    Client,
+}
+
+/// Makes each [`remote_range`] in an RBAC filter match one address. Other filters and principals remain as they are.
+pub(super) fn resolve_ranges(config: &mut Any, address: AddressOf) {
+    let Ok(original) = config.unpack::<Rbac>() else {
+        return;
+    };
+    let mut filter = original.clone();
+    let rules = filter.rules.iter_mut().chain(&mut filter.shadow_rules);
+    let policies = rules.flat_map(|rules| rules.policies.values_mut());
+    for principal in policies.flat_map(|policy| &mut policy.principals) {
+        resolve(principal, address);
+    }
+    if filter != original {
+        *config = Any::pack(&filter);
+    }
+}
+
+fn resolve(principal: &mut Principal, address: AddressOf) {
+    if let Some(Identifier::AndIds(Set { ids })) = &principal.identifier
+        && let [connection, client] = &ids[..]
+        && let Some(Identifier::DirectRemoteIp(range)) = &connection.identifier
+        && matches!(&client.identifier, Some(Identifier::RemoteIp(same)) if same == range)
+    {
+        *principal = match address {
+            AddressOf::Connection => connection.clone(),
+            AddressOf::Client => client.clone(),
+        };
+    }
+    match &mut principal.identifier {
+        Some(Identifier::AndIds(set) | Identifier::OrIds(set)) => {
+            set.ids.iter_mut().for_each(|id| resolve(id, address));
+        }
+        Some(Identifier::NotId(id)) => resolve(id, address),
+        _ => {}
+    }
 }
 
 /// Setters for RBAC policies.
 pub trait RbacPolicyExt: Sized {
-    /// Allows only requests whose path starts with one of these prefixes.
+    /// Allows only requests whose path starts with one of these prefixes. Without prefixes, the policy allows none.
+    ///
+    /// The prefix `/public` also matches `/publications`, so end it with a slash. The rule relies on the normalized paths of an
+    /// [`http_connection_manager`](super::http_connection_manager).
     #[must_use]
     fn with_path_prefixes<S: Into<String>>(self, prefixes: impl IntoIterator<Item = S>) -> Self;
 }
@@ -76,6 +144,10 @@ impl RbacPolicyExt for Policy {
             }))
         };
         self.permissions = prefixes.into_iter().map(path).collect();
+        if self.permissions.is_empty() {
+            let all = permission(Rule::Any(true));
+            self.permissions.push(permission(Rule::NotRule(all.into())));
+        }
         self
     }
 }
@@ -87,5 +159,84 @@ fn permission(rule: Rule) -> Permission {
 fn principal(identifier: Identifier) -> Principal {
     Principal {
         identifier: Some(identifier),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_types::envoy::config::listener::v3::filter;
+    use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::{
+        HttpConnectionManager, http_filter,
+    };
+
+    use super::*;
+    use crate::build::setters::*;
+    use crate::build::{global_rate_limit, http_connection_manager, http_filter_chain};
+
+    fn office() -> Principal {
+        remote_range([192, 0, 2, 0].into(), 24)
+    }
+
+    fn of(identifier: fn(CidrRange) -> Identifier) -> Principal {
+        principal(identifier(CidrRange {
+            address_prefix: "192.0.2.0".to_owned(),
+            prefix_len: Some(24),
+        }))
+    }
+
+    fn allowing(principal: Principal) -> HttpConnectionManager {
+        let filter = rbac([("policy", rbac_policy([principal]))]);
+        http_connection_manager("routes").with_filter("rbac", &filter)
+    }
+
+    /// The connection manager as a client receives it.
+    fn finished(manager: &HttpConnectionManager) -> HttpConnectionManager {
+        match http_filter_chain(manager).filters.remove(0).config_type {
+            Some(filter::ConfigType::TypedConfig(config)) => config.unpack().unwrap(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn principal_in(manager: &HttpConnectionManager) -> Principal {
+        let filter: Rbac = match finished(manager).http_filters.remove(0).config_type {
+            Some(http_filter::ConfigType::TypedConfig(config)) => config.unpack().unwrap(),
+            other => panic!("{other:?}"),
+        };
+        filter.rules.unwrap().policies["policy"].principals[0].clone()
+    }
+
+    #[test]
+    fn a_range_matches_the_connection_unless_the_manager_has_trusted_hops() {
+        let (connection, client) = (of(Identifier::DirectRemoteIp), of(Identifier::RemoteIp));
+        assert_eq!(principal_in(&allowing(office())), connection);
+        assert_eq!(
+            principal_in(&allowing(office()).with_trusted_hops(1)),
+            client
+        );
+        let by_hand = HttpConnectionManager {
+            xff_num_trusted_hops: 2,
+            ..allowing(office())
+        };
+        assert_eq!(principal_in(&by_hand), client);
+        let not = |id: Principal| principal(Identifier::NotId(id.into()));
+        assert_eq!(principal_in(&allowing(not(office()))), not(connection));
+    }
+
+    #[test]
+    fn principals_of_the_user_remain_as_they_are() {
+        for own in [of(Identifier::DirectRemoteIp), of(Identifier::RemoteIp)] {
+            let manager = allowing(own.clone());
+            assert_eq!(principal_in(&manager), own);
+            assert_eq!(principal_in(&manager.with_trusted_hops(1)), own);
+        }
+    }
+
+    #[test]
+    fn only_a_rate_limit_changes_how_a_manager_treats_forwarded_headers() {
+        assert_eq!(finished(&allowing(office())).use_remote_address, None);
+        let mut limited = allowing(office()).with_filter("limit", &global_rate_limit("d", "c"));
+        assert_eq!(finished(&limited).use_remote_address, Some(true));
+        limited.xff_num_trusted_hops = 1;
+        assert_eq!(finished(&limited).use_remote_address, None);
     }
 }

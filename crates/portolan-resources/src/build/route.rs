@@ -84,7 +84,7 @@ pub fn https_redirect(prefix: impl Into<String>) -> Route {
     )
 }
 
-/// Redirects requests whose path starts with `prefix`, and replaces that prefix.
+/// Redirects requests whose path starts with `prefix`, and replaces that prefix. The replacement must not be empty.
 #[must_use]
 pub fn prefix_redirect(prefix: impl Into<String>, replacement: impl Into<String>) -> Route {
     redirect(
@@ -108,7 +108,8 @@ pub fn retry_policy(retry_on: impl Into<String>, retries: u32) -> RetryPolicy {
 
 /// Setters for routes. Timeouts, retries, rewrites and rate limits have no effect on redirects.
 pub trait RouteExt: Sized {
-    /// Matches only requests that have this header with exactly this value.
+    /// Matches only requests that have this header with exactly this value. To send a header, see
+    /// [`HeadersExt`](super::HeadersExt).
     #[must_use]
     fn with_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
 
@@ -121,6 +122,8 @@ pub trait RouteExt: Sized {
     fn with_retries(self, policy: RetryPolicy) -> Self;
 
     /// Replaces the matched prefix of the path before the request is forwarded.
+    ///
+    /// Envoy ignores an empty replacement. To remove the prefix `/api`, match `/api/` and replace it with `/`.
     #[must_use]
     fn with_prefix_rewrite(self, replacement: impl Into<String>) -> Self;
 

@@ -1,12 +1,18 @@
+use std::net::IpAddr;
+
 use portolan_types::envoy::config::core::v3::{ConfigSource, TransportSocket};
-use portolan_types::envoy::extensions::transport_sockets::tls::v3::common_tls_context::ValidationContextType;
+use portolan_types::envoy::extensions::transport_sockets::tls::v3::common_tls_context::{
+    CombinedCertificateValidationContext, ValidationContextType,
+};
+use portolan_types::envoy::extensions::transport_sockets::tls::v3::subject_alt_name_matcher::SanType;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
     CertificateValidationContext, CommonTlsContext, DownstreamTlsContext, SdsSecretConfig,
-    TlsCertificate, UpstreamTlsContext,
+    SubjectAltNameMatcher, TlsCertificate, UpstreamTlsContext,
 };
 use prost::{Message, Name};
 
 use super::secret::file;
+use super::text::exactly;
 use super::{ads, transport_socket};
 
 /// TLS for a listener. `certificate` is the name of a secret, see [`tls_certificate`](super::tls_certificate).
@@ -25,13 +31,32 @@ pub fn downstream_tls(certificate: impl Into<String>) -> DownstreamTlsContext {
 
 /// TLS for a cluster. The endpoints need a certificate for `server_name` from the certificate authority in the secret
 /// `ca`, see [`trusted_ca`](super::trusted_ca).
+///
+/// `server_name` is a DNS name, an IP address, or a URI such as a SPIFFE ID. Envoy sends only a DNS name as SNI. With an empty
+/// name, it accepts each certificate of the authority.
 #[must_use]
 pub fn upstream_tls(server_name: impl Into<String>, ca: impl Into<String>) -> UpstreamTlsContext {
-    verified(server_name, validation(ca))
+    let server_name = server_name.into();
+    let names = name_matchers(&server_name);
+    if names.is_empty() {
+        return verified(Some(server_name), validation(ca));
+    }
+    let combined = CombinedCertificateValidationContext {
+        default_validation_context: Some(CertificateValidationContext {
+            match_typed_subject_alt_names: names,
+            ..CertificateValidationContext::default()
+        }),
+        validation_context_sds_secret_config: Some(secret(ca)),
+        ..CombinedCertificateValidationContext::default()
+    };
+    verified(
+        None,
+        ValidationContextType::CombinedValidationContext(combined),
+    )
 }
 
 /// TLS for a cluster, such as that of the control plane in a [`bootstrap`](super::bootstrap). The certificate authority is
-/// in the file `ca` on the client.
+/// in the file `ca` on the client. `server_name` is as in [`upstream_tls`].
 ///
 /// Envoy reads the file only when it creates the cluster. If your files change, use [`upstream_tls`] with
 /// [`UpstreamTlsExt::with_secret_source`] and a [`file_source`](super::file_source).
@@ -40,27 +65,44 @@ pub fn upstream_tls_from_file(
     server_name: impl Into<String>,
     ca: impl Into<String>,
 ) -> UpstreamTlsContext {
+    let server_name = server_name.into();
+    let names = name_matchers(&server_name);
+    let dns_name = names.is_empty().then_some(server_name);
     let context = CertificateValidationContext {
         trusted_ca: file(ca),
+        match_typed_subject_alt_names: names,
         ..CertificateValidationContext::default()
     };
-    verified(
-        server_name,
-        ValidationContextType::ValidationContext(context),
-    )
+    verified(dns_name, ValidationContextType::ValidationContext(context))
 }
 
-fn verified(
-    server_name: impl Into<String>,
-    validation: ValidationContextType,
-) -> UpstreamTlsContext {
+/// The matchers for an IP address or a URI. A DNS name has none, because Envoy compares the SNI with the DNS names of a
+/// certificate, and only with them.
+fn name_matchers(name: &str) -> Vec<SubjectAltNameMatcher> {
+    let matcher = |kind: SanType, name: &str| SubjectAltNameMatcher {
+        san_type: kind.into(),
+        matcher: Some(exactly(name)),
+        ..SubjectAltNameMatcher::default()
+    };
+    match name.trim_matches(['[', ']']).parse::<IpAddr>() {
+        // Some certificates have their address as a DNS name.
+        Ok(address) => vec![
+            matcher(SanType::IpAddress, &address.to_string()),
+            matcher(SanType::Dns, name),
+        ],
+        Err(_) if name.contains(':') => vec![matcher(SanType::Uri, name)],
+        Err(_) => Vec::new(),
+    }
+}
+
+fn verified(dns_name: Option<String>, validation: ValidationContextType) -> UpstreamTlsContext {
     UpstreamTlsContext {
         common_tls_context: Some(CommonTlsContext {
             validation_context_type: Some(validation),
             ..CommonTlsContext::default()
         }),
-        sni: server_name.into(),
-        auto_sni_san_validation: true,
+        auto_sni_san_validation: dns_name.is_some(),
+        sni: dns_name.unwrap_or_default(),
         ..UpstreamTlsContext::default()
     }
 }
@@ -91,7 +133,7 @@ impl DownstreamTlsExt for DownstreamTlsContext {
 
 /// Setters for the TLS settings of clusters.
 pub trait UpstreamTlsExt: Sized {
-    /// Authenticates with the certificate in the secret `certificate`.
+    /// Authenticates with the certificate in the secret `certificate`. It has the same source as the other secrets.
     #[must_use]
     fn with_client_certificate(self, certificate: impl Into<String>) -> Self;
 
@@ -104,7 +146,7 @@ pub trait UpstreamTlsExt: Sized {
         key: impl Into<String>,
     ) -> Self;
 
-    /// Requests the secrets from `source` instead of ADS.
+    /// Requests the secrets from `source` instead of ADS. Has no effect while the context refers to no secret.
     #[must_use]
     fn with_secret_source(self, source: ConfigSource) -> Self;
 
@@ -115,8 +157,13 @@ pub trait UpstreamTlsExt: Sized {
 
 impl UpstreamTlsExt for UpstreamTlsContext {
     fn with_client_certificate(mut self, certificate: impl Into<String>) -> Self {
-        common(&mut self.common_tls_context).tls_certificate_sds_secret_configs =
-            vec![secret(certificate)];
+        let context = common(&mut self.common_tls_context);
+        let mut certificate = secret(certificate);
+        if let Some(other) = secrets(context).next() {
+            certificate.sds_config.clone_from(&other.sds_config);
+        }
+        context.tls_certificates.clear();
+        context.tls_certificate_sds_secret_configs = vec![certificate];
         self
     }
 
@@ -130,18 +177,14 @@ impl UpstreamTlsExt for UpstreamTlsContext {
             private_key: file(key),
             ..TlsCertificate::default()
         };
-        common(&mut self.common_tls_context).tls_certificates = vec![certificate];
+        let context = common(&mut self.common_tls_context);
+        context.tls_certificate_sds_secret_configs.clear();
+        context.tls_certificates = vec![certificate];
         self
     }
 
     fn with_secret_source(mut self, source: ConfigSource) -> Self {
-        let context = common(&mut self.common_tls_context);
-        let validation = match &mut context.validation_context_type {
-            Some(ValidationContextType::ValidationContextSdsSecretConfig(secret)) => Some(secret),
-            _ => None,
-        };
-        let certificates = &mut context.tls_certificate_sds_secret_configs;
-        for secret in certificates.iter_mut().chain(validation) {
+        for secret in secrets(common(&mut self.common_tls_context)) {
             secret.sds_config = Some(source.clone());
         }
         self
@@ -162,6 +205,19 @@ fn common(context: &mut Option<CommonTlsContext>) -> &mut CommonTlsContext {
     context.get_or_insert_with(CommonTlsContext::default)
 }
 
+/// The references of a context to secrets.
+fn secrets(context: &mut CommonTlsContext) -> impl Iterator<Item = &mut SdsSecretConfig> {
+    let validation = match &mut context.validation_context_type {
+        Some(ValidationContextType::ValidationContextSdsSecretConfig(secret)) => Some(secret),
+        Some(ValidationContextType::CombinedValidationContext(combined)) => {
+            combined.validation_context_sds_secret_config.as_mut()
+        }
+        _ => None,
+    };
+    let certificates = &mut context.tls_certificate_sds_secret_configs;
+    certificates.iter_mut().chain(validation)
+}
+
 fn set_alpn<S: Into<String>>(
     context: &mut Option<CommonTlsContext>,
     protocols: impl IntoIterator<Item = S>,
@@ -177,5 +233,40 @@ fn secret(name: impl Into<String>) -> SdsSecretConfig {
     SdsSecretConfig {
         name: name.into(),
         sds_config: Some(ads()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::build::file_source;
+
+    #[test]
+    fn the_source_applies_to_all_secrets_in_any_order_of_setters() {
+        let source = file_source("secrets.yaml");
+        for name in ["web.example", "192.0.2.1", "spiffe://example.org/web"] {
+            let tls = || upstream_tls(name, "ca");
+            let first = tls().with_secret_source(source.clone());
+            let mut first = first.with_client_certificate("own");
+            let last = tls().with_client_certificate("own");
+            assert_eq!(first, last.with_secret_source(source.clone()));
+            let secrets = secrets(common(&mut first.common_tls_context));
+            let sources: Vec<_> = secrets.map(|secret| secret.sds_config.as_ref()).collect();
+            assert_eq!(sources, [Some(&source); 2]);
+        }
+    }
+
+    #[test]
+    fn only_a_dns_name_is_sent_as_sni() {
+        assert_eq!(upstream_tls("web.example", "ca").sni, "web.example");
+        for name in [
+            "192.0.2.1",
+            "2001:db8::1",
+            "[::1]",
+            "spiffe://example.org/web",
+        ] {
+            assert_eq!(upstream_tls(name, "ca").sni, "");
+            assert_eq!(upstream_tls_from_file(name, "ca").sni, "");
+        }
     }
 }

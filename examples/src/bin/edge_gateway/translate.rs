@@ -48,7 +48,7 @@ fn listener(address: SocketAddr) -> Listener {
         .with_access_log(&build::file_access_log("/dev/stdout"));
     let tls = build::downstream_tls(DOMAIN).with_alpn(["h2", "http/1.1"]);
     let chain = build::http_filter_chain(&manager).with_tls(&tls);
-    build::listener("gateway", address, [chain])
+    build::listener("gateway", address, [chain]).with_edge_settings()
 }
 
 fn route(name: &str, service: &Service) -> Route {
@@ -79,7 +79,8 @@ fn add_cluster(
 ) -> Result<(), ResourceError> {
     let cluster = build::eds_cluster(name)
         .with_health_check(build::http_health_check("/healthz"))
-        .with_outlier_detection(build::outlier_detection(5));
+        .with_outlier_detection(build::outlier_detection(5))
+        .with_edge_settings();
     let zones = endpoints.iter().map(|(zone, endpoints)| {
         build::zone(*zone, endpoints.iter().copied()).with_priority((*zone != own.zone()).into())
     });

@@ -1,0 +1,134 @@
+use std::time::Duration;
+
+use portolan_types::Any;
+use portolan_types::envoy::config::cluster::v3::Cluster;
+use portolan_types::envoy::config::core::v3::Http2ProtocolOptions;
+use portolan_types::envoy::config::core::v3::http_protocol_options::HeadersWithUnderscoresAction;
+use portolan_types::envoy::config::listener::v3::Listener;
+use portolan_types::envoy::config::listener::v3::filter::ConfigType;
+use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
+
+use super::client_address;
+use super::cluster::{http2_options, with_http2_options};
+use super::duration::duration;
+use super::sealed::Sealed;
+
+const KIB: u32 = 1024;
+const BUFFER_LIMIT: u32 = 32 * KIB;
+const STREAM_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The setter for proxies with untrusted clients.
+pub trait EdgeExt: Sealed {
+    /// Applies the settings of Envoy's guide "Configuring Envoy as an edge proxy". Values that you have set remain.
+    ///
+    /// | message | settings |
+    /// |---|---|
+    /// | listener | a buffer of 32 KiB per connection, and the next row for each of its connection managers |
+    /// | connection manager | 0 [trusted hops](super::TrustedHopsExt::with_trusted_hops); status 400 for a header with `_` in its name; 5 min to receive a request, 5 min for an idle stream, 1 h for an idle connection; for HTTP/2, 100 streams, and windows of 64 KiB per stream and 1 MiB per connection |
+    /// | cluster | a buffer of 32 KiB per connection; the same windows if it already uses HTTP/2 |
+    ///
+    /// For requests that stream for longer, set `request_timeout` to zero. The guide's limits for the whole process are part of
+    /// the bootstrap, see [`OverloadExt`](super::OverloadExt).
+    ///
+    /// ```
+    /// use portolan_resources::build;
+    /// use portolan_resources::build::setters::*;
+    ///
+    /// let listener = build::http_listener("ingress", "0.0.0.0:80".parse()?, "routes").with_edge_settings();
+    /// assert_eq!(listener.per_connection_buffer_limit_bytes, Some(32 * 1024));
+    /// # Ok::<(), std::net::AddrParseError>(())
+    /// ```
+    #[must_use]
+    fn with_edge_settings(self) -> Self;
+}
+
+impl EdgeExt for Listener {
+    fn with_edge_settings(mut self) -> Self {
+        self.per_connection_buffer_limit_bytes
+            .get_or_insert(BUFFER_LIMIT);
+        let chains = self.filter_chains.iter_mut();
+        let chains = chains.chain(&mut self.default_filter_chain);
+        for filter in chains.flat_map(|chain| &mut chain.filters) {
+            if let Some(ConfigType::TypedConfig(config)) = &mut filter.config_type
+                && let Ok(manager) = config.unpack::<HttpConnectionManager>()
+            {
+                *config = Any::pack(&manager.with_edge_settings());
+            }
+        }
+        self
+    }
+}
+
+impl EdgeExt for HttpConnectionManager {
+    fn with_edge_settings(mut self) -> Self {
+        if !client_address::is_chosen(&self) {
+            self.use_remote_address = Some(true);
+        }
+        self.request_timeout
+            .get_or_insert_with(|| duration(STREAM_TIMEOUT));
+        self.stream_idle_timeout
+            .get_or_insert_with(|| duration(STREAM_TIMEOUT));
+        let http = self.common_http_protocol_options.get_or_insert_default();
+        http.idle_timeout
+            .get_or_insert_with(|| duration(Duration::from_secs(3600)));
+        if http.headers_with_underscores_action() == HeadersWithUnderscoresAction::Allow {
+            http.set_headers_with_underscores_action(HeadersWithUnderscoresAction::RejectRequest);
+        }
+        let http2 = self.http2_protocol_options.get_or_insert_default();
+        http2.max_concurrent_streams.get_or_insert(100);
+        limit_windows(http2);
+        self
+    }
+}
+
+impl EdgeExt for Cluster {
+    fn with_edge_settings(mut self) -> Self {
+        self.per_connection_buffer_limit_bytes
+            .get_or_insert(BUFFER_LIMIT);
+        match http2_options(&self) {
+            Some(_) => with_http2_options(self, limit_windows),
+            None => self,
+        }
+    }
+}
+
+fn limit_windows(http2: &mut Http2ProtocolOptions) {
+    http2.initial_stream_window_size.get_or_insert(64 * KIB);
+    http2
+        .initial_connection_window_size
+        .get_or_insert(1024 * KIB);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::build::setters::*;
+    use crate::build::{eds_cluster, http_connection_manager, http_filter_chain, listener};
+
+    #[test]
+    fn a_listener_passes_the_settings_on_and_keeps_those_of_the_user() {
+        let mut manager = http_connection_manager("routes").with_trusted_hops(2);
+        manager.request_timeout = Some(duration(Duration::ZERO));
+        let edge = manager.clone().with_edge_settings();
+        assert_eq!(edge.xff_num_trusted_hops, 2);
+        assert_eq!(edge.request_timeout, manager.request_timeout);
+        assert_ne!(edge, manager);
+        let listener = listener(
+            "l",
+            ([0, 0, 0, 0], 80).into(),
+            [http_filter_chain(&manager)],
+        );
+        let chains = listener.with_edge_settings().filter_chains;
+        assert_eq!(chains, [http_filter_chain(&edge)]);
+    }
+
+    #[test]
+    fn a_cluster_keeps_its_protocol() {
+        let window = |cluster: Cluster| {
+            let options = http2_options(&cluster.with_edge_settings());
+            options.map(|http2| http2.initial_stream_window_size)
+        };
+        assert_eq!(window(eds_cluster("web")), None);
+        assert_eq!(window(eds_cluster("web").with_http2()), Some(Some(65_536)));
+    }
+}

@@ -1,0 +1,113 @@
+use portolan_types::envoy::config::core::v3::header_value_option::HeaderAppendAction;
+use portolan_types::envoy::config::core::v3::{HeaderValue, HeaderValueOption};
+use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
+use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
+
+use super::sealed::Sealed;
+
+/// Changes headers for a route, a virtual host, a route configuration, or one cluster of a weighted route.
+///
+/// A value can have command operators such as `%DOWNSTREAM_REMOTE_ADDRESS%`, so write `%%` for a percent sign. If several of
+/// these messages set a header, Envoy applies the outermost one last. It rejects changes of `host` and of names that start with
+/// `:`. gRPC ignores these settings.
+///
+/// ```
+/// use portolan_resources::build;
+/// use portolan_resources::build::setters::*;
+///
+/// let route = build::prefix_route("/", "web")
+///     .with_request_header("x-tenant", "shop")
+///     .without_request_header("x-debug")
+///     .with_response_header("strict-transport-security", "max-age=31536000");
+/// # drop(route);
+/// ```
+pub trait HeadersExt: Sealed {
+    /// Sets a header of the request to the backend. The backend never sees a value that the client sent, even if `value` is empty.
+    #[must_use]
+    fn with_request_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
+
+    /// Removes a header from the request to the backend.
+    #[must_use]
+    fn without_request_header(self, name: impl Into<String>) -> Self;
+
+    /// Sets a header of the response, and replaces the values that the backend sent.
+    #[must_use]
+    fn with_response_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
+
+    /// Removes a header from the response.
+    #[must_use]
+    fn without_response_header(self, name: impl Into<String>) -> Self;
+}
+
+macro_rules! headers {
+    ($($message:ty)*) => {$(
+        impl HeadersExt for $message {
+            fn with_request_header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+                set(&mut self.request_headers_to_add, name.into(), value.into());
+                self
+            }
+
+            fn without_request_header(mut self, name: impl Into<String>) -> Self {
+                let name = name.into();
+                forget(&mut self.request_headers_to_add, &name);
+                self.request_headers_to_remove.push(name);
+                self
+            }
+
+            fn with_response_header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+                set(&mut self.response_headers_to_add, name.into(), value.into());
+                self
+            }
+
+            fn without_response_header(mut self, name: impl Into<String>) -> Self {
+                let name = name.into();
+                forget(&mut self.response_headers_to_add, &name);
+                self.response_headers_to_remove.push(name);
+                self
+            }
+        }
+    )*};
+}
+
+headers! { Route VirtualHost RouteConfiguration ClusterWeight }
+
+fn set(added: &mut Vec<HeaderValueOption>, key: String, value: String) {
+    forget(added, &key);
+    added.push(HeaderValueOption {
+        header: Some(HeaderValue {
+            key,
+            value,
+            ..HeaderValue::default()
+        }),
+        // By default, Envoy appends to the client's value, and leaves that alone if the new value is empty.
+        append_action: HeaderAppendAction::OverwriteIfExistsOrAdd.into(),
+        keep_empty_value: true,
+        ..HeaderValueOption::default()
+    });
+}
+
+/// Envoy removes headers before it adds them, so an earlier setter would win over a later removal.
+fn forget(added: &mut Vec<HeaderValueOption>, name: &str) {
+    let has_name = |header: &HeaderValue| header.key.eq_ignore_ascii_case(name);
+    added.retain(|option| !option.header.as_ref().is_some_and(has_name));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::build::prefix_route;
+
+    #[test]
+    fn the_last_setter_for_a_header_wins() {
+        let route = || prefix_route("/", "web");
+        let first = || route().with_request_header("X-User", "a");
+        assert_eq!(
+            first().with_request_header("x-user", "b"),
+            route().with_request_header("x-user", "b")
+        );
+        assert_eq!(
+            first().without_request_header("x-user"),
+            route().without_request_header("x-user")
+        );
+    }
+}

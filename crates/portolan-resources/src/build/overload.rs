@@ -1,0 +1,69 @@
+use portolan_types::Any;
+use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
+use portolan_types::envoy::config::overload::v3::resource_monitor::ConfigType;
+use portolan_types::envoy::config::overload::v3::trigger::TriggerOneof;
+use portolan_types::envoy::config::overload::v3::{
+    OverloadAction, OverloadManager, ResourceMonitor, ThresholdTrigger, Trigger,
+};
+use prost::Message;
+
+use super::sealed::Sealed;
+
+const HEAP: &str = "envoy.resource_monitors.fixed_heap";
+const CONNECTIONS: &str = "envoy.resource_monitors.global_downstream_max_connections";
+
+/// The setter for the limits of an Envoy process.
+pub trait OverloadExt: Sealed {
+    /// Sets the overload manager, as Envoy's guide for edge proxies recommends. It replaces an earlier one.
+    ///
+    /// At 95 % of `heap_bytes`, Envoy returns free memory to the system, and at 98 % it responds to new requests with 503. It
+    /// accepts at most `connections` on all listeners together. Envoy rejects 0 for both.
+    #[must_use]
+    fn with_overload_limits(self, heap_bytes: u64, connections: u32) -> Self;
+}
+
+impl OverloadExt for Bootstrap {
+    fn with_overload_limits(mut self, heap_bytes: u64, connections: u32) -> Self {
+        self.overload_manager = Some(OverloadManager {
+            resource_monitors: vec![
+                monitor(HEAP, "fixed_heap.v3.FixedHeapConfig", heap_bytes),
+                monitor(
+                    CONNECTIONS,
+                    "downstream_connections.v3.DownstreamConnectionsConfig",
+                    connections.into(),
+                ),
+            ],
+            actions: vec![
+                action("envoy.overload_actions.shrink_heap", 0.95),
+                action("envoy.overload_actions.stop_accepting_requests", 0.98),
+            ],
+            ..OverloadManager::default()
+        });
+        self
+    }
+}
+
+/// The messages of the monitors need a feature of `portolan-types`. Each has its limit in field 1, as a `UInt64Value` does.
+fn monitor(name: &str, message: &str, limit: u64) -> ResourceMonitor {
+    ResourceMonitor {
+        name: name.to_owned(),
+        config_type: Some(ConfigType::TypedConfig(Any {
+            type_url: format!("type.googleapis.com/envoy.extensions.resource_monitors.{message}"),
+            value: limit.encode_to_vec().into(),
+        })),
+    }
+}
+
+fn action(name: &str, share_of_heap: f64) -> OverloadAction {
+    let threshold = ThresholdTrigger {
+        value: share_of_heap,
+    };
+    OverloadAction {
+        name: name.to_owned(),
+        triggers: vec![Trigger {
+            name: HEAP.to_owned(),
+            trigger_oneof: Some(TriggerOneof::Threshold(threshold)),
+        }],
+        ..OverloadAction::default()
+    }
+}
