@@ -238,11 +238,29 @@ impl Envoy {
         cluster: &str,
         server: Cluster,
     ) -> Result<Self, TestError> {
+        let message = bootstrap.message(id, cluster, server);
+        Self::spawn(path, bootstrap, "envoy.pb", &message.encode_to_vec()).await
+    }
+
+    /// Starts the program at `path` with a bootstrap in YAML, which must have an admin interface.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub async fn start_yaml(path: &Path, yaml: &str) -> Result<Self, TestError> {
+        Self::spawn(path, Bootstrap::DELTA, "envoy.yaml", yaml.as_bytes()).await
+    }
+
+    /// `bootstrap` supplies only the options of the command line.
+    async fn spawn(
+        path: &Path,
+        bootstrap: Bootstrap,
+        file_name: &str,
+        content: &[u8],
+    ) -> Result<Self, TestError> {
         let directory = TempDir::with_prefix("portolan-envoy-")?;
         let file = |name: &str| directory.path().join(name);
-        let (config, admin_file, log) = (file("envoy.pb"), file("admin"), file("log"));
-        let message = bootstrap.message(id, cluster, server);
-        std::fs::write(&config, message.encode_to_vec())?;
+        let (config, admin_file, log) = (file(file_name), file("admin"), file("log"));
+        std::fs::write(&config, content)?;
         let process = Command::new(path)
             .arg("-c")
             .arg(&config)

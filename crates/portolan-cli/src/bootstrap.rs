@@ -1,35 +1,47 @@
 //! `portolan bootstrap`: prints the configuration with which a client finds the control plane.
 
 use std::error::Error;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
 
 use portolan::resources::build::{self, setters::*};
+use portolan::types::envoy::config::cluster::v3::Cluster;
+use portolan::types::envoy::config::cluster::v3::cluster::TransportSocketMatch;
+use portolan::types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
+use portolan::types::prost_types::Struct;
 use portolan_files::{GrpcBootstrap, GrpcServer, to_yaml};
 use portolan_replicas::{Replica, bootstrap_cluster, rank};
 
 use crate::print::say;
+
+/// The name of the control plane's cluster in Envoy.
+const SERVER: &str = "control_plane";
+const DEFAULT_HOST: &str = "127.0.0.1";
+/// Envoy does not start without a cluster for its node.
+const DEFAULT_CLUSTER: &str = "default";
 
 /// Prints a bootstrap: for Envoy as YAML, with --grpc for a gRPC client as JSON.
 ///
 /// Start Envoy with `envoy -c FILE`. gRPC clients read the file that GRPC_XDS_BOOTSTRAP names.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The host name or address of the control plane.
-    #[arg(long, value_name = "HOST", default_value = "127.0.0.1")]
-    host: String,
+    /// The host name or address of the control plane [default: 127.0.0.1].
+    #[arg(long, value_name = "HOST", value_parser = host)]
+    host: Option<String>,
     /// The port of the control plane.
     #[arg(long, default_value_t = 18000)]
     port: u16,
     /// A replica of the control plane; repeat it for each one. The client prefers the replica that owns its --cluster,
-    /// and fails over to the others. With --ca, Envoy expects --host in the certificate of each replica.
+    /// and fails over to the others. With --ca, each replica needs a certificate for its own host. If you add --host, Envoy
+    /// expects that name in all certificates instead, and sends it as the authority.
     #[arg(long, value_name = "HOST:PORT[=WEIGHT]", value_parser = replica, conflicts_with = "port")]
     replica: Vec<Replica>,
     /// The id of the client, unique in the fleet.
     #[arg(long)]
     id: String,
-    /// The group of clients that it belongs to. `portolan serve` has a folder for each.
-    #[arg(long, default_value = "")]
+    /// The group of clients that it belongs to. `portolan serve` has a folder for each. Envoy needs one, and gets
+    /// "default" if you name none.
+    #[arg(long, default_value = "", hide_default_value = true)]
     cluster: String,
     /// Use TLS, and trust the certificate authorities in this PEM file on the client.
     #[arg(long, value_name = "FILE")]
@@ -69,21 +81,41 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
-    let mut server = match args.host.parse() {
-        _ if !args.replica.is_empty() => {
-            bootstrap_cluster("control_plane", &args.replica, &args.cluster)
-        }
-        Ok(ip) => build::static_cluster("control_plane", [SocketAddr::new(ip, args.port)]),
-        Err(_) => build::strict_dns_cluster("control_plane", &args.host, args.port),
-    };
-    if let Some(ca) = args.ca {
-        let mut tls = build::upstream_tls_from_file(&args.host, ca);
-        if let Some((certificate, key)) = args.cert.zip(args.key) {
-            tls = tls.with_client_certificate_files(certificate, key);
-        }
-        server = server.with_tls(&tls);
+    if args.id.is_empty() {
+        return Err("--id is empty, and Envoy does not start without an id".into());
     }
-    let mut bootstrap = build::bootstrap(build::node(args.id, args.cluster), server);
+    let group = match &*args.cluster {
+        "" => DEFAULT_CLUSTER,
+        group => group,
+    };
+    let replicas = rank(&args.replica, group);
+    let owner = replicas.first();
+    let host = args.host.as_deref();
+    let host = host.or_else(|| owner.map(|owner| owner.host()));
+    let host = host.unwrap_or(DEFAULT_HOST);
+    let mut server = match host.parse() {
+        _ if owner.is_some() => bootstrap_cluster(SERVER, &args.replica, group),
+        Ok(ip) => build::static_cluster(SERVER, [SocketAddr::new(ip, args.port)]),
+        Err(_) => build::strict_dns_cluster(SERVER, host, args.port),
+    };
+    if let Some(ca) = &args.ca {
+        let tls = |host: &str| {
+            let tls = build::upstream_tls_from_file(host, ca);
+            match args.cert.as_ref().zip(args.key.as_ref()) {
+                Some((certificate, key)) => tls.with_client_certificate_files(certificate, key),
+                None => tls,
+            }
+        };
+        server = server.with_tls(&tls(host));
+        if args.host.is_none() {
+            verify_each_replica(&mut server, &replicas, tls);
+        }
+    }
+    let mut bootstrap = build::bootstrap(build::node(&args.id, group), server);
+    // With --ca, the authority already has the verified name.
+    if let (Some(owner), Some(host), None) = (owner, &args.host, &args.ca) {
+        bootstrap = bootstrap.with_authority(Replica::new(host, owner.port()).authority());
+    }
     if args.sotw {
         bootstrap = bootstrap.with_sotw();
     }
@@ -91,6 +123,31 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
         bootstrap = bootstrap.with_admin(address);
     }
     Ok(to_yaml(&bootstrap)?)
+}
+
+/// Gives each replica after the first its own TLS settings. `server` has a locality for each of `replicas`, in their order.
+fn verify_each_replica(
+    server: &mut Cluster,
+    replicas: &[&Replica],
+    tls: impl Fn(&str) -> UpstreamTlsContext,
+) {
+    let localities = server.load_assignment.iter_mut();
+    let localities = localities.flat_map(|assignment| &mut assignment.endpoints);
+    for (locality, replica) in localities.zip(replicas).skip(1) {
+        let label = Struct {
+            fields: [("replica".to_owned(), replica.authority().into())].into(),
+        };
+        for endpoint in &mut locality.lb_endpoints {
+            let labels = &mut endpoint.metadata.get_or_insert_default().filter_metadata;
+            labels.insert("envoy.transport_socket_match".to_owned(), label.clone());
+        }
+        let socket = build::transport_socket("envoy.transport_sockets.tls", &tls(replica.host()));
+        server.transport_socket_matches.push(TransportSocketMatch {
+            name: format!("priority_{}", locality.priority),
+            r#match: Some(label),
+            transport_socket: Some(socket),
+        });
+    }
 }
 
 fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
@@ -104,7 +161,7 @@ fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
             None => server,
         }
     };
-    let single = Replica::new(&args.host, args.port);
+    let single = Replica::new(args.host.as_deref().unwrap_or(DEFAULT_HOST), args.port);
     let mut ranked = rank(&args.replica, &args.cluster).into_iter();
     let first = server(ranked.next().unwrap_or(&single));
     let bootstrap = GrpcBootstrap::new(build::node(&args.id, &args.cluster), first);
@@ -114,16 +171,26 @@ fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
     Ok(bootstrap.to_json()?)
 }
 
+/// Parses a host name or an IP address. An IPv6 address can be in brackets.
+fn host(text: &str) -> Result<String, &'static str> {
+    let host = text.trim_matches(['[', ']']);
+    let is_name = !host.is_empty() && !host.contains([':', '/', ' ']);
+    match is_name || host.parse::<IpAddr>().is_ok() {
+        true => Ok(host.to_owned()),
+        false => Err("expected a host name or an IP address, without a scheme or a port"),
+    }
+}
+
 /// Parses `HOST:PORT` or `HOST:PORT=WEIGHT`.
 fn replica(text: &str) -> Result<Replica, &'static str> {
     let (authority, weight) = text.split_once('=').unwrap_or((text, "1"));
     let parts = authority
         .rsplit_once(':')
         .filter(|(host, _)| !host.is_empty());
-    let (host, port) = parts.ok_or("expected HOST:PORT")?;
+    let (name, port) = parts.ok_or("expected HOST:PORT")?;
     let port = port.parse().map_err(|_| "the port is not valid")?;
     let weight = weight
         .parse()
         .map_err(|_| "the weight must be 1 to 65535")?;
-    Ok(Replica::new(host.trim_matches(['[', ']']), port).with_weight(weight))
+    Ok(Replica::new(host(name)?, port).with_weight(weight))
 }

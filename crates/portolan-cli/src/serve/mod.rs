@@ -162,6 +162,7 @@ async fn follow(
             eprintln!("error: {error}");
         }
     });
+    plane.publisher().show_source(&follower);
     let first = follower.wait_for(|status| *status.state() != SourceState::Loading);
     match first.await.has_model() {
         true => Ok(follower),

@@ -52,3 +52,34 @@ fn bootstraps_list_the_owner_of_the_group_first() {
         assert!(text.find("large").unwrap() < text.find("small").unwrap());
     }
 }
+
+#[test]
+fn envoy_prefers_ipv4_for_the_name_of_the_control_plane() {
+    for options in [["--host", "localhost"], ["--replica", "localhost:1"]] {
+        let text = bootstrap(&options);
+        assert!(text.contains("dns_lookup_family: V4_PREFERRED"), "{text}");
+    }
+}
+
+#[test]
+fn flags_with_which_envoy_cannot_connect_are_errors() {
+    for (options, reason) in [
+        (["--id=", "--sotw"], "--id is empty"),
+        (
+            ["--id=a", "--host=xds.example:443"],
+            "without a scheme or a port",
+        ),
+        (
+            ["--id=a", "--replica=https://xds.example:443"],
+            "without a scheme",
+        ),
+    ] {
+        let mut command = Command::new(PORTOLAN);
+        let output = command.arg("bootstrap").args(options).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(
+            !output.status.success() && error.contains(reason),
+            "{error}"
+        );
+    }
+}

@@ -1,0 +1,195 @@
+//! Requests that must not get around an access rule or a rate limit of the builders.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use axum::Router;
+use bytes::Bytes;
+use portolan::prelude::*;
+use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
+use portolan::types::envoy::config::listener::v3::Listener;
+use portolan::types::envoy::config::route::v3::route_match::{ConnectMatcher, PathSpecifier};
+use portolan::types::envoy::extensions::filters::http::rbac::v3::RbacPerRoute;
+use portolan_tests::{Envoy, TestError};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::time::timeout;
+use tokio_stream::wrappers::TcpListenerStream;
+
+use crate::gateway::{self, LOCAL, listener, manager, send};
+use crate::{Report, TIMEOUT, ensure};
+
+/// A client in the allowed range, and one outside of it.
+const OFFICE: Ipv4Addr = Ipv4Addr::new(127, 9, 0, 1);
+const OTHER: Ipv4Addr = Ipv4Addr::LOCALHOST;
+
+const FOR_OFFICE: &str = "x-forwarded-for: 127.9.0.1\n";
+const FOR_OTHER: &str = "x-forwarded-for: 127.0.0.1\n";
+/// A client claims to be in the office, and a load balancer appends its real address.
+const CLAIM_AND_OTHER: &str = "x-forwarded-for: 127.9.0.1, 127.0.0.1\n";
+
+/// The listener, the client, the request, its headers, and the expected status.
+const STATUSES: &[(&str, Ipv4Addr, &str, &str, u16)] = &[
+    ("range", OFFICE, "GET /", "", 200),
+    ("range", OFFICE, "GET /", FOR_OTHER, 200),
+    ("range", OTHER, "GET /", "", 403),
+    ("range", OTHER, "GET /", FOR_OFFICE, 403),
+    ("range of a route", OFFICE, "GET /", "", 200),
+    ("range of a route", OTHER, "GET /", FOR_OFFICE, 403),
+    ("range behind a hop", OTHER, "GET /", FOR_OFFICE, 200),
+    ("range behind a hop", OFFICE, "GET /", FOR_OTHER, 403),
+    ("range behind a hop", OFFICE, "GET /", CLAIM_AND_OTHER, 403),
+    ("no principal", OFFICE, "GET /", "", 403),
+    ("paths", OTHER, "GET /public/a", "", 200),
+    ("paths", OTHER, "GET /admin", "", 403),
+    ("jwt", OTHER, "GET /public/a", "", 200),
+    ("jwt", OTHER, "GET /admin", "", 401),
+    ("jwt", OTHER, "CONNECT web.example:443", "", 401),
+    ("edge", OTHER, "GET /", "x-user: a\n", 200),
+    ("edge", OTHER, "GET /", "x_user: a\n", 400),
+    ("limit of 0", OTHER, "GET /", "", 429),
+];
+
+/// Paths that a backend may read as `/admin`.
+const DISGUISES: [&str; 8] = [
+    "/public/../admin",
+    "/public/%2e%2e/admin",
+    "/public/.%2E/admin",
+    "/public//../../admin",
+    "/public/..;/admin",
+    "/public/..%2fadmin",
+    "/public/..%5Cadmin",
+    "/public/..\\admin",
+];
+
+pub(crate) async fn run(envoy: &Path, report: &mut Report) -> Result<(), TestError> {
+    let (limits, mut calls) = rate_limit_service().await?;
+    let resources = StaticResources {
+        listeners: listeners(),
+        clusters: vec![
+            build::static_cluster("web", [gateway::echo().await?]),
+            build::static_cluster("limits", [limits]).with_http2(),
+        ],
+        ..StaticResources::default()
+    };
+    let envoy = gateway::start(envoy, resources).await?;
+    for &(name, from, target, headers, expected) in STATUSES {
+        let response = send(envoy.listener(name).await?, from, target, headers).await?;
+        let case = format!("{name}: {target} from {from} with {headers:?} gets {expected}");
+        report.add(&case, ensure(response.0 == expected, response));
+    }
+    for name in ["paths", "jwt"] {
+        let server = envoy.listener(name).await?;
+        for path in DISGUISES {
+            let response = send(server, OTHER, &format!("GET {path}"), "").await?;
+            let is_denied = matches!(response.0, 401 | 403);
+            let is_redirected = response.0 == 307 && response.1.contains("location: /admin\r");
+            let case = format!("{name}: {path} does not reach the backend");
+            report.add(&case, ensure(is_denied || is_redirected, response));
+        }
+    }
+    for (name, expected) in [("limit", OTHER), ("limit behind a hop", OFFICE)] {
+        send(envoy.listener(name).await?, OTHER, "GET /", FOR_OFFICE).await?;
+        let call = timeout(TIMEOUT, calls.recv()).await?.ok_or("no call")?;
+        let is_right = call.ends_with(expected.to_string().as_bytes());
+        report.add(
+            &format!("{name}: the descriptor has {expected}"),
+            ensure(is_right, call),
+        );
+    }
+    let unchanged = forwarded_headers_remain(&envoy).await;
+    report.add("a range leaves x-forwarded-* unchanged", unchanged);
+    let changed = headers_change(&envoy).await;
+    report.add("setters replace and remove headers", changed);
+    Ok(())
+}
+
+fn listeners() -> Vec<Listener> {
+    let all = || build::prefix_route("/", "web");
+    let office = || build::rbac_policy([build::remote_range(OFFICE.into(), 16)]);
+    let allowing = |policy| manager([all()]).with_filter("rbac", &build::rbac([("p", policy)]));
+    let for_route = RbacPerRoute {
+        rbac: Some(build::rbac([("p", office())])),
+    };
+    let overridden = manager([all().with_filter_config("rbac", &for_route)])
+        .with_filter("rbac", &build::rbac([("p", build::rbac_policy([]))]));
+    let local = build::rbac_policy([build::remote_range(OTHER.into(), 8)]);
+
+    let mut tunnel = all();
+    tunnel.r#match.get_or_insert_default().path_specifier =
+        Some(PathSpecifier::ConnectMatcher(ConnectMatcher {}));
+    let public = build::prefix_route("/public/", "web").without_filter("jwt");
+    let issuer = build::jwt_provider("issuer", "http://127.0.0.1/keys", "web");
+    let mut jwt =
+        manager([public, tunnel, all()]).with_filter("jwt", &build::jwt_authentication(issuer));
+    jwt.upgrade_configs.push(Default::default());
+    jwt.upgrade_configs[0].upgrade_type = "CONNECT".to_owned();
+
+    let mut limit = build::global_rate_limit("shop", "limits");
+    limit.timeout = TIMEOUT.try_into().ok();
+    let limited =
+        manager([all().with_rate_limit([build::limit_by_address()])]).with_filter("limit", &limit);
+    let closed = build::local_rate_limit(0, TIMEOUT);
+
+    let headers = all()
+        .with_request_header("x-tenant", "shop")
+        .with_request_header("x-user", "%REQ(x-missing)%")
+        .without_request_header("x-debug")
+        .with_response_header("x-cache", "proxy")
+        .without_response_header("x-backend");
+    vec![
+        listener("range", &allowing(office())),
+        listener("range of a route", &overridden),
+        listener(
+            "range behind a hop",
+            &allowing(office()).with_trusted_hops(1),
+        ),
+        listener("no principal", &allowing(build::rbac_policy([]))),
+        listener("paths", &allowing(local.with_path_prefixes(["/public/"]))),
+        listener("jwt", &jwt),
+        listener("edge", &manager([all()])).with_edge_settings(),
+        listener("limit", &limited),
+        listener("limit behind a hop", &limited.with_trusted_hops(1)),
+        listener(
+            "limit of 0",
+            &manager([all()]).with_filter("limit", &closed),
+        ),
+        listener("headers", &manager([headers])),
+    ]
+}
+
+/// Starts a gRPC server that passes on its requests, and answers them with an error.
+async fn rate_limit_service() -> Result<(SocketAddr, UnboundedReceiver<Bytes>), TestError> {
+    let (sender, calls) = unbounded_channel();
+    let record = move |call: Bytes| async move {
+        let _ = sender.send(call);
+        [("content-type", "application/grpc"), ("grpc-status", "12")]
+    };
+    let listener = TcpListener::bind(LOCAL).await?;
+    let address = listener.local_addr()?;
+    let routes = Router::new().fallback(record);
+    let server = tonic::transport::Server::builder().add_routes(routes.into());
+    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+    Ok((address, calls))
+}
+
+async fn forwarded_headers_remain(envoy: &Envoy) -> Result<(), TestError> {
+    let headers = "x-forwarded-for: 192.0.2.1\nx-forwarded-proto: https\n";
+    let (_, response) = send(envoy.listener("range").await?, OFFICE, "GET /", headers).await?;
+    let expected = [
+        r#""x-forwarded-for": "192.0.2.1""#,
+        r#""x-forwarded-proto": "https""#,
+    ];
+    ensure(
+        expected.iter().all(|text| response.contains(text)),
+        response,
+    )
+}
+
+async fn headers_change(envoy: &Envoy) -> Result<(), TestError> {
+    let headers = "x-tenant: forged\nx-user: forged\nx-debug: forged\n";
+    let (_, response) = send(envoy.listener("headers").await?, OTHER, "GET /", headers).await?;
+    let has = |text| response.contains(text);
+    let is_set = has(r#""x-tenant": "shop""#) && has("x-cache: proxy\r");
+    ensure(is_set && !has("forged") && !has("backend"), &response)
+}
