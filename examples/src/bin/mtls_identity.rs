@@ -9,15 +9,17 @@
 //! third has no certificate, so the server closes its connection.
 
 use std::error::Error;
+use std::fs;
 use std::time::Duration;
 
 use portolan::core::StreamError;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
+use portolan::server::transport::TlsFiles;
 use portolan::server::{Admission, AdmissionRequest};
 use portolan_examples::{Authority, DemoClient, node};
 use rcgen::SanType;
-use tonic::transport::{Channel, ClientTlsConfig, Endpoint, ServerTlsConfig};
+use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
 /// The prefix of all proxy identities.
 const PROXIES: &str = "spiffe://example.org/proxy/";
@@ -55,13 +57,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     plane.publish(()).await?;
 
     let server = authority.issue(SanType::DnsName("localhost".try_into()?), LIFETIME)?;
-    let tls = ServerTlsConfig::new()
-        .identity(server.identity())
-        .client_ca_root(authority.certificate());
-    let transport = plane.xds().transport().tls_config(tls)?;
+    let dir = tempfile::tempdir()?;
+    let file = |name| dir.path().join(name);
+    fs::write(file("tls.crt"), server.certificate)?;
+    fs::write(file("tls.key"), server.private_key)?;
+    fs::write(file("ca.crt"), authority.certificate())?;
+    let tls = TlsFiles::new(file("tls.crt"), file("tls.key")).with_client_ca(file("ca.crt"));
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let server = format!("https://{}", incoming.local_addr()?);
-    let serve = plane.serve(incoming).with_transport(transport);
+    let serve = plane.serve(incoming).with_tls(tls.load()?);
     tokio::spawn(serve.until(shutdown_signal()));
 
     for identity in [Some("edge-1"), Some("edge-2"), None] {
