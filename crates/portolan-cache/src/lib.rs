@@ -58,6 +58,7 @@
 //! or async runtime.
 
 mod announcer;
+mod compat;
 mod contain;
 mod history;
 mod ledger;
@@ -70,6 +71,9 @@ mod snapshot_cache;
 #[cfg(test)]
 mod wakes;
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "only exported")]
+pub use compat::Wanted;
 pub use linear_cache::{LinearCache, LinearCacheReader, LinearCacheWriter, LinearEdit};
 pub use mux_cache::{Clash, ClashObserver, MuxCache, MuxCacheBuilder, PartId};
 pub use on_demand_cache::{

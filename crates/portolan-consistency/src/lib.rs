@@ -39,6 +39,7 @@
 mod change;
 mod checker;
 mod checks;
+mod compat;
 mod cycles;
 mod finding;
 mod report;

@@ -15,6 +15,7 @@
 //!
 //! This crate has no protobuf messages, I/O, clocks or threads.
 
+mod compat;
 mod delivery;
 mod digest;
 mod error;
@@ -42,6 +43,9 @@ mod version;
 mod wire;
 mod xdstp;
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "only exported")]
+pub use compat::{Refusal, RefusalKind};
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use error::ResourceError;
 pub use group::{GroupObserver, Published, SnapshotWriter};

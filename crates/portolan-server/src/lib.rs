@@ -100,6 +100,7 @@ mod admission;
 mod announcer;
 mod callbacks;
 mod close_reason;
+mod compat;
 mod config;
 mod features;
 #[cfg(feature = "health")]
@@ -130,6 +131,9 @@ mod unapplied;
 mod unsettled;
 mod wire;
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "only exported")]
+pub use compat::BoxFuture;
 pub use portolan_engine::{
     ClientFeatures, EmptyClusterReason, Event, HeldResource, HoldingState, Holdings, Limits,
     ProtocolError, Reason, RemovalDelay, RemovalDelayEnd, SafeTimes, SessionConfig, Transitions,

@@ -50,6 +50,8 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod client;
+#[cfg(feature = "envoy-gate")]
+mod compat;
 pub mod conformance;
 #[cfg(feature = "envoy-gate")]
 pub mod envoy_gate;

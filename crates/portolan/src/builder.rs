@@ -69,6 +69,13 @@ impl<M: Send + Sync + 'static, H: NodeHash> ControlPlaneBuilder<M, H> {
         let cache = SnapshotCache::new(node_hash);
         #[cfg(feature = "admin")]
         let cache = cache.with_publications(8, std::time::SystemTime::now);
+        Self::on_cache(cache, translator)
+    }
+
+    pub(crate) fn on_cache(
+        cache: SnapshotCache<H>,
+        translator: impl Translator<M, H::Key>,
+    ) -> Self {
         Self {
             cache,
             publish_loop: Box::new(|writer, groups, xds| {
@@ -193,6 +200,15 @@ where
     /// Panics outside of a Tokio runtime, because it spawns the publish loop.
     #[must_use]
     pub fn start(self) -> ControlPlane<M, H::Key, D> {
+        self.start_with(|publish_loop| publish_loop, |server| server)
+    }
+
+    /// Starts after two last changes, which unlike the stored ones can borrow.
+    pub(crate) fn start_with(
+        self,
+        change_loop: impl FnOnce(PublishLoopBuilder<M, H::Key, D>) -> PublishLoopBuilder<M, H::Key, D>,
+        change_server: impl FnOnce(XdsServerBuilder) -> XdsServerBuilder,
+    ) -> ControlPlane<M, H::Key, D> {
         let (watch, groups) = GroupWatch::channel();
         let tracker = Arc::new(DeliveryTracker::new());
         #[cfg(feature = "metrics")]
@@ -222,8 +238,8 @@ where
             }
             None => (None, writer, source),
         };
-        let xds = (self.server)(XdsServer::builder(source)).build();
-        let publish_loop = (self.publish_loop)(writer, groups, &xds);
+        let xds = change_server((self.server)(XdsServer::builder(source))).build();
+        let publish_loop = change_loop((self.publish_loop)(writer, groups, &xds));
         #[cfg(feature = "metrics")]
         let publish_loop = publish_loop.with_observer(times);
         let (publisher, publish_loop) = publish_loop.with_tracker(tracker).build();

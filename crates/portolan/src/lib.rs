@@ -67,8 +67,9 @@
 //! | VHDS, LEDS | | yes | |
 //! | rate limit configurations | yes | | yes |
 //!
-//! TTLs, aliases, `xdstp` names, glob collections, resource errors and on-demand resources are supported. The REST
-//! variant of the protocol, dynamic parameters and load reporting (LRS) are not.
+//! TTLs, aliases, `xdstp` names, glob collections, resource errors and on-demand resources are supported. The feature
+//! `load-reports` adds load reporting (LRS), and the crate `portolan-rest` the REST variant of the protocol. Dynamic parameters
+//! are not supported.
 //!
 //! # Connecting Envoy
 //!
@@ -194,6 +195,7 @@
 mod builder;
 #[cfg(feature = "metrics")]
 mod change_times;
+mod compat;
 mod control_plane;
 #[cfg(feature = "consistency")]
 mod default_checks;
@@ -220,10 +222,22 @@ pub use tokio_clock::TokioClock;
 
 /// The items that every control plane uses.
 pub mod prelude {
-    pub use portolan_core::{NodeId, ResourceError, SnapshotBuilder};
+    pub use portolan_cache::SnapshotCache;
+    #[doc(hidden)]
+    #[expect(deprecated, reason = "only exported")]
+    pub use portolan_core::Refusal;
+    pub use portolan_core::node_hash::NodeCluster;
+    pub use portolan_core::{
+        Node, NodeHash, NodeId, Peer, Resource, ResourceError, Snapshot, SnapshotBuilder,
+        well_known,
+    };
     pub use portolan_resources::build::setters::*;
-    pub use portolan_resources::{AddTyped, build};
+    pub use portolan_resources::{AddTyped, TypedResource, build};
     pub use portolan_server::transport::{Incoming, shutdown_signal};
+    pub use portolan_server::{Admission, Callbacks, XdsServer};
+    pub use portolan_translator::{
+        BoxError, Change, IncrementalTranslator, Publisher, Translator, WaitScope,
+    };
 
     pub use crate::ControlPlane;
 }

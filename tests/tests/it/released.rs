@@ -34,10 +34,7 @@ struct Silent;
 impl ModelSource for Silent {
     type Model = Model;
 
-    async fn watch(
-        &mut self,
-        _: &mut Feed<Model>,
-    ) -> Result<Infallible, portolan::translator::BoxError> {
+    async fn watch(&mut self, _: &mut Feed<Model>) -> Result<Infallible, BoxError> {
         std::future::pending().await
     }
 }
