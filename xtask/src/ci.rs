@@ -6,9 +6,9 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::workspace::Workspace;
 use crate::{
-    adapters, api, attack, codegen, conformance, dependencies, docs, features, first_contact, fmt,
-    growth, grpc, interop, layers, lint, minimal, msrv, package, page, prose, quick, scripts,
-    sizes, status, test, traffic, validate_diff, words, workflows,
+    adapters, alerts, api, attack, codegen, conformance, dependencies, docs, features,
+    first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, msrv, package, page,
+    prose, quick, scripts, sizes, status, test, traffic, validate_diff, words, workflows,
 };
 
 /// A check of the repository. To add one, create a module with a [`Run`] and add it to [`CI`] or [`NIGHTLY`].
@@ -29,8 +29,10 @@ pub(crate) const CI: &[Gate] = &[
     gate("sizes", "files stay small", sizes::run),
     gate("words", "no machine paths, no registry hosts", words::run),
     gate("prose", "texts use the terms of the protocol", prose::run),
+    gate("links", "relative links in Markdown lead to a file and a heading", links::run),
     gate("dependencies", "permissive licences, one version of each crate, and few of them", dependencies::run),
     gate("workflows", "actionlint on the workflow files", workflows::run),
+    gate("alerts", "each alert for Prometheus can fire", alerts::run),
     gate("scripts", "linters and type checkers for shell, Python and JavaScript", scripts::run),
     gate("lint", "clippy on every target of every workspace, warnings denied", lint::run),
     gate("docs", "rustdoc, warnings denied", docs::run),

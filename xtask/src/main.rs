@@ -1,6 +1,7 @@
 //! All tasks of the project: `cargo xtask <command>`.
 
 mod adapters;
+mod alerts;
 mod api;
 mod attack;
 mod ci;
@@ -17,6 +18,7 @@ mod growth;
 mod grpc;
 mod interop;
 mod layers;
+mod links;
 mod lint;
 mod load;
 mod metadata;
