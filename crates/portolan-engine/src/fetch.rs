@@ -16,7 +16,7 @@ use crate::{
 ///
 /// The server does not remember the client: the request has its names, and the version that it has. A response holds every
 /// requested resource that exists (C-411). Its version identifies exactly these, so that the version does not cover further
-/// names (C-408); labels are not sent. The nonce and the error of a request are ignored (C-409, C-410). Responses include TTLs as
+/// names (C-408); labels are not sent. The nonce and the error of a request are ignored. Responses include TTLs as
 /// on a stream.
 ///
 /// ```
