@@ -5,8 +5,13 @@ use anyhow::{Context, Result};
 use crate::metadata::{Metadata, Package};
 use crate::workspace::{Workspace, succeed};
 
-/// Features with tests of their own. The normal tests leave them out, because their dependencies take long to compile.
-const TESTED: &[(&str, &str)] = &[("portolan-resources", "envoy-types")];
+/// Tests that the features of the whole workspace would exclude or weaken, as arguments of `cargo test`.
+const TESTS: [&str; 2] = [
+    // Its dependency takes long to compile.
+    "--package portolan-resources --features envoy-types",
+    // Alone, this package has only tonic's TLS feature, and none of ours.
+    "--package portolan-admin --test it operators",
+];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let metadata = Metadata::load(workspace)?;
@@ -24,16 +29,12 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         succeed(&mut workspace.cargo(arguments)).with_context(|| format!("{package}/{feature}"))?;
         count += 1;
     }
-    for (package, feature) in TESTED {
-        let arguments = [
-            "test",
-            "--quiet",
-            "--package",
-            package,
-            "--features",
-            feature,
-        ];
-        succeed(&mut workspace.cargo(arguments)).with_context(|| format!("{package}/{feature}"))?;
+    for arguments in TESTS {
+        succeed(
+            workspace
+                .cargo(["test", "--quiet"])
+                .args(arguments.split(' ')),
+        )?;
     }
     Ok(format!("{count} combinations"))
 }
