@@ -128,6 +128,8 @@ class PageTest(unittest.TestCase):
         self.fleet.send("source", "away")
         self.open()
         expect(self.page.locator("#headline")).to_contain_text("unavailable, and 1 more problem")
+        self.page.get_by_role("link", name="Groups", exact=True).click()
+        expect(self.page.locator("#group-list .row")).to_contain_text("The checks denied the model")
         self.page.locator("#problems").get_by_role("link", name="edge").click()
         expect(self.page.locator("#group .problems")).to_contain_text("still follow the model")
         expect(self.page.locator(".findings")).to_contain_text('"missing": there is no such Cluster')

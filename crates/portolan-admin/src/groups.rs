@@ -105,6 +105,7 @@ pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<Group
                 *nodes.entry(group.to_owned()).or_default() += 1;
             }
         }
+        let mut problems = groups.origins.titles();
         let mut all = groups.store.groups();
         let omitted = all.len().saturating_sub(MAX_GROUPS);
         all.truncate(MAX_GROUPS);
@@ -114,6 +115,7 @@ pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<Group
             published_at: last.as_ref().and_then(published_at),
             label: last.as_ref().and_then(|last| label(last.snapshot())),
             resources: last.map_or(0, |last| last.snapshot().len()),
+            problem: problems.remove(&name),
             name,
         });
         Ok(GroupList {
@@ -138,6 +140,7 @@ struct ListedGroup {
     published_at: Option<String>,
     label: Option<String>,
     resources: usize,
+    problem: Option<String>,
 }
 
 /// The group of a node's newest stream.

@@ -8,7 +8,7 @@
 //! | `/api/v1/fleet` | all connected nodes with their states, and the [problems](#problems) that hold changes back |
 //! | `/api/v1/nodes/{id}` | a node with its streams, types, NACKs and delays |
 //! | `/api/v1/nodes/{id}/compare` | the resources that differ from those in the dump of a node, see [below](#comparison) |
-//! | `/api/v1/groups` | the node groups with their last publication |
+//! | `/api/v1/groups` | the node groups with their last publication, and the title of their `problem` or `null` |
 //! | `/api/v1/groups/{name}` | the resources of a group, its publications, which nodes have not ACKed them, its `problems`, and the `findings` of the checks |
 //! | `/api/v1/groups/{name}/diff?from=5&to=7` | the difference between two publications |
 //! | `/api/v1/steering` | the groups with a rollback, a rollout, a quarantine, a restored snapshot or an error of a store |
@@ -60,7 +60,7 @@
 //! | `reason`, `since` | the error and its start, for the first group. The JSON of a group has its own |
 //! | `deletion` | the id for [`confirm_deletion_with_id`](portolan_translator::Publisher::confirm_deletion_with_id) of the first group, or `null` |
 //! | `frozen` | whether all endpoints and secrets of a group are held back too; `null` if the cause does not affect them |
-//! | `withheld`, `withheld_count` | the first five and the number of the changed assignments and secrets that do not pass a denial |
+//! | `withheld`, `withheld_count` | the first five and the number of the assignments and secrets that do not pass a denial |
 //! | `replica` | the [replica](#replicas) with the problem, or `null` for this one |
 //!
 //! # Changes

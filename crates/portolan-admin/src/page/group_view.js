@@ -51,13 +51,14 @@ function draw() {
   const current = address.read();
   if (current.view !== "group") return;
   const latest = nodes.filter((node) => node.state === "latest").length;
+  const isHeld = group.data?.problems.some((problem) => !problem.warning);
   const heading = h(
     "header",
     h("h2.name", current.name),
     h(
       "a",
       { href: address.link({ group: current.name }) },
-      `${number(latest)} of ${number(nodes.length)} on the latest`,
+      `${number(latest)} of ${number(nodes.length)} on the ${isHeld ? "last publication" : "latest"}`,
     ),
   );
   if (!group.data) {

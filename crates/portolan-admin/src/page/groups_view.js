@@ -21,7 +21,7 @@ form.addEventListener("input", ({ target }) =>
 );
 form.addEventListener("submit", (event) => event.preventDefault());
 
-/** Shows all groups, those with the most nodes that are not on the latest first. */
+/** Shows all groups, first those with a problem, then those with the most nodes that are not on the latest. */
 export function showGroups(nodes, current, isNew) {
   if (current.view !== "groups") return;
   late = new Map();
@@ -39,9 +39,14 @@ function draw() {
   const all = groups.data?.groups ?? [];
   const wanted = text.toLowerCase();
   const selected = all
-    .filter(({ name, label }) => `${name}\n${label ?? ""}`.toLowerCase().includes(wanted))
+    .filter(({ name, label, problem }) =>
+      [name, label, problem].join("\n").toLowerCase().includes(wanted),
+    )
     .sort(
-      (a, b) => (late.get(b.name) ?? 0) - (late.get(a.name) ?? 0) || (a.name < b.name ? -1 : 1),
+      (a, b) =>
+        Boolean(b.problem) - Boolean(a.problem) ||
+        (late.get(b.name) ?? 0) - (late.get(a.name) ?? 0) ||
+        (a.name < b.name ? -1 : 1),
     );
   const message = groups.error
     ? `The groups cannot be loaded: ${groups.error.message}`
@@ -71,8 +76,8 @@ function groupRow(group) {
     ),
     h(
       "span",
-      { role: "gridcell", class: behind ? "behind" : "" },
-      `${number(group.nodes - behind)} of ${number(group.nodes)}`,
+      { role: "gridcell", class: group.problem ? "nacking" : behind ? "behind" : "" },
+      group.problem ?? `${number(group.nodes - behind)} of ${number(group.nodes)}`,
     ),
     h("span.publication", { role: "gridcell" }, group.publication),
     h("span.label", { role: "gridcell", title: group.label }, group.label),

@@ -78,6 +78,7 @@ export function problemSections({ problems, findings: { listed, omitted } }) {
 /** @param {Problem} problem */
 function line(problem) {
   const { cause, source, replica, deletion } = problem;
+  const hasOneDeletion = deletion !== null && problem.group_count === 1;
   return h(
     problem.warning ? "li.warning" : "li",
     { "data-key": JSON.stringify([cause, source, replica]) },
@@ -95,7 +96,7 @@ function line(problem) {
       "p.next",
       endpoints(problem),
       problem.next_step,
-      deletion !== null && problem.group_count === 1 && [" Its id is ", h("code", deletion), "."],
+      hasOneDeletion && [" The id of the deletion is ", h("code", deletion), "."],
     ),
   );
 }

@@ -66,6 +66,19 @@ impl Origins {
         lines.filter(|line| line.group_count > 0).collect()
     }
 
+    /// The title of the first problem of each group that has one, except for warnings.
+    pub(crate) fn titles(&self) -> BTreeMap<String, String> {
+        let lines = self
+            .singles(|_| true)
+            .into_iter()
+            .rev()
+            .map(|(_, line)| line);
+        let lines = lines.filter(|line| !line.warning);
+        lines
+            .filter_map(|mut line| Some((line.groups.pop()?, line.title)))
+            .collect()
+    }
+
     fn singles(&self, is_meant: impl Fn(&str) -> bool) -> Vec<(Kind, Line)> {
         let problems = self.publishing.iter().flat_map(PublishStatus::problems);
         let problems = problems.filter(|problem| is_meant(&problem.name));
@@ -102,7 +115,7 @@ pub(crate) struct Line {
     deletion: Option<String>,
     /// Whether endpoints and secrets are held back too. `None` if the cause does not affect them.
     frozen: Option<bool>,
-    /// The changed assignments and secrets that do not pass a denial which others pass.
+    /// The assignments and secrets that do not pass a denial which others pass.
     withheld: Vec<String>,
     withheld_count: usize,
     next_step: String,

@@ -31,8 +31,8 @@ use crate::{Names, Proposal, TypeDiff, malformed};
 pub struct PastDenial {
     /// The changes that the group took. Empty if there were none.
     pub diff: Vec<TypeDiff>,
-    /// The assignments and secrets that the denied snapshot changes, and that keep their published version. Those that
-    /// it deletes together with their cluster do not count.
+    /// The assignments and secrets that do not follow the model: those whose change was not taken, and those whose next
+    /// change would not be. Assignments that the model deletes together with their cluster do not count.
     pub withheld: Names,
 }
 
@@ -70,16 +70,16 @@ impl<'a> Selection<'a> {
         if let Some(secrets) = changed(&SECRET) {
             selection.add_secrets(secrets);
         }
-        let collections = [&LOCALITY_ENDPOINT, &ENDPOINT_LIST].map(changed);
-        let has_collections = collections.iter().any(Option::is_some);
-        if changed(&ENDPOINT).is_some() || has_collections {
-            let blocked = touched::assignments(selection.previous, denied);
-            if let Some(assignments) = changed(&ENDPOINT) {
-                selection.add_assignments(assignments, &blocked);
-            }
-            if has_collections {
-                selection.add_collections(&blocked);
-            }
+        let blocked = touched::assignments(selection.previous, denied);
+        selection.withhold_blocked(&blocked);
+        if let Some(assignments) = changed(&ENDPOINT) {
+            selection.add_assignments(assignments, &blocked);
+        }
+        if changed(&LOCALITY_ENDPOINT)
+            .or_else(|| changed(&ENDPOINT_LIST))
+            .is_some()
+        {
+            selection.add_collections(&blocked);
         }
         Some(selection)
     }
@@ -159,6 +159,19 @@ impl<'a> Selection<'a> {
                 taken.insert(name, pending.ok());
             }
         }
+    }
+
+    /// Includes unchanged assignments, because an operator must know that they are frozen before they replace backends.
+    fn withhold_blocked(&mut self, blocked: &BTreeSet<Name>) {
+        let sides = [self.previous, self.next];
+        let is_in_both = |name: &&Name| {
+            sides
+                .iter()
+                .all(|side| side.lookup(&ENDPOINT, name).present().is_some())
+        };
+        let frozen = blocked.iter().filter(is_in_both);
+        self.withheld
+            .extend(frozen.map(|name| (ENDPOINT, name.clone())));
     }
 
     fn add_assignments(&mut self, assignments: &Difference, blocked: &BTreeSet<Name>) {

@@ -106,7 +106,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         };
         // The user's gates run last, so they have not seen the snapshot. Their denial must not depend on this order.
         let is_allowed = || catch_panic(|| self.run_users_gates(proposal).is_ok()) == Ok(true);
-        if !selection.is_empty() && !self.passes_users_gates && !is_allowed() {
+        if !self.passes_users_gates && !is_allowed() {
             return;
         }
         let mut diff = Vec::new();

@@ -24,7 +24,7 @@ pub struct Problem {
     pub since: SystemTime,
     /// The deletion that waits for a [confirmation](crate::Publisher::confirm_deletion_with_id).
     pub deletion: Option<DeletionId>,
-    /// If endpoints and secrets [pass the denial](crate::PastDenial), the changed ones that do not. `None` if none of
+    /// If endpoints and secrets [pass the denial](crate::PastDenial), those that do not. `None` if none of
     /// them passes, and for other causes than a denial.
     pub withheld: Option<Names>,
     /// `since` on the monotonic clock.

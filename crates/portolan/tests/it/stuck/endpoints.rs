@@ -109,6 +109,15 @@ async fn endpoints_wait_if_the_denied_model_changes_their_cluster_or_a_part_that
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_denial_names_the_frozen_endpoints_before_they_change() {
+    let plane = start(strict().with_gate(ByName), Model::services(3, OLD)).await;
+    let model = || Model::services(3, OLD).with_hosts([host("s0", "s0"), host("s1", "missing")]);
+    assert_eq!(withheld(&*denied(&plane, model()).await), "2 (s1, s2)");
+    let report = denied(&plane, model().with(&build::eds_cluster("forbidden"))).await;
+    assert!(report.past_denial.is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_missing_empty_malformed_or_invalid_assignment_stops_only_itself() {
     let checks = Checks::strict().with_schema(Validator::new());
     let plane = start(builder().with_checks(checks), Model::services(5, OLD)).await;
