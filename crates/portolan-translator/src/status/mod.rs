@@ -74,6 +74,10 @@ pub(crate) struct Board<G> {
 
 #[derive(Debug)]
 struct Entry {
+    #[cfg_attr(
+        not(feature = "consistency"),
+        expect(dead_code, reason = "only findings are looked up by name")
+    )]
     name: Arc<str>,
     problem: Option<Problem>,
     /// Whether the group has had no nodes for the linger time.
