@@ -45,14 +45,14 @@ static SENSITIVE: LazyLock<HashSet<String>> = LazyLock::new(|| {
         .collect()
 });
 
-/// What the schema tells about a value.
+/// The class of a value according to the schema.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sensitivity {
     /// It is shown, unless its content is a key.
     Public,
     /// It is in a sensitive field.
     Secret,
-    /// It tells where the client finds a secret. Envoy hides it in its own dump, so the printer does too.
+    /// It is the path or the variable of a secret on the client. Envoy hides it in its own dump, so the printer does too.
     Location,
 }
 

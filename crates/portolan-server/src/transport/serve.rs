@@ -139,7 +139,7 @@ impl Serve {
         let router = transport.add_routes(routes);
         #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
         if let Some(tls) = self.tls {
-            // tonic does not tell whether the user's settings accept HTTP/1.1.
+            // tonic has no getter for `accept_http1`, so the user's settings may have it.
             let incoming = self.incoming.with_tls(tls);
             let incoming = incoming.with_http1(self.transport.is_some());
             let incoming = Gathering::new(incoming, self.xds.lenders());

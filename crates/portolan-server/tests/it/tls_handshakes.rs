@@ -1,4 +1,4 @@
-//! What the server's own TLS negotiates, refuses and logs.
+//! Protocols, resumption, refused certificates and log lines of the server's own TLS.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;

@@ -42,7 +42,7 @@ impl TlsIncoming {
         }
     }
 
-    /// If the server is known to have only HTTP/2, other clients fail in the handshake, which tells both sides the reason.
+    /// If the server is known to have only HTTP/2, other clients fail in the handshake, where both sides see the reason.
     pub(in crate::transport) fn with_http1(mut self, may_serve: bool) -> Self {
         self.may_serve_http1 = may_serve;
         self
