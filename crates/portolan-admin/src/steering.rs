@@ -3,7 +3,7 @@
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::get;
-use portolan_steering::{GroupStatus, QuarantineStatus, Steering};
+use portolan_steering::{GroupStatus, Hold, HoldCause, QuarantineStatus, Steering};
 use serde_json::{Value, json};
 
 use crate::names::type_name;
@@ -12,6 +12,8 @@ use crate::time;
 
 /// The number of listed groups.
 const MAX_GROUPS: usize = 100;
+/// The causes that withhold nothing.
+const WARNINGS: [HoldCause; 2] = [HoldCause::SmallGroup, HoldCause::NameClash];
 
 pub(crate) fn routes(steering: Option<Steering>) -> Router {
     Router::new()
@@ -22,10 +24,16 @@ pub(crate) fn routes(steering: Option<Steering>) -> Router {
 
 async fn list(State(steering): State<Option<Steering>>) -> Json<Value> {
     let read = move || {
-        let mut groups = steering
-            .iter()
-            .flat_map(Steering::statuses)
-            .filter(needs_attention);
+        let statuses = steering.iter().flat_map(Steering::statuses);
+        let mut groups: Vec<_> = statuses.filter(|status| !status.holds.is_empty()).collect();
+        // A warning about thousands of groups must not hide a rollback.
+        groups.sort_by_key(|status| {
+            status
+                .holds
+                .iter()
+                .all(|hold| WARNINGS.contains(&hold.cause))
+        });
+        let mut groups = groups.into_iter();
         let listed: Vec<_> = groups
             .by_ref()
             .take(MAX_GROUPS)
@@ -66,15 +74,6 @@ async fn details(
     Ok(Json(details))
 }
 
-fn needs_attention(status: &GroupStatus) -> bool {
-    status.is_restored
-        || status.served != status.model
-        || status.rollback.is_some()
-        || status.rollout.is_some()
-        || !status.quarantine.is_empty()
-        || !status.errors.is_empty()
-}
-
 fn summary(status: &GroupStatus) -> Value {
     json!({
         "name": status.name,
@@ -82,6 +81,7 @@ fn summary(status: &GroupStatus) -> Value {
         "served": status.served,
         "restored": status.is_restored,
         "errors": status.errors,
+        "holds": status.holds.iter().map(hold).collect::<Value>(),
         "rollback": status.rollback.as_ref().map(|rollback| json!({
             "until": rollback.until,
             "reason": rollback.reason,
@@ -93,9 +93,14 @@ fn summary(status: &GroupStatus) -> Value {
             "acked": rollout.acked,
             "nacked": rollout.nacked,
             "waiting": rollout.waiting,
+            "overtaken": rollout.overtaken,
         })),
         "quarantine": status.quarantine.iter().map(quarantined).collect::<Value>(),
     })
+}
+
+fn hold(hold: &Hold) -> Value {
+    json!({ "cause": hold.cause.name(), "reason": hold.reason, "since": time::text(hold.since) })
 }
 
 fn quarantined(resource: &QuarantineStatus) -> Value {
@@ -107,5 +112,6 @@ fn quarantined(resource: &QuarantineStatus) -> Value {
         "error": resource.error,
         "nacked_by": resource.nacked_by,
         "clients": resource.clients,
+        "withheld_with": resource.withheld_with,
     })
 }

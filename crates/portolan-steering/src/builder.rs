@@ -1,4 +1,4 @@
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
 use portolan_core::{Node, NodeHash, Peer, References};
@@ -10,7 +10,7 @@ use crate::groups::Groups;
 use crate::plan::RolloutPlan;
 use crate::settings::Settings;
 use crate::steering::Steering;
-use crate::store::{DecisionStore, MemoryStore, Records};
+use crate::store::{ArchiveStore, DecisionStore, MemoryStore, Records};
 
 /// Configures [`Steering`]. Rollbacks need no settings. All replicas should have the same ones.
 #[derive(Debug)]
@@ -19,8 +19,7 @@ pub struct SteeringBuilder {
     settings: Settings,
     decisions: Option<Box<dyn DecisionStore>>,
     secrets: Secrets,
-    #[cfg(feature = "disk")]
-    disk: Option<crate::store::DiskStore>,
+    disk: Option<Box<dyn ArchiveStore>>,
 }
 
 impl Steering {
@@ -36,7 +35,6 @@ impl SteeringBuilder {
             settings: Settings::default(),
             decisions: None,
             secrets: Secrets::Omit,
-            #[cfg(feature = "disk")]
             disk: None,
         }
     }
@@ -49,7 +47,8 @@ impl SteeringBuilder {
 
     /// Quarantines resources and virtual hosts that a [quorum](Self::with_quorum) of nodes NACKs. Default: off.
     ///
-    /// The nodes get the last ACKed version instead, or none if the resource is new. They get all other changes. If some
+    /// The nodes get the last ACKed version instead, or none if the resource is new. Changes that decide about the
+    /// same requests are withheld with it, and the nodes get all others. If some
     /// nodes ACK the resource, the quarantine only applies to the client versions that NACK it. The quarantine ends when the
     /// resource changes. During a [rollout](Self::with_rollout), NACKs cause a rollback instead.
     pub fn with_quarantine(mut self) -> Self {
@@ -81,20 +80,24 @@ impl SteeringBuilder {
     }
 
     /// Sets the store for decisions. Default: the disk if there is one, or else a [`MemoryStore`].
+    ///
+    /// Rollouts pause while a store that you set here fails, because another replica may have stopped them.
     pub fn with_decisions(mut self, store: impl DecisionStore) -> Self {
         self.decisions = Some(Box::new(store));
+        self.settings.is_shared = true;
         self
     }
 
     /// Writes each snapshot to the disk before any node gets it. Default: nothing is written.
     ///
     /// After a restart, new clients get the stored snapshot until the source provides a model. Reconnecting clients may have
-    /// newer resources, and get no responses until then. If a write fails, the snapshot is published nevertheless, and the
+    /// newer resources, and get no responses until then, except after a rollback. If a write is slow, see
+    /// [`DiskStore::with_write_wait`](crate::DiskStore::with_write_wait). If it fails, the snapshot is published nevertheless, and the
     /// [status](crate::GroupStatus::errors) has the error until a retry succeeds.
     #[cfg(feature = "disk")]
     pub fn with_disk(mut self, disk: crate::store::DiskStore) -> Self {
         self.decisions.get_or_insert_with(|| Box::new(disk.clone()));
-        self.disk = Some(disk);
+        self.disk = Some(Box::new(disk));
         self
     }
 
@@ -123,16 +126,11 @@ impl SteeringBuilder {
         writer: SnapshotCacheWriter<H::Key>,
         reader: SnapshotCacheReader<H>,
     ) -> SteeredCache<H> {
-        let stores = Stores {
-            log: Mutex::default(),
-            event_logs: Default::default(),
-            records: match self.decisions {
-                Some(store) => Records::new(store, self.secrets),
-                None => Records::new(Box::new(MemoryStore::default()), Secrets::Store),
-            },
-            #[cfg(feature = "disk")]
-            disk: self.disk.map(|disk| (disk, self.secrets)),
+        let records = match self.decisions {
+            Some(store) => Records::new(store, self.secrets),
+            None => Records::new(Box::new(MemoryStore::default()), Secrets::Store),
         };
+        let stores = Stores::new(records, self.disk, self.secrets);
         let groups = Groups::start(Arc::new(self.settings), Arc::new(stores));
         #[cfg(feature = "metrics")]
         groups.spawn_task(crate::metrics::record(Arc::downgrade(&groups)));

@@ -2,7 +2,6 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
-use portolan_core::node_hash::group_name;
 use portolan_core::{
     Announced, Generation, Node, NodeHash, Peer, Published, Snapshot, SnapshotWriter, Source,
     StreamError, View,
@@ -11,12 +10,13 @@ use portolan_core::{
 use crate::group::Stream;
 use crate::groups::Lease;
 use crate::steering::Steering;
+use crate::store::Removal;
 use crate::view::SteeredView;
 
 /// A snapshot cache under [`Steering`]: the [`SnapshotWriter`] for a publisher, and the [`Source`] for a server.
 ///
-/// The wrapped cache holds the snapshot of the nodes that are not canaries. Do not write to it. Pass this source to the server
-/// directly, because a `MuxCache` does not forward the progress of its streams.
+/// The wrapped cache holds the snapshot of the nodes that are not canaries. Do not write to it. This source can be a part of a
+/// `MuxCache`; steering then only applies to the types of this part.
 #[derive(Debug)]
 pub struct SteeredCache<H: NodeHash> {
     steering: Steering,
@@ -44,7 +44,10 @@ impl<H: NodeHash> SteeredCache<H> {
     }
 
     fn lease(&self, key: &H::Key) -> Lease {
-        let lease = self.steering.groups.lease(group_name(key));
+        let lease = self
+            .steering
+            .groups
+            .lease(&self.writer.group_name(key), key);
         lease.connect(|| {
             let (writer, key) = (self.writer.clone(), key.clone());
             Box::new(move |snapshot| match snapshot {
@@ -67,17 +70,46 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
 
     /// The model of a group, which is from the disk after a restart.
     fn get(&self, group: &H::Key) -> Option<Snapshot> {
-        let driver = self.steering.groups.get(&group_name(group))?;
-        Some(driver.group().archive.model()?.snapshot.clone())
+        let driver = self
+            .steering
+            .groups
+            .find(&self.writer.group_name(group), group)?;
+        Some(driver.group().newest_model()?.snapshot.clone())
     }
 
     /// Also deletes the history of the group, in memory and on the disk. Its decisions remain.
     fn clear(&self, group: &H::Key) {
-        self.lease(group).clear_if(|_| true);
+        self.lease(group).clear_if(Removal::Unused, |_| true);
     }
 
     fn groups(&self) -> Vec<H::Key> {
         self.writer.groups()
+    }
+
+    fn group_name(&self, group: &H::Key) -> String {
+        self.writer.group_name(group)
+    }
+
+    fn model_arrived(&self) {
+        for driver in self.steering.groups.all() {
+            driver.group().expect_translation();
+        }
+    }
+
+    /// The source no longer has the group, for example after the removal of a tenant, so the stored snapshot must not be served.
+    fn translation_failed(&self, group: &H::Key) {
+        self.lease(group)
+            .clear_if(Removal::Revoked, |group| group.is_restored());
+    }
+
+    fn publication_denied(&self, group: &H::Key) {
+        if let Some(driver) = self
+            .steering
+            .groups
+            .find(&self.writer.group_name(group), group)
+        {
+            driver.change(|group| group.keep_restored());
+        }
     }
 }
 

@@ -1,12 +1,14 @@
 //! Combines a configuration with the other types of the newest snapshot.
 
-use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
-use portolan_core::{Reference, References, Resource, Snapshot};
+use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
+use portolan_core::{Name, Reference, References, Resource, Snapshot, Strength, TypeUrl};
 
-use crate::config::{STEERED, set_of};
+use crate::config::{STEERED, changed, set_of};
 
-/// Returns `model` with the configuration of `config`. Clusters that the model does not have get their endpoints from the
-/// first of the `earlier` snapshots that has them.
+/// Returns `model` with the configuration of `config`.
+///
+/// If the model removed endpoints or a secret together with all references to them, they come from the first of the `earlier`
+/// snapshots that has them. If the model still refers to them, their removal is meant for the nodes, and passes.
 pub(crate) fn compose(
     config: &Snapshot,
     model: &Snapshot,
@@ -28,7 +30,7 @@ pub(crate) fn compose(
     }
     let is_abandoned = |reference: &Reference| {
         let (url, name) = (reference.target(), reference.name());
-        [ENDPOINT, LOCALITY_ENDPOINT].contains(url)
+        [ENDPOINT, LOCALITY_ENDPOINT, SECRET].contains(url)
             && model.referrers(references, url, name).next().is_none()
     };
     add_missing(&out.build(), differing, earlier, references, is_abandoned)
@@ -67,17 +69,70 @@ pub(crate) fn add_missing(
     out.build()
 }
 
-/// Replaces the resources that a store left out by those of `model`, or removes them if the model does not have them either.
-pub(crate) fn fill_gaps(stored: &Snapshot, model: &Snapshot) -> Snapshot {
-    let gaps = stored.sets().filter(|(_, set)| set.has_pending());
-    stored.with_sets(gaps.map(|(url, set)| {
-        let mut filled = set.edit();
-        for name in set.pending() {
-            match model.lookup(url, name).present() {
-                Some(resource) => filled.upsert(resource.clone()),
-                None => filled.remove(name),
-            };
+/// The secrets that `config` needs, and that the model has removed together with all references to them. Each one comes with a
+/// resource that refers to it.
+pub(crate) fn removed_secrets(
+    config: &Snapshot,
+    model: &Snapshot,
+    references: &dyn References,
+) -> Vec<(Resource, Name)> {
+    let Some(secrets) = model.set(&SECRET) else {
+        return Vec::new();
+    };
+    let mut removed = Vec::new();
+    for resource in changed(config, model) {
+        let needed = resource.facts(references).references().iter();
+        for reference in
+            needed.filter(|it| *it.target() == SECRET && it.strength() == Strength::Hard)
+        {
+            // A configuration from a store has no secrets. Another server or cache may provide this one.
+            let name = reference.name();
+            let was_ours = config.lookup(&SECRET, name).present().is_some()
+                || (!reference.is_on_own_stream() && !secrets.is_empty());
+            if was_ours
+                && secrets.identified_by(name).next().is_none()
+                && model.referrers(references, &SECRET, name).next().is_none()
+            {
+                removed.push((resource.clone(), name.clone()));
+            }
         }
-        (url.clone(), filled.finish())
-    }))
+    }
+    removed
+}
+
+/// Returns a snapshot that does not contain these types, so that clients keep their resources of them.
+pub(crate) fn without_types(snapshot: &Snapshot, types: &[TypeUrl]) -> Snapshot {
+    let mut out = Snapshot::builder();
+    out.set_coverage(
+        types
+            .iter()
+            .fold(snapshot.coverage().clone(), |coverage, url| {
+                coverage.without(url)
+            }),
+    );
+    for (url, set) in snapshot.sets().filter(|(url, _)| !types.contains(url)) {
+        out.put_set(url, set.clone())
+            .expect("the set has this type in its snapshot");
+        if let Some(label) = snapshot.label(url) {
+            out.set_label(url, label);
+        }
+    }
+    out.build()
+}
+
+/// Returns a snapshot that contains at most these types.
+pub(crate) fn with_types<'a>(
+    snapshot: &Snapshot,
+    types: impl IntoIterator<Item = &'a TypeUrl>,
+) -> Snapshot {
+    let mut out = Snapshot::builder();
+    out.cover_only([]);
+    for url in types {
+        if let Some(set) = snapshot.set(url) {
+            out.cover_only([url.clone()]);
+            out.put_set(url, set.clone())
+                .expect("the set has this type in its snapshot");
+        }
+    }
+    out.build()
 }

@@ -1,22 +1,25 @@
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use portolan_core::well_known::{
-    CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
+    CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
-use portolan_core::{ResourceSet, Snapshot, TypeUrl};
+use portolan_core::{Name, Resource, ResourceSet, Snapshot, TypeUrl, Version};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// The types of a configuration.
-pub(crate) static STEERED: [TypeUrl; 6] = [
+pub(crate) static STEERED: [TypeUrl; 7] = [
     CLUSTER,
     EXTENSION_CONFIG,
     LISTENER,
     SCOPED_ROUTE,
     ROUTE,
     VIRTUAL_HOST,
+    FILTER_CHAIN,
 ];
 
 /// Identifies a [configuration](crate) by its content, so it is equal on all replicas and after a restart. Its text has 16
@@ -30,7 +33,14 @@ impl ConfigId {
     #[must_use]
     pub fn of(snapshot: &Snapshot) -> Self {
         let version = |url| snapshot.set(url).map_or("", |set| set.version().as_str());
-        Self(digest(STEERED.iter().map(version)))
+        // Stores have ids from releases that did not know filter chains.
+        let has_chains = snapshot
+            .set(&FILTER_CHAIN)
+            .is_some_and(|set| set.entries_len() > 0);
+        let types = STEERED
+            .iter()
+            .filter(|url| has_chains || **url != FILTER_CHAIN);
+        Self(digest(types.map(version)))
     }
 }
 
@@ -85,7 +95,11 @@ pub(crate) struct Config {
     pub(crate) id: ConfigId,
     pub(crate) snapshot: Snapshot,
     pub(crate) since: SystemTime,
+    /// The versions of the resources that a store left out, by type. Earlier releases stored none.
+    pub(crate) omitted: BTreeMap<TypeUrl, Omitted>,
 }
+
+pub(crate) type Omitted = Arc<BTreeMap<Name, Version>>;
 
 impl Config {
     pub(crate) fn new(snapshot: Snapshot, since: SystemTime) -> Self {
@@ -93,7 +107,13 @@ impl Config {
             id: ConfigId::of(&snapshot),
             snapshot,
             since,
+            omitted: BTreeMap::new(),
         }
+    }
+
+    /// Whether a store left out resources.
+    pub(crate) fn has_gaps(&self) -> bool {
+        ConfigId::of(&self.snapshot) != self.id
     }
 }
 
@@ -104,11 +124,28 @@ pub(crate) struct Target {
     /// The replica's model before.
     pub(crate) previous: Option<ConfigId>,
     pub(crate) in_steps: bool,
+    /// Whether a first model is recorded, so that a process without a disk can start a rollout from it.
+    #[serde(default)]
+    pub(crate) is_recorded: bool,
 }
 
 /// The resources of a type; none if the snapshot does not cover it.
 pub(crate) fn set_of(snapshot: &Snapshot, url: &TypeUrl) -> ResourceSet {
     snapshot.set(url).cloned().unwrap_or_default()
+}
+
+/// The type and the name of a resource, for messages.
+pub(crate) fn describe(type_url: &str, name: &str) -> String {
+    let message = type_url.rsplit('.').next().unwrap_or_default();
+    format!("{message} {name:?}")
+}
+
+/// The resources of the steered types that are new or changed in `new`.
+pub(crate) fn changed(new: &Snapshot, old: &Snapshot) -> Vec<Resource> {
+    let diffs = STEERED
+        .iter()
+        .map(|url| set_of(new, url).diff_from(&set_of(old, url)));
+    diffs.flat_map(|diff| diff.upserts().to_vec()).collect()
 }
 
 /// A hash that is equal in all processes.

@@ -1,12 +1,30 @@
 //! The state of a group that all replicas share, and the rules for its changes.
+//!
+//! The state is replicated without a leader: a replica applies its [`Change`]s to the newest stored state, and writes the result
+//! by compare-and-swap. A change must therefore make sense in every phase, also in one that its replica has not seen.
+//!
+//! | change | `Follow` | `Rollout` | `Rollback`, until the model changes | `Rollback`, until released |
+//! |---|---|---|---|---|
+//! | nodes get | the model | canaries: its target; others: `base` | `base` | `base` |
+//! | another model | *start* | *start*, overtaking | *start* | only `model` changes |
+//! | `Rollback` | `Rollback` | `Rollback` | `Rollback` | `Rollback` |
+//! | `Release` | as a model | as a model | *start* | *start* |
+//! | `Pass`, `Draft`, `Report` | nothing | stays, with more canaries | nothing | nothing |
+//! | `Complete` | nothing | `Follow` | nothing | nothing |
+//! | `Fail` | nothing | `Rollback` until the model changes | nothing | nothing |
+//! | `Replace` | nothing | *start*, overtaking | nothing | nothing |
+//!
+//! *Start* leads to `Rollback` if the model is denied, to `Rollout` if there is a plan and the model differs from `base`, and
+//! otherwise to `Follow`. `Rollback` and `Fail` deny the model, and `Release` permits it again. The quarantine is independent of
+//! the phase. A phase of a newer release counts as a rollback until released.
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
 use crate::config::{ConfigId, Target};
-use crate::event::{Event, EventKind};
+use crate::event::{Event, EventKind, StoredEvent};
 use crate::quarantine::{Quarantine, QuarantineChange};
 use crate::rollout::{Rollout, RolloutChange};
 
@@ -34,7 +52,11 @@ pub(crate) struct Decisions {
     /// Configurations that were rolled back, oldest first.
     pub(crate) denied: Vec<ConfigId>,
     pub(crate) quarantine: Quarantine,
-    pub(crate) events: Vec<Event>,
+    /// Oldest first. Their times increase, even if the clocks of the replicas differ.
+    pub(crate) events: Vec<StoredEvent>,
+    /// The start of the phase. An overtaken rollout passes it on.
+    #[serde(default)]
+    since: Option<SystemTime>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -46,6 +68,9 @@ pub(crate) enum Phase {
         reason: String,
     },
     Rollout(Rollout),
+    /// A phase of a newer release. It is written back unchanged.
+    #[serde(untagged)]
+    Unknown(serde_json::Value),
 }
 
 /// A replica applies a change to the newest decisions in the store, which may differ from those that it has seen.
@@ -57,6 +82,8 @@ pub(crate) enum Change {
         from: ConfigId,
         to: ConfigId,
         until: Until,
+        #[serde(default)]
+        warning: Option<String>,
     },
     Release(Target),
     /// Has no effect unless this configuration is being rolled out.
@@ -81,9 +108,44 @@ impl Decisions {
         }
     }
 
+    /// The end and the reason of the rollback in effect.
+    pub(crate) fn rollback(&self) -> Option<(Until, &str)> {
+        match &self.phase {
+            Phase::Rollback { until, reason } => Some((*until, reason)),
+            Phase::Unknown(_) => Some((Until::Released, "decided by a newer release")),
+            Phase::Follow | Phase::Rollout(_) => None,
+        }
+    }
+
+    pub(crate) fn base(&self) -> Option<ConfigId> {
+        self.base
+    }
+
+    /// The start of the phase. Earlier releases only recorded the events.
+    pub(crate) fn since(&self) -> Option<SystemTime> {
+        self.since.or_else(|| self.decided())
+    }
+
+    /// The time of the last event.
+    pub(crate) fn decided(&self) -> Option<SystemTime> {
+        Some(self.events.last()?.at)
+    }
+
+    /// Whether `other` lacks the last event of these decisions, and has no later one. A store that had these decisions and now has
+    /// `other` has lost data.
+    pub(crate) fn outdates(&self, other: &Self) -> bool {
+        let decided = self.decided();
+        decided.is_some() && other.events.iter().all(|event| Some(event.at) < decided)
+    }
+
     /// The configurations that a replica needs in addition to its model.
     pub(crate) fn configs(&self) -> BTreeSet<ConfigId> {
-        self.quarantine.fallbacks().chain(self.base).collect()
+        let overtaken = self.rollout().into_iter().flat_map(Rollout::overtaken);
+        self.quarantine
+            .fallbacks()
+            .chain(self.base)
+            .chain(overtaken)
+            .collect()
     }
 
     /// Whether all nodes get the model unchanged.
@@ -93,25 +155,41 @@ impl Decisions {
 
     /// Returns the events that the change caused.
     pub(crate) fn apply(&mut self, change: &Change, at: SystemTime) -> Vec<Event> {
+        let earliest = self
+            .decided()
+            .and_then(|last| last.checked_add(Duration::from_nanos(1)));
+        let at = earliest.map_or(at, |earliest| earliest.max(at));
+        let phase = std::mem::discriminant(&self.phase);
         let events = match change {
             Change::Model(target) => self.model_changed(*target),
-            Change::Rollback { from, to, until } => {
+            Change::Rollback {
+                from,
+                to,
+                until,
+                warning,
+            } => {
                 // The replica that got the command may not have the bad model yet.
                 let model = *self.model.get_or_insert(*from);
                 self.base = Some(*to);
                 self.deny(model);
                 self.denied.retain(|id| id != to);
-                vec![self.hold(*until, "requested by an operator".to_owned())]
+                self.since = Some(at);
+                let mut reason = "requested by an operator".to_owned();
+                reason.extend(warning.iter().flat_map(|warning| ["; ", warning]));
+                vec![self.hold(*until, reason)]
             }
             Change::Release(target) => self.release(*target),
             Change::Rollout(to, change) => self.change_rollout(*to, change),
-            Change::Quarantine(change) => self.quarantine.apply(change),
+            Change::Quarantine(change) => self.quarantine.apply(change, at),
         };
+        if phase != std::mem::discriminant(&self.phase) {
+            self.since = Some(at);
+        }
         let events: Vec<_> = events
             .into_iter()
             .map(|(kind, text)| Event { at, kind, text })
             .collect();
-        self.events.extend_from_slice(&events);
+        self.events.extend(events.iter().map(StoredEvent::of));
         self.events
             .drain(..self.events.len().saturating_sub(MAX_EVENTS));
         events
@@ -122,25 +200,21 @@ impl Decisions {
             Some(model) => model != target.id,
             None => target.in_steps && target.previous.is_some_and(|id| id != target.id),
         };
-        if matches!(
-            self.phase,
-            Phase::Rollback {
-                until: Until::Released,
-                ..
-            }
-        ) {
+        if matches!(self.rollback(), Some((Until::Released, _))) {
             self.model = Some(target.id);
         } else if is_news {
             return self.head_for(target);
+        } else if self.model.is_none() && target.is_recorded {
+            (self.model, self.base) = (Some(target.id), Some(target.id));
         }
         Vec::new()
     }
 
     fn release(&mut self, target: Target) -> Vec<(EventKind, String)> {
         self.denied.retain(|id| *id != target.id);
-        match self.phase {
-            Phase::Rollback { .. } => self.head_for(target),
-            _ => self.model_changed(target),
+        match self.rollback() {
+            Some(_) => self.head_for(target),
+            None => self.model_changed(target),
         }
     }
 
@@ -150,18 +224,21 @@ impl Decisions {
             id,
             previous,
             in_steps,
+            ..
         } = target;
         let is_denied = self.denied.contains(&id);
-        let mut events = Vec::new();
+        let (mut events, mut next) = (Vec::new(), Rollout::new(id));
         match std::mem::take(&mut self.phase) {
             Phase::Rollout(rollout) => {
                 let text = format!("rollout of {} overtaken by {id}", rollout.to);
                 events.push((EventKind::RolloutOvertaken, text));
+                next = rollout.overtaken_by(id);
             }
-            Phase::Rollback { .. } if is_denied => {}
-            Phase::Rollback { .. } => {
+            Phase::Rollback { .. } | Phase::Unknown(_) if is_denied => {}
+            Phase::Rollback { .. } | Phase::Unknown(_) => {
                 events.push((EventKind::RollbackEnded, format!("rollback ended for {id}")))
             }
+            // The nodes have `base` if it was rolled out. Otherwise they have the replica's previous model.
             Phase::Follow if self.base.is_some() && self.base == self.model => {}
             Phase::Follow if is_denied || in_steps => {
                 self.base = previous
@@ -174,7 +251,7 @@ impl Decisions {
         if is_denied {
             events.push(self.hold(Until::ModelChanges, format!("{id} was rolled back before")));
         } else if in_steps && self.base.is_some_and(|base| base != id) {
-            self.phase = Phase::Rollout(Rollout::new(id));
+            self.phase = Phase::Rollout(next);
             events.push((
                 EventKind::RolloutStarted,
                 format!("rollout of {id} started"),
@@ -194,7 +271,7 @@ impl Decisions {
                 rollout.drafted.push(node.clone())
             }
             RolloutChange::Pass(step) if *step == rollout.step => {
-                rollout.step += 1;
+                rollout.pass();
                 return vec![(
                     EventKind::StepPassed,
                     format!("rollout of {to} passed step {}", step + 1),

@@ -37,6 +37,45 @@ pub enum EventKind {
     Quarantined,
     /// A quarantined resource changed, or an operator released it.
     QuarantineEnded,
+    /// A replica with a newer release made a decision that this release does not know.
+    Other,
+}
+
+/// An event in a record. A kind of a newer release is written back unchanged.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StoredEvent {
+    pub(crate) at: SystemTime,
+    kind: StoredKind,
+    text: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum StoredKind {
+    Known(EventKind),
+    Unknown(serde_json::Value),
+}
+
+impl StoredEvent {
+    pub(crate) fn of(event: &Event) -> Self {
+        Self {
+            at: event.at,
+            kind: StoredKind::Known(event.kind),
+            text: event.text.clone(),
+        }
+    }
+
+    pub(crate) fn event(&self) -> Event {
+        let kind = match self.kind {
+            StoredKind::Known(kind) => kind,
+            StoredKind::Unknown(_) => EventKind::Other,
+        };
+        Event {
+            at: self.at,
+            kind,
+            text: self.text.clone(),
+        }
+    }
 }
 
 #[cfg(feature = "metrics")]

@@ -1,11 +1,12 @@
-//! The groups of a replica: their lifetime, and the watch on the decision store.
+//! The groups of a replica: their names, their lifetime, and the watch on the decision store.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use portolan_core::LogLimit;
+use portolan_core::{GroupKey, LogLimit};
 use tokio::runtime::Handle;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
@@ -13,12 +14,16 @@ use tokio::time::sleep;
 use crate::archive::Archive;
 use crate::driver::{Driver, RETRY, Stores};
 use crate::group::Group;
+use crate::hold::{Hold, HoldCause};
+use crate::key::{self, fingerprint, with_suffix};
 use crate::lock::lock;
 use crate::settings::Settings;
+use crate::store::Removal;
 use crate::store_error::StoreError;
 
-/// The least time between two listings of the store.
+/// The least time between two listings of the store. It grows with the records, because a listing has all of them.
 const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE_PER_RECORD: Duration = Duration::from_micros(200);
 const HOUR: Duration = Duration::from_secs(3600);
 /// Ages of a record, in hours. A replica renews the records of its groups, and deletes others.
 const RENEWAL: u32 = 6;
@@ -37,13 +42,16 @@ pub(crate) struct Groups {
 struct State {
     entries: BTreeMap<String, Entry>,
     /// The groups with decisions in the store; `None` until it has answered. Other groups need not wait for it.
-    listed: Option<BTreeMap<String, u64>>,
+    listed: Option<Arc<BTreeMap<String, u64>>>,
     tasks: JoinSet<()>,
 }
 
 #[derive(Debug)]
 struct Entry {
     driver: Arc<Driver>,
+    /// A restored group only has the fingerprint of its key, and not even that from an earlier release.
+    key: Option<Box<dyn Any + Send + Sync>>,
+    fingerprint: Option<u64>,
     leases: usize,
     _task: JoinSet<()>,
 }
@@ -56,25 +64,24 @@ impl Groups {
             stores,
             state: Mutex::default(),
         });
-        #[cfg(feature = "disk")]
         groups.restore();
-        let mut state = lock(&groups.state);
-        state
-            .tasks
-            .spawn(watch(Arc::downgrade(&groups), Arc::clone(&groups.stores)));
-        state.tasks.spawn(expire(Arc::downgrade(&groups)));
-        drop(state);
+        groups.spawn_task(watch(Arc::downgrade(&groups), Arc::clone(&groups.stores)));
+        groups.spawn_task(expire(Arc::downgrade(&groups)));
         groups
     }
 
     /// Runs a task for as long as the groups exist.
-    #[cfg(feature = "metrics")]
     pub(crate) fn spawn_task(&self, task: impl Future<Output = ()> + Send + 'static) {
         lock(&self.state).tasks.spawn(task);
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Driver>> {
         Some(Arc::clone(&lock(&self.state).entries.get(name)?.driver))
+    }
+
+    /// The group of a key with this name.
+    pub(crate) fn find<K: GroupKey>(&self, name: &str, key: &K) -> Option<Arc<Driver>> {
+        Some(Arc::clone(&lock(&self.state).find(name, key)?.driver))
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Driver>> {
@@ -85,49 +92,110 @@ impl Groups {
             .collect()
     }
 
-    pub(crate) fn lease(self: &Arc<Self>, name: String) -> Lease {
+    pub(crate) fn damage(&self) -> Option<Hold> {
+        let (reason, since) = self.stores.disk.as_ref()?.damage()?;
+        Some(Hold {
+            group: String::new(),
+            cause: HoldCause::StoreDamaged,
+            reason,
+            since,
+        })
+    }
+
+    /// The group of a key with this name. Creates it if there is none.
+    pub(crate) fn lease<K: GroupKey>(self: &Arc<Self>, name: &str, key: &K) -> Lease {
         let mut state = lock(&self.state);
-        let is_undecided = state
-            .listed
-            .as_ref()
-            .is_some_and(|listed| !listed.contains_key(&name));
-        let entry = state.entries.entry(name).or_insert_with_key(|name| {
-            self.spawn(name, Archive::default(), is_undecided.then_some(0))
-        });
+        let (unique, new) = match state.find(name, key) {
+            Some(entry) => (entry.driver.name.clone(), None),
+            None => {
+                let (unique, fingerprint) = state.vacancy(name, fingerprint(key));
+                let is_listed = |listed: &BTreeMap<_, _>| {
+                    key::names(name, Some(fingerprint))
+                        .iter()
+                        .any(|name| listed.contains_key(name))
+                };
+                let revision = state
+                    .listed
+                    .as_ref()
+                    .filter(|listed| !is_listed(listed))
+                    .map(|_| 0);
+                let entry = self.spawn(
+                    &unique,
+                    Archive {
+                        key: Some(fingerprint),
+                        ..Archive::default()
+                    },
+                    revision,
+                );
+                (unique, Some(entry))
+            }
+        };
+        let entry = state
+            .entries
+            .entry(unique)
+            .or_insert_with(|| new.expect("a group that was not found is new"));
+        let (driver, is_first) = (Arc::clone(&entry.driver), entry.key.is_none());
+        if is_first {
+            entry.key = Some(Box::new(key.clone()));
+            driver.group().archive.key =
+                Some(*entry.fingerprint.get_or_insert_with(|| fingerprint(key)));
+        }
         entry.leases += 1;
+        drop(state);
+        if is_first && driver.name != name {
+            let warning = driver.group().name_clashes(name);
+            driver.warn(warning);
+        }
         Lease {
             groups: Arc::clone(self),
-            driver: Arc::clone(&entry.driver),
+            driver,
         }
     }
 
     fn spawn(&self, name: &str, archive: Archive, revision: Option<u64>) -> Entry {
-        let group = Group::new(archive, revision, Arc::clone(&self.settings));
+        let (fingerprint, wait) = (
+            archive.key,
+            self.stores.disk.as_ref().map(|disk| disk.write_wait()),
+        );
+        let group = Group::new(
+            archive,
+            revision,
+            wait.unwrap_or_default(),
+            Arc::clone(&self.settings),
+        );
         let driver = Arc::new(Driver::new(
             name.to_owned(),
             group,
             Arc::clone(&self.settings),
             Arc::clone(&self.stores),
         ));
-        let mut task = JoinSet::new();
-        task.spawn_on(Arc::clone(&driver).run(), &self.runtime);
+        let (mut task, running) = (JoinSet::new(), Arc::clone(&driver));
+        let run = async move {
+            _ = tokio::join!(
+                running.keep_steering(),
+                running.keep_synced(),
+                running.keep_saved()
+            )
+        };
+        task.spawn_on(run, &self.runtime);
         Entry {
             driver,
+            key: None,
+            fingerprint,
             leases: 0,
             _task: task,
         }
     }
 
-    #[cfg(feature = "disk")]
     fn restore(&self) {
-        let Some((disk, _)) = &self.stores.disk else {
+        let Some(disk) = &self.stores.disk else {
             return;
         };
-        let names = disk.groups().inspect_err(|error| {
+        let archives = disk.restore().inspect_err(|error| {
             tracing::error!(error = LogLimit::cut(error), "cannot restore any group")
         });
-        for group in names.unwrap_or_default() {
-            match disk.load(&group) {
+        for (group, archive) in archives.unwrap_or_default() {
+            match archive {
                 Ok(archive) => {
                     let entry = self.spawn(&group, archive, None);
                     lock(&self.state).entries.insert(group, entry);
@@ -150,14 +218,16 @@ impl Groups {
     }
 
     /// Deletes restored groups that no node uses, unless the source is still unreachable.
-    fn expire_restored(self: &Arc<Self>) {
+    fn expire_restored(&self) {
         let (live, restored): (Vec<_>, Vec<_>) = self
             .all()
             .into_iter()
-            .partition(|driver| driver.group().is_live);
+            .partition(|driver| driver.group().is_live());
         for driver in restored.iter().filter(|_| !live.is_empty()) {
-            self.lease(driver.name.clone())
-                .clear_if(|group| !group.is_live && group.streams.is_empty());
+            driver.clear_if(Removal::Unused, |group| {
+                group.is_restored() && group.streams.is_empty()
+            });
+            lock(&self.state).remove_if_unused(&driver.name);
         }
     }
 
@@ -170,7 +240,13 @@ impl Groups {
             let now = self.settings.clock.time();
             let age = now.duration_since(record.written).unwrap_or_default();
             let is_idle = record.decisions.is_idle() && record.decisions.denied.is_empty();
-            if self.get(name).is_some() && age >= HOUR * RENEWAL {
+            // A record and its group can differ in the suffix of their names.
+            let groups = key::names(name, record.key);
+            let is_used = groups
+                .iter()
+                .filter_map(|group| self.get(group))
+                .any(|driver| driver.has_record(name));
+            if is_used && age >= HOUR * RENEWAL {
                 record.written = now;
                 records.write(name, revision, &mut record, None).await?;
             } else if age >= HOUR * if is_idle { IDLE_EXPIRY } else { EXPIRY } {
@@ -181,26 +257,82 @@ impl Groups {
     }
 }
 
+impl State {
+    fn find<K: GroupKey>(&self, name: &str, key: &K) -> Option<&Entry> {
+        let is_own = |entry: &&Entry| match &entry.key {
+            Some(other) => other.downcast_ref() == Some(key),
+            None => entry
+                .fingerprint
+                .map_or(entry.driver.name == name, |stored| {
+                    stored == fingerprint(key)
+                }),
+        };
+        self.entries.get(name).filter(is_own).or_else(|| {
+            let prefix = format!("{name}#");
+            let suffixed = self
+                .entries
+                .range(prefix.clone()..)
+                .take_while(|(other, _)| other.starts_with(&prefix));
+            let mut suffixed = suffixed.map(|(_, entry)| entry).peekable();
+            suffixed.peek()?;
+            self.entries
+                .get(&with_suffix(name, fingerprint(key)))
+                .filter(is_own)
+                .or_else(|| suffixed.find(is_own))
+        })
+    }
+
+    /// A name and a fingerprint for a new key. Unequal keys can even have equal fingerprints.
+    fn vacancy(&self, name: &str, mut fingerprint: u64) -> (String, u64) {
+        let first = self.entries.get(name);
+        while first.is_some_and(|first| first.fingerprint == Some(fingerprint))
+            || self.entries.contains_key(&with_suffix(name, fingerprint))
+        {
+            fingerprint = fingerprint.wrapping_add(1);
+        }
+        (
+            first.map_or_else(|| name.to_owned(), |_| with_suffix(name, fingerprint)),
+            fingerprint,
+        )
+    }
+
+    fn remove_if_unused(&mut self, name: &str) {
+        if self
+            .entries
+            .get(name)
+            .is_some_and(|entry| entry.leases == 0 && entry.driver.group().newest_model().is_none())
+        {
+            self.entries.remove(name);
+        }
+    }
+}
+
 /// Notifies the groups whose records changed.
 async fn watch(groups: Weak<Groups>, stores: Arc<Stores>) {
+    let mut last = 0;
     loop {
-        let listing = stores.records.list().await.ok();
+        let listing = stores
+            .records
+            .list()
+            .await
+            .ok()
+            .map(|(revision, listed)| (revision, Arc::new(listed)));
         if let Some(groups) = groups.upgrade() {
-            let listed = listing.as_ref().map(|(_, listed)| listed);
-            if let Some(listed) = listed {
-                lock(&groups.state).listed = Some(listed.clone());
-            }
+            // A store whose revision went back has other content under the same revisions.
+            let current = listing
+                .as_ref()
+                .filter(|(revision, _)| std::mem::replace(&mut last, *revision) <= *revision);
+            // After an error, each group reads its record, and reports the error in its status.
+            lock(&groups.state).listed = current.map(|(_, listed)| Arc::clone(listed));
             for driver in groups.all() {
-                // After an error, each group reads its record, and reports the error in its status.
-                let revision = listed.map(|listed| listed.get(&driver.name).copied().unwrap_or(0));
-                if driver.group().revision != revision {
+                if current.is_none_or(|(_, listed)| driver.is_behind(listed)) {
                     driver.needs_sync.notify_one();
                 }
             }
         }
         match listing {
-            Some((revision, _)) if stores.records.changed(revision).await.is_ok() => {
-                sleep(PAUSE).await
+            Some((revision, listed)) if stores.records.changed(revision).await.is_ok() => {
+                sleep(PAUSE.max(PAUSE_PER_RECORD * listed.len() as u32)).await
             }
             _ => sleep(RETRY).await,
         }
@@ -243,9 +375,7 @@ impl Drop for Lease {
         let mut state = lock(&self.groups.state);
         if let Some(entry) = state.entries.get_mut(&self.name) {
             entry.leases -= 1;
-            if entry.leases == 0 && self.group().archive.model().is_none() {
-                state.entries.remove(&self.name);
-            }
         }
+        state.remove_if_unused(&self.name);
     }
 }

@@ -9,9 +9,9 @@
 //! | restart while the source of the model is unreachable | `DiskStore`, with the feature `disk` |
 //! | let all replicas obey the same decisions | [`DecisionStore`] |
 //!
-//! A *configuration* consists of the clusters, listeners, scoped routes, route configurations, virtual hosts and extension
+//! A *configuration* consists of the clusters, listeners, filter chains, scoped routes, route configurations, virtual hosts and extension
 //! configurations of a snapshot. Endpoints, secrets, runtime layers and custom types always come from the newest snapshot.
-//! Only a cluster that the newest snapshot does not have keeps its last known endpoints.
+//! If that snapshot removed endpoints or a secret together with all references to them, an older configuration keeps them.
 //!
 //! With the crate `portolan`, pass a [`SteeringBuilder`] to `ControlPlaneBuilder::with_steering`. Without it, wrap a cache:
 //!
@@ -50,6 +50,7 @@ mod event;
 mod group;
 mod groups;
 mod hold;
+mod key;
 mod ledger;
 mod lock;
 #[cfg(feature = "metrics")]
@@ -71,7 +72,9 @@ pub use crate::decisions::Until;
 pub use crate::event::{Event, EventKind};
 pub use crate::hold::{Hold, HoldCause};
 pub use crate::plan::{Canary, RolloutPlan, Step};
-pub use crate::status::{GroupStatus, PastConfig, QuarantineStatus, RollbackStatus, RolloutStatus};
+pub use crate::status::{
+    GroupStatus, PastConfig, QuarantineStatus, RollbackPreview, RollbackStatus, RolloutStatus,
+};
 pub use crate::steering::{Steering, SteeringError};
 #[cfg(feature = "disk")]
 pub use crate::store::DiskStore;

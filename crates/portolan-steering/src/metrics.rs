@@ -17,6 +17,12 @@ const HOLD_AGE: &str = "portolan_steering_hold_age_seconds";
 const ROLLOUTS: &str = "portolan_steering_rollouts";
 const QUARANTINED: &str = "portolan_steering_quarantined";
 
+const STATES: [(&str, HoldCause); 3] = [
+    ("rolled_back", HoldCause::Rollback),
+    ("restored", HoldCause::Restored),
+    ("store_error", HoldCause::StoreFailed),
+];
+
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Updates the gauges.
@@ -40,28 +46,22 @@ pub(crate) async fn record(groups: Weak<Groups>) {
                 .as_ref()
                 .map_or(0, |plan| plan.steps.len())
         ];
-        let (mut rolled_back, mut restored, mut failing, mut quarantined) = (0, 0, 0, 0);
         let steering = Steering { groups };
         let holds = steering.holds();
         record_holds(&holds, now);
-        // Only groups with a hold count in the other gauges.
-        let held: BTreeSet<_> = holds.iter().map(|hold| &hold.group).collect();
-        for status in held.into_iter().filter_map(|group| steering.status(group)) {
-            rolled_back += u32::from(status.rollback.is_some());
-            restored += u32::from(status.is_restored);
-            failing += u32::from(!status.errors.is_empty());
-            quarantined += status.quarantine.len();
-            if let Some(rollouts) = status
-                .rollout
-                .and_then(|rollout| steps.get_mut(rollout.step - 1))
-            {
+        for group in groups_with(&holds, HoldCause::Rollout) {
+            let rollout = steering.status(group).and_then(|status| status.rollout);
+            if let Some(rollouts) = rollout.and_then(|rollout| steps.get_mut(rollout.step - 1)) {
                 *rollouts += 1_u32;
             }
         }
-        gauge!(GROUPS, "state" => "rolled_back").set(rolled_back);
-        gauge!(GROUPS, "state" => "restored").set(restored);
-        gauge!(GROUPS, "state" => "store_error").set(failing);
-        gauge!(QUARANTINED).set(quarantined as f64);
+        for (state, cause) in STATES {
+            gauge!(GROUPS, "state" => state).set(groups_with(&holds, cause).len() as f64);
+        }
+        let quarantined = holds
+            .iter()
+            .filter(|hold| hold.cause == HoldCause::Quarantine);
+        gauge!(QUARANTINED).set(quarantined.count() as f64);
         for (step, rollouts) in (1_usize..).zip(steps) {
             gauge!(ROLLOUTS, "step" => step.to_string()).set(rollouts);
         }
@@ -72,12 +72,18 @@ pub(crate) async fn record(groups: Weak<Groups>) {
 
 fn record_holds(holds: &[Hold], now: SystemTime) {
     for cause in HoldCause::ALL {
-        let holds = holds.iter().filter(|hold| hold.cause == *cause);
-        let groups: BTreeSet<_> = holds.clone().map(|hold| &hold.group).collect();
-        let age = holds
-            .filter_map(|hold| now.duration_since(hold.since).ok())
-            .max();
-        gauge!(HOLDS, "cause" => cause.name()).set(groups.len() as f64);
+        let since = holds
+            .iter()
+            .filter(|hold| hold.cause == *cause)
+            .map(|hold| hold.since)
+            .min();
+        let age = since.and_then(|since| now.duration_since(since).ok());
+        gauge!(HOLDS, "cause" => cause.name()).set(groups_with(holds, *cause).len() as f64);
         gauge!(HOLD_AGE, "cause" => cause.name()).set(age.unwrap_or_default());
     }
+}
+
+fn groups_with(holds: &[Hold], cause: HoldCause) -> BTreeSet<&str> {
+    let holds = holds.iter().filter(|hold| hold.cause == cause);
+    holds.map(|hold| hold.group.as_str()).collect()
 }

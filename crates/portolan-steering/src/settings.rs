@@ -7,6 +7,7 @@ use portolan_core::{Node, Peer, References};
 use portolan_references::EnvoyReferences;
 use tokio::time::Instant;
 
+use crate::config::{ConfigId, Target};
 use crate::plan::RolloutPlan;
 
 #[derive(Debug)]
@@ -17,9 +18,27 @@ pub(crate) struct Settings {
     pub(crate) quorum: usize,
     pub(crate) voter: fn(&Node, &Peer) -> String,
     pub(crate) references: Box<dyn References>,
+    /// Whether the user set a decision store, which other replicas may use.
+    pub(crate) is_shared: bool,
     /// A random id of this process.
     pub(crate) replica: u64,
     pub(crate) clock: Clock,
+}
+
+impl Settings {
+    /// Whether decisions depend on the answers of nodes.
+    pub(crate) fn counts_nodes(&self) -> bool {
+        self.quarantines || self.plan.is_some()
+    }
+
+    pub(crate) fn target(&self, id: ConfigId, previous: Option<ConfigId>) -> Target {
+        Target {
+            id,
+            previous,
+            in_steps: self.plan.is_some(),
+            is_recorded: self.plan.is_some() && self.is_shared,
+        }
+    }
 }
 
 impl Default for Settings {
@@ -31,6 +50,7 @@ impl Default for Settings {
             quorum: 3,
             voter: |node, _| node.id().to_owned(),
             references: Box::new(EnvoyReferences::default()),
+            is_shared: false,
             replica: RandomState::new().hash_one(()),
             clock: Clock(Instant::now(), SystemTime::now()),
         }
@@ -47,6 +67,10 @@ impl Clock {
     }
 
     pub(crate) fn time(&self) -> SystemTime {
-        self.1 + self.elapsed()
+        self.time_at(self.elapsed())
+    }
+
+    pub(crate) fn time_at(&self, elapsed: Duration) -> SystemTime {
+        self.1 + elapsed
     }
 }

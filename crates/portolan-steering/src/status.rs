@@ -45,6 +45,19 @@ pub struct RollbackStatus {
     pub reason: String,
 }
 
+/// The effects of a rollback, see [`Steering::preview_rollback`](crate::Steering::preview_rollback). Each entry names a resource, for
+/// example `Listener "ingress"`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RollbackPreview {
+    /// The resources that the rollback adds or changes, compared with the model.
+    pub restored: Vec<String>,
+    /// The resources of the model that the rollback removes.
+    pub removed: Vec<String>,
+    /// The restored resources that contain a credential. It may have been revoked since.
+    pub inline_credentials: Vec<String>,
+}
+
 /// A rollout in progress. The numbers of canaries include all replicas.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -61,6 +74,8 @@ pub struct RolloutStatus {
     pub nacked: usize,
     /// The canaries that have not answered.
     pub waiting: usize,
+    /// The configurations of overtaken rollouts, which some nodes keep until this rollout reaches them. Newest first.
+    pub overtaken: Vec<ConfigId>,
 }
 
 /// A quarantined resource or virtual host.
@@ -81,6 +96,8 @@ pub struct QuarantineStatus {
     pub nacked_by: Vec<String>,
     /// The client versions to which the quarantine applies, if other nodes ACKed the resource. `None` for the whole group.
     pub clients: Option<Vec<String>>,
+    /// Valid changes that are withheld too, because they decide about the same requests. At most 16.
+    pub withheld_with: Vec<String>,
 }
 
 /// A configuration in the history of a group.
@@ -95,6 +112,7 @@ pub struct PastConfig {
     pub label: Option<String>,
     /// Whether it was rolled back. Nodes do not get it again unless an operator decides so.
     pub is_denied: bool,
-    /// The number of resources that a store left out because they contain secrets. Nodes get their versions from the model.
+    /// The number of resources that a store left out because they contain secrets. This replica can only send them if another
+    /// configuration has them in the same version.
     pub omitted: usize,
 }

@@ -2,7 +2,8 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use portolan_core::{
-    Delivery, DeliveryOutcome, Publication, ResourceSet, Settlement, TurnEnd, TypeUrl, View,
+    Delivery, DeliveryOutcome, Publication, ResourceSet, Settlement, SubscriptionChange, TurnEnd,
+    TypeUrl, View,
 };
 
 use crate::group::Stream;
@@ -20,10 +21,10 @@ pub(crate) struct SteeredView {
 
 impl SteeredView {
     pub(crate) fn new(driver: Lease, stream: Stream, inner: Box<dyn View>) -> Self {
-        let mut group = driver.group();
-        let id = group.streams.last_key_value().map_or(0, |(id, _)| id + 1);
-        group.streams.insert(id, stream);
-        drop(group);
+        let (id, needs_pass) = driver.group().open(stream);
+        if needs_pass {
+            driver.wake();
+        }
         Self {
             driver,
             id,
@@ -68,6 +69,11 @@ impl View for SteeredView {
         }
     }
 
+    fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
+        self.driver.group().subscription_changed(self.id, change);
+        self.inner.get_mut().subscription_changed(change);
+    }
+
     fn delivered(&mut self, delivery: &Delivery<'_>) {
         if let DeliveryOutcome::Nacked(error) = delivery.outcome
             && let Some(stream) = self.driver.group().streams.get_mut(&self.id)
@@ -96,7 +102,10 @@ impl View for SteeredView {
 impl Drop for SteeredView {
     fn drop(&mut self) {
         // Dropping a waker can run the destructor of its task, so the lock is released first.
-        let stream = self.driver.group().streams.remove(&self.id);
-        drop(stream);
+        let (waker, needs_pass) = self.driver.group().close(self.id);
+        drop(waker);
+        if needs_pass {
+            self.driver.wake();
+        }
     }
 }

@@ -25,37 +25,23 @@ export function followSteering(changed) {
   load();
 }
 
+/** Shows the rollouts in progress. The list of problems has all other holds. */
 function drawBanner() {
-  const { groups = [], omitted = 0 } = overview.data ?? {};
+  const groups = (overview.data?.groups ?? []).filter((group) => group.rollout);
   const link = (name) => h("a.name", { href: address.link({ view: "group", name }) }, name);
   banner.hidden = groups.length === 0;
   render(
     banner,
-    groups.map((group) =>
-      notices(group).map(([title, text]) => h("li", link(group.name), h("b", title), text)),
+    groups.map(({ name, rollout }) =>
+      h(
+        "li",
+        link(name),
+        h("b", `Rollout in step ${rollout.step} of ${rollout.steps}`),
+        `${number(rollout.acked)} ACKed, ${number(rollout.nacked)} NACKed, ${number(rollout.waiting)} waiting`,
+      ),
     ),
-    omitted > 0 && h("li.empty", count(omitted, "more group")),
+    overview.data?.omitted > 0 && h("li.empty", count(overview.data.omitted, "more steered group")),
   );
-}
-
-/** The reasons why the nodes of a group do not all get the model, each with a title. */
-function notices({ model, served, restored, errors, rollback, rollout, quarantine }) {
-  const end = rollback?.until === "released" ? "it is released" : "the model changes";
-  const differs = model !== served && !rollback && !rollout;
-  return [
-    ...errors.map((error) => ["Store failed", error]),
-    restored && [
-      "No model from the source",
-      "New nodes get the stored snapshot. Reconnected nodes keep their resources.",
-    ],
-    rollback && ["Rolled back", `to ${served} until ${end}: ${rollback.reason}`],
-    rollout && [
-      `Rollout in step ${rollout.step} of ${rollout.steps}`,
-      `${number(rollout.acked)} ACKed, ${number(rollout.nacked)} NACKed, ${number(rollout.waiting)} waiting`,
-    ],
-    differs && ["Replicas differ", `The model here is ${model}, but the nodes get ${served}.`],
-    quarantine.length > 0 && ["Quarantined", quarantine.map(partName).join(", ")],
-  ].filter(Boolean);
 }
 
 const partName = ({ type, name, virtual_host }) =>
@@ -86,6 +72,7 @@ const quarantined = (part) =>
     part.left_out ? " is left out" : " keeps its last ACKed version",
     ` for ${part.clients?.join(", ") ?? "all nodes"}. NACKed by ${part.nacked_by.join(", ")}:`,
     h("blockquote", part.error),
+    part.withheld_with.length > 0 && `Withheld with it: ${part.withheld_with.join(", ")}.`,
   );
 
 const configurations = ({ history, model, served, rollout }) =>
@@ -94,6 +81,7 @@ const configurations = ({ history, model, served, rollout }) =>
       config.id === model && "model",
       config.id === served && "served",
       config.id === rollout?.to && "on canaries",
+      rollout?.overtaken.includes(config.id) && "overtaken, still on some nodes",
       config.denied && "rolled back",
       config.omitted > 0 && `${count(config.omitted, "resource")} with secrets not stored`,
     ];

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use portolan_core::well_known::SECRET;
@@ -14,8 +15,18 @@ use prost::Message;
 
 use super::secrets::{Secrets, has_inline_secret};
 use super::state::Archive;
-use crate::config::{Config, ConfigId};
+use crate::config::{Config, ConfigId, Omitted};
 use crate::store_error::StoreError;
+
+/// A change that earlier releases may ignore keeps the format.
+const FORMAT: u32 = 1;
+
+/// The start of an index. Earlier releases wrote none, which reads as format 0 and means format 1.
+#[derive(Message)]
+struct Header {
+    #[prost(uint32, tag = "15")]
+    format: u32,
+}
 
 #[derive(Message)]
 struct StoredArchive {
@@ -31,6 +42,8 @@ struct StoredArchive {
     /// JSON.
     #[prost(bytes = "vec", tag = "5")]
     ledger: Vec<u8>,
+    #[prost(fixed64, optional, tag = "6")]
+    key: Option<u64>,
 }
 
 #[derive(Message)]
@@ -43,6 +56,9 @@ struct StoredSet {
     removals: Vec<String>,
     #[prost(string, repeated, tag = "4")]
     pending: Vec<String>,
+    /// The versions of the pending names that stand for resources with secrets.
+    #[prost(btree_map = "string, string", tag = "5")]
+    omitted: BTreeMap<String, String>,
 }
 
 #[derive(Message)]
@@ -103,10 +119,11 @@ impl Encoder {
     pub(crate) fn encode(&mut self, archive: &Archive) -> [Vec<u8>; 2] {
         let index = StoredArchive {
             sets: Vec::new(),
+            key: archive.key,
             sent: archive
                 .sent
                 .iter()
-                .map(|(url, set)| self.set(url, set))
+                .map(|(url, set)| self.set(url, set, None))
                 .collect(),
             copies: archive
                 .copies
@@ -123,7 +140,11 @@ impl Encoder {
         };
         [
             std::mem::take(&mut self.log).encode_to_vec(),
-            index.encode_to_vec(),
+            [
+                Header { format: FORMAT }.encode_to_vec(),
+                index.encode_to_vec(),
+            ]
+            .concat(),
         ]
     }
 
@@ -133,6 +154,7 @@ impl Encoder {
             id,
             snapshot,
             since,
+            omitted,
         }: &Config,
     ) -> StoredConfig {
         let secrets = self.secrets;
@@ -142,7 +164,10 @@ impl Encoder {
             .filter(|(url, _)| is_stored(url))
             .map(|(url, set)| {
                 let label = snapshot.label(url).map(ToString::to_string);
-                (self.set(url, set), label.unwrap_or_default())
+                (
+                    self.set(url, set, omitted.get(url)),
+                    label.unwrap_or_default(),
+                )
             });
         let types = ResourceTypes::well_known();
         let urls = types.iter().map(|known| known.url());
@@ -156,7 +181,7 @@ impl Encoder {
         }
     }
 
-    fn set(&mut self, url: &TypeUrl, set: &ResourceSet) -> u32 {
+    fn set(&mut self, url: &TypeUrl, set: &ResourceSet, known: Option<&Omitted>) -> u32 {
         let next = self.positions.len() as u32;
         let position = *self
             .positions
@@ -174,11 +199,19 @@ impl Encoder {
         let changed = diff.upserts().iter().chain(diff.retimed());
         let (omitted, upserts): (Vec<_>, Vec<_>) = changed
             .partition(|resource| self.secrets == Secrets::Omit && has_inline_secret(resource));
+        let versions = omitted
+            .iter()
+            .map(|resource| (resource.name(), resource.version()));
+        let versions = versions.chain(known.into_iter().flat_map(|known| known.iter()));
+        let versions = versions
+            .map(|(name, version)| (name.to_string(), version.to_string()))
+            .collect();
         let pending = omitted.into_iter().map(Resource::name).chain(set.pending());
         self.log.sets.push(StoredSet {
             type_url: url.to_string(),
             upserts: upserts.into_iter().map(StoredResource::of).collect(),
             removals: diff.removals().iter().map(ToString::to_string).collect(),
+            omitted: versions,
             pending: pending.map(ToString::to_string).collect(),
         });
         position
@@ -191,30 +224,19 @@ fn nanos(duration: Duration) -> u64 {
 
 /// Reads a log that is followed by its index.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Archive, StoreError> {
+    let Header { format } = Header::decode(bytes).map_err(StoreError::new)?;
+    if format > FORMAT {
+        return Err(StoreError::new(format!(
+            "format {format} is not supported; this release reads format {FORMAT}"
+        )));
+    }
     let stored = StoredArchive::decode(bytes).map_err(StoreError::new)?;
     stored.restore().map_err(StoreError::new)
 }
 
 impl StoredArchive {
     fn restore(self) -> Result<Archive, Box<dyn Error + Send + Sync>> {
-        let mut last = BTreeMap::<TypeUrl, ResourceSet>::new();
-        let mut sets = Vec::new();
-        for stored in self.sets {
-            let url = TypeUrl::from(stored.type_url);
-            let set = last.entry(url.clone()).or_default();
-            let mut edit = set.edit();
-            for name in stored.removals {
-                edit.remove(name);
-            }
-            for name in stored.pending {
-                edit.upsert(Resource::pending(&url, name)?);
-            }
-            for resource in stored.upserts {
-                edit.upsert(resource.restore(&url)?);
-            }
-            *set = edit.finish();
-            sets.push((url, set.clone()));
-        }
+        let sets = restore_sets(self.sets)?;
         let set = |position: u32| {
             sets.get(position as usize)
                 .cloned()
@@ -223,8 +245,10 @@ impl StoredArchive {
         let config = |stored: StoredConfig| -> Result<Config, Box<dyn Error + Send + Sync>> {
             let mut snapshot = Snapshot::builder();
             snapshot.set_coverage(Coverage::only(stored.empty.into_iter().map(TypeUrl::from)));
+            let mut omitted = BTreeMap::new();
             for (position, label) in stored.sets {
-                let (url, set) = set(position)?;
+                let (url, set, versions) = set(position)?;
+                omitted.extend((!versions.is_empty()).then(|| (url.clone(), versions)));
                 snapshot.put_set(&url, set)?;
                 if !label.is_empty() {
                     snapshot.set_label(url, label);
@@ -235,6 +259,7 @@ impl StoredArchive {
                 id: ConfigId(stored.id),
                 snapshot: snapshot.build(),
                 since,
+                omitted,
             })
         };
         let mut archive = Archive {
@@ -248,12 +273,50 @@ impl StoredArchive {
                 .into_iter()
                 .map(config)
                 .collect::<Result<_, _>>()?,
-            sent: self.sent.into_iter().map(set).collect::<Result<_, _>>()?,
+            sent: self
+                .sent
+                .into_iter()
+                .map(|position| set(position).map(|(url, set, _)| (url, set)))
+                .collect::<Result<_, _>>()?,
+            key: self.key,
             ledger: serde_json::from_slice(&self.ledger)?,
         };
         archive.ledger.restarted();
         Ok(archive)
     }
+}
+
+fn restore_sets(
+    log: Vec<StoredSet>,
+) -> Result<Vec<(TypeUrl, ResourceSet, Omitted)>, ResourceError> {
+    let mut last = BTreeMap::<TypeUrl, (ResourceSet, Omitted)>::new();
+    let mut sets = Vec::new();
+    for mut stored in log {
+        let url = TypeUrl::from(stored.type_url);
+        let (set, omitted) = last.entry(url.clone()).or_default();
+        let mut edit = set.edit();
+        let upserts = stored.upserts.iter().map(|resource| &resource.name);
+        for name in upserts.chain(&stored.removals).chain(&stored.pending) {
+            if omitted.contains_key(name.as_str()) {
+                Arc::make_mut(omitted).remove(name.as_str());
+            }
+        }
+        for name in stored.removals {
+            edit.remove(name);
+        }
+        for name in stored.pending {
+            if let Some(version) = stored.omitted.remove(&name) {
+                Arc::make_mut(omitted).insert(name.as_str().into(), version.into());
+            }
+            edit.upsert(Resource::pending(&url, name)?);
+        }
+        for resource in stored.upserts {
+            edit.upsert(resource.restore(&url)?);
+        }
+        *set = edit.finish();
+        sets.push((url, set.clone(), Arc::clone(omitted)));
+    }
+    Ok(sets)
 }
 
 impl StoredResource {
@@ -338,6 +401,18 @@ mod tests {
             Some(ttl)
         );
         assert!((0..bytes.len()).all(|len| decode(&bytes[..len]).is_err()));
+    }
+
+    #[test]
+    fn the_format_is_read_before_the_content() {
+        let unreadable = [0x12, 0x01, 0xff];
+        let newer = [&unreadable[..], &Header { format: 2 }.encode_to_vec()].concat();
+        assert!(
+            decode(&newer)
+                .unwrap_err()
+                .to_string()
+                .starts_with("format 2 is not supported")
+        );
     }
 
     #[test]

@@ -7,3 +7,8 @@ mod state;
 pub(crate) use self::codec::{Encoder, decode};
 pub(crate) use self::secrets::Secrets;
 pub(crate) use self::state::Archive;
+
+/// Whether a resource contains a secret itself, and not only a reference to one.
+pub(crate) fn has_inline_secret(resource: &portolan_core::Resource) -> bool {
+    secrets::has_inline_secret(resource)
+}

@@ -1,8 +1,8 @@
 //! The configurations, sent sets and decisions of a group.
 
-use portolan_core::{ResourceSet, Snapshot, TypeUrl};
+use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
-use crate::config::{Config, ConfigId, STEERED, Target};
+use crate::config::{Config, ConfigId, STEERED};
 use crate::decisions::Change;
 use crate::ledger::Ledger;
 use crate::settings::Settings;
@@ -19,6 +19,8 @@ pub(crate) struct Archive {
     /// The sets that streams sent last, oldest first. A SotW client reconnects with the version of such a set.
     pub(crate) sent: Vec<(TypeUrl, ResourceSet)>,
     pub(crate) ledger: Ledger,
+    /// The [fingerprint](crate::key) of the group key. Earlier releases stored none.
+    pub(crate) key: Option<u64>,
 }
 
 impl Archive {
@@ -35,15 +37,47 @@ impl Archive {
         self.configs().find(|config| config.id == id)
     }
 
+    /// The snapshot of a configuration. A resource that a store left out is taken from another configuration that has it in the
+    /// same version, and otherwise stays pending. Another version may be the very mistake that was rolled back.
+    pub(crate) fn filled(&self, id: ConfigId) -> Option<Snapshot> {
+        let config = self.config(id)?;
+        if !config.has_gaps() {
+            return Some(config.snapshot.clone());
+        }
+        let fill = |is_right: &dyn Fn(&Resource) -> bool| {
+            let gaps = config
+                .snapshot
+                .sets()
+                .filter(|(url, set)| STEERED.contains(url) && set.has_pending());
+            config.snapshot.with_sets(gaps.map(|(url, set)| {
+                let mut filled = set.edit();
+                for name in set.pending() {
+                    let mut found = self
+                        .configs()
+                        .filter_map(|other| other.snapshot.lookup(url, name).present());
+                    if let Some(resource) = found.find(|resource| is_right(resource)) {
+                        filled.upsert(resource.clone());
+                    }
+                }
+                (url.clone(), filled.finish())
+            }))
+        };
+        // Without stored versions, only the id of the whole configuration can confirm the newest resources.
+        let newest = Some(fill(&|_| true)).filter(|newest| ConfigId::of(newest) == id);
+        Some(newest.unwrap_or_else(|| {
+            fill(&|resource| {
+                let versions = config.omitted.get(resource.type_url());
+                versions.and_then(|versions| versions.get(resource.name()))
+                    == Some(resource.version())
+            })
+        }))
+    }
+
     /// Adds the newest model. `is_first` is set for the first one of this process.
     pub(crate) fn add_model(&mut self, mut model: Config, is_first: bool, settings: &Settings) {
         let previous = self.model().map(|previous| previous.id);
         if is_first || previous != Some(model.id) {
-            let target = Target {
-                id: model.id,
-                previous,
-                in_steps: settings.plan.is_some(),
-            };
+            let target = settings.target(model.id, previous);
             self.ledger.push(Change::Model(target), model.since);
         }
         if let Some(same) = self.model().filter(|previous| previous.id == model.id) {
@@ -61,12 +95,16 @@ impl Archive {
         self.copies = needed.filter_map(|id| self.config(id).cloned()).collect();
     }
 
-    /// Returns whether the snapshot has a set that was not sent before.
-    pub(crate) fn add_sent(&mut self, snapshot: &Snapshot) -> bool {
+    /// Returns whether the snapshot has a set of a requested type that was not sent before.
+    pub(crate) fn add_sent(
+        &mut self,
+        snapshot: &Snapshot,
+        is_requested: impl Fn(&TypeUrl) -> bool,
+    ) -> bool {
         let mut is_new = false;
         for (url, set) in snapshot
             .sets()
-            .filter(|(url, set)| STEERED.contains(url) && !set.has_pending())
+            .filter(|(url, set)| STEERED.contains(url) && is_requested(url) && !set.has_pending())
         {
             if self.sent(url).any(|sent| sent.same_content(set)) {
                 continue;

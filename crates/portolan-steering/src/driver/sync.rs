@@ -1,21 +1,22 @@
 //! Exchanges the decisions of a group with the store: read, apply the pending changes, compare and swap.
 
-use portolan_core::LogLimit;
+use std::collections::{BTreeMap, BTreeSet};
+
 use tokio::time::sleep;
 
 use super::state::{Driver, RETRY};
 use crate::config::Config;
 use crate::decisions::Change;
-use crate::event::{Event, EventKind};
+use crate::key;
 use crate::lock::lock;
-use crate::store::Record;
+use crate::store::{Found, Record, Upload};
 use crate::store_error::StoreError;
 
 /// Each conflict means that another replica made progress.
 const MAX_CONFLICTS: usize = 32;
 
 impl Driver {
-    pub(super) async fn keep_synced(&self) {
+    pub(crate) async fn keep_synced(&self) {
         loop {
             if self.group().revision.is_some() {
                 self.needs_sync.notified().await;
@@ -26,21 +27,32 @@ impl Driver {
         }
     }
 
+    pub(crate) fn has_record(&self, name: &str) -> bool {
+        lock(&self.record).0 == name
+    }
+
+    /// Whether the revisions in the store differ from the one that the group has read.
+    pub(crate) fn is_behind(&self, listed: &BTreeMap<String, u64>) -> bool {
+        let differs = |(name, revision): &(String, u64)| listed.get(name).unwrap_or(&0) != revision;
+        lock(&self.record).1.iter().any(differs)
+    }
+
     pub(crate) async fn sync(&self) -> Result<(), StoreError> {
-        let _syncing = self.syncing.lock().await;
-        let result = self.exchange().await;
-        let error = result.as_ref().err().map(ToString::to_string);
-        let before = self.change(|group| std::mem::replace(&mut group.store_error, error.clone()));
-        if let (None, Some(error)) = (before, error) {
-            self.log_error(&error, "the decision store failed");
+        let mut upload = self.syncing.lock().await;
+        let result = self.exchange(&mut upload).await;
+        let error = self
+            .change(|group| group.set_store_error(result.as_ref().err().map(ToString::to_string)));
+        if error.is_some() {
             self.needs_sync.notify_one();
         }
+        self.log_error(error, "the decision store failed");
         result
     }
 
-    async fn exchange(&self) -> Result<(), StoreError> {
+    async fn exchange(&self, upload: &mut Option<Upload>) -> Result<(), StoreError> {
         for _ in 0..MAX_CONFLICTS {
-            if self.try_exchange().await? {
+            if self.try_exchange(upload).await? {
+                *upload = None;
                 return Ok(());
             }
         }
@@ -50,93 +62,108 @@ impl Driver {
     }
 
     /// Returns `false` after a conflict.
-    async fn try_exchange(&self) -> Result<bool, StoreError> {
-        let (changes, mut known) = {
+    async fn try_exchange(&self, upload: &mut Option<Upload>) -> Result<bool, StoreError> {
+        let (records, clock) = (&self.stores.records, &self.settings.clock);
+        let (key, discards) = {
             let mut group = self.group();
-            group.archive.ledger.compact();
-            let changes = if group.has_changes() {
-                group.archive.ledger.pending().to_vec()
-            } else {
-                Vec::new()
-            };
+            group.archive.ledger.compact(clock.time());
+            let mut pending = group.archive.ledger.pending().iter();
             (
-                changes,
-                group.archive.configs().cloned().collect::<Vec<_>>(),
+                group.archive.key,
+                pending.any(|(change, _)| matches!(change, Change::Release(_))),
             )
         };
-        let records = &self.stores.records;
-        let (revision, record) = self.read(&mut known).await?;
-        let is_damaged = record.is_err();
-        let mut record = match record {
-            Err(_)
-                if changes
-                    .iter()
-                    .any(|(change, _)| matches!(change, Change::Release(_))) =>
-            {
-                Record::default()
+        let Found {
+            name,
+            revision,
+            record,
+            seen,
+        } = records.find(&self.name, key).await?;
+        *lock(&self.record) = (name.clone(), seen);
+        self.check_name(&name, key);
+        let is_unreadable = record.is_err();
+        let mut record = record.or_else(|error| discards.then(Record::default).ok_or(error))?;
+        let downloaded = self.download(&record).await?;
+        let is_damaged = is_unreadable || downloaded.is_none();
+        if is_damaged {
+            record.forget_configs();
+        }
+        // The replica obeys what it has read, even if it cannot write.
+        let (is_lost, proposal, copies) = self.change(|group| {
+            let written = if revision == 0 {
+                clock.time()
+            } else {
+                record.written
+            };
+            let is_lost = group.read(
+                revision,
+                &record.decisions,
+                written,
+                downloaded.unwrap_or_default(),
+            );
+            // The ACKs of these nodes can outvote a new suspect, but only before they get its replacement.
+            group.count_acks();
+            let proposal = group.archive.ledger.propose(group.changes());
+            let needed = proposal.decisions.configs().into_iter();
+            let copies: Vec<_> = needed
+                .filter_map(|id| group.archive.config(id).cloned())
+                .collect();
+            (is_lost, proposal, copies)
+        });
+        let ids: BTreeSet<_> = copies.iter().map(|config| config.id).collect();
+        let is_first_model = revision == 0
+            && proposal.decisions.decided().is_none()
+            && proposal.decisions.quarantine.0.is_empty();
+        let is_news =
+            is_damaged || proposal.decisions != record.decisions || ids != *record.configs();
+        if is_news && !(is_first_model && records.is_crowded()) {
+            if ids == *record.configs() {
+                *upload = None;
+            } else if upload.as_ref().is_none_or(|upload| upload.configs != ids) {
+                *upload = Some(records.encode(copies).await?);
             }
-            // Another replica may have replaced the content since the record was read.
-            Err(_) if records.read(&self.name).await?.0 != revision => return Ok(false),
-            record => record?,
-        };
-        let before = record.decisions.clone();
-        let events: Vec<_> = changes
-            .iter()
-            .flat_map(|(change, at)| record.decisions.apply(change, *at))
-            .collect();
-        let needed = record.decisions.configs();
-        let find = |id: &_| known.iter().find(|config| config.id == *id).cloned();
-        let copies: Vec<_> = needed.iter().filter_map(find).collect();
-        if is_damaged || record.decisions != before {
-            record.written = self.settings.clock.time();
-            let upload = (needed != *record.configs()).then(|| copies.clone());
+            (record.decisions, record.written) = (proposal.decisions.clone(), clock.time());
+            record.key = record.key.or(key);
             if !records
-                .write(&self.name, revision, &mut record, upload)
+                .write(&name, revision, &mut record, upload.as_ref())
                 .await?
             {
                 return Ok(false);
             }
+        } else if revision == 0 {
+            record.written = clock.time();
         }
-        events.iter().for_each(|event| self.report(event));
-        self.change(|group| group.stored(revision, record.decisions, changes.len(), copies));
+        self.warn(is_lost.then(|| {
+            "the decision store had lost decisions; this replica restored them".to_owned()
+        }));
+        proposal
+            .events
+            .iter()
+            .for_each(|event| self.stores.log_event(&self.name, event, clock.elapsed()));
+        self.change(|group| group.accepted(proposal, record.written));
         Ok(true)
     }
 
-    /// Reads the record, and adds its configurations to `known`.
-    async fn read(
-        &self,
-        known: &mut Vec<Config>,
-    ) -> Result<(u64, Result<Record, StoreError>), StoreError> {
-        let (revision, record) = self.stores.records.read(&self.name).await?;
-        if let Ok(record) = &record
-            && record
+    /// The configurations of a record, unless the group has all of them. `None` if they are damaged.
+    async fn download(&self, record: &Record) -> Result<Option<Vec<Config>>, StoreError> {
+        let has_all = {
+            let group = self.group();
+            record
                 .configs()
                 .iter()
-                .any(|id| known.iter().all(|config| config.id != *id))
-        {
-            match self.stores.records.download(record).await? {
-                Ok(copies) => known.extend(copies),
-                Err(damage) => return Ok((revision, Err(damage))),
-            }
+                .all(|id| group.archive.config(*id).is_some())
+        };
+        match has_all {
+            true => Ok(Some(Vec::new())),
+            false => self.stores.records.download(record).await,
         }
-        Ok((revision, record))
     }
 
-    fn report(&self, Event { kind, text, .. }: &Event) {
-        #[cfg(feature = "metrics")]
-        crate::event::count(*kind);
-        let is_warning = matches!(
-            kind,
-            EventKind::RolledBack | EventKind::RolloutFailed | EventKind::Quarantined
-        );
-        let limit = &self.stores.event_logs[usize::from(is_warning)];
-        let Some(suppressed) = lock(limit).next_line(self.settings.clock.elapsed()) else {
-            return;
-        };
-        let (group, text) = (LogLimit::cut(&self.name), LogLimit::cut(text));
-        match is_warning {
-            true => tracing::warn!(group, ?kind, text, suppressed, "steering event"),
-            false => tracing::info!(group, ?kind, text, suppressed, "steering event"),
+    fn check_name(&self, name: &str, key: Option<u64>) {
+        let plain = key::without_suffix(&self.name, key);
+        if name != plain {
+            let warning = self.group().name_clashes(plain);
+            self.warn(warning);
         }
     }
 }

@@ -1,19 +1,20 @@
-//! Searches for invalid parts on the streams that NACK, and turns the results into votes.
+//! Runs a [search](Probe) on the streams that NACK, and turns the results into votes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::{Name, Snapshot, TypeUrl};
 
-use super::probe::Probe;
-use super::state::Group;
+use super::probing::Probing;
+use super::state::{Group, notice};
 use super::stream::Stream;
-use crate::config::{Config, ConfigId, set_of};
+use super::subscriptions::Subscriptions;
+use super::variants::Variant;
+use crate::config::{Config, ConfigId, STEERED, set_of};
 use crate::decisions::Change;
-use crate::quarantine::{Finding, Part, Progress, QuarantineChange, Search, Vote};
+use crate::quarantine::{Finding, Part, Probe, Progress, QuarantineChange, Units, Vote};
 
-/// After this time, a client that does not answer its probes loses its place.
-const MAX_SEARCH: Duration = Duration::from_secs(180);
 /// How long a vote waits for the other nodes. Their ACKs limit the quarantine to some client versions.
 const OTHER_ANSWERS: Duration = Duration::from_secs(2);
 
@@ -24,18 +25,16 @@ impl Group {
             return;
         }
         let mut searching = BTreeSet::new();
-        for id in self.stream_ids() {
+        for id in self.open_streams() {
             if self.continue_search(id, now).is_some() {
                 searching.insert(self.streams[&id].voter.clone());
             } else if let Some(stream) = self.streams.get_mut(&id) {
-                stream.probe = None;
+                stream.probing = None;
             }
         }
         // During a rollout, NACKs cause a rollback instead.
-        if self.decisions().rollout().is_some() {
-            return;
-        }
-        for id in self.stream_ids() {
+        let may_start = self.decisions().rollout().is_none();
+        for id in self.open_streams().into_iter().filter(|_| may_start) {
             let has_place = searching.len() / 2 < self.settings.quorum
                 && !searching.contains(&self.streams[&id].voter);
             if has_place
@@ -45,95 +44,115 @@ impl Group {
                 searching.insert(self.streams[&id].voter.clone());
             }
         }
+        let text = searching.first().map(|node| {
+            format!(
+                "NACKing nodes such as {node:?} get parts of the change, to find the invalid one"
+            )
+        });
+        notice(&mut self.notices.probing, text, self.settings.clock.time());
+        self.count_acks();
+    }
+
+    pub(crate) fn end_searches(&mut self) {
+        self.streams
+            .values_mut()
+            .for_each(|stream| stream.probing = None);
     }
 
     fn start_search(&mut self, id: u64, now: Duration) -> Option<()> {
-        self.streams[&id].answer.as_ref()?.nacked.first()?;
+        Some(&self.streams[&id])
+            .filter(|stream| !stream.is_poll)?
+            .answer
+            .as_ref()?
+            .nacked
+            .first()?;
         let assigned = self.assigned(id)?;
         let stream = self
             .streams
             .get(&id)
             .filter(|stream| stream.searched != Some(assigned.content))?;
         let answer = stream.answer_to(&assigned)?;
-        let url = answer
-            .nacked
-            .iter()
-            .find(|url| !answer.delayed.contains(url))?;
-        let others = answer.nacked.iter().filter(|other| *other != url);
-        let suspects = &self.decisions().quarantine.0;
+        let url = answer.first_nacked()?;
         let error = stream.types.get(url)?;
+        let suspects = &self.decisions().quarantine.0;
         let is_likely = |part: &Part| {
             part.is_named_in(error) || suspects.iter().any(|suspect| suspect.finding.part == *part)
         };
-        let probe = self
-            .fallback(stream, &assigned.snapshot, url)
-            .map(|(fallback, changed)| Probe {
-                search: Search::new(changed, is_likely),
-                progress: Progress::Continues,
-                url: url.clone(),
-                assigned: assigned.clone(),
-                postponed: others
+        let probing = self
+            .fallback(stream, &assigned, url)
+            .and_then(|(fallback, received)| {
+                let changed = Some(changed_parts(stream, url, &assigned.snapshot, &fallback))
+                    .filter(|changed| !changed.is_empty())?;
+                let others = answer.nacked.iter().filter(|other| *other != url);
+                let postponed = others
                     .flat_map(|url| suspicious(stream, url, &assigned.snapshot, &fallback))
-                    .collect(),
-                fallback,
-                began: now,
-                variant: None,
+                    .collect();
+                let probe = Probe::new(url.clone(), fallback, changed, is_likely, postponed, now);
+                Some(Probing::new(probe, received, assigned.clone()))
             });
         let stream = self.streams.get_mut(&id)?;
         stream.searched = Some(assigned.content);
-        stream.probe = Some(Box::new(probe?));
+        stream.probing = Some(Box::new(probing?));
         Some(())
     }
 
-    /// The newest snapshot that the client probably ACKs, and the parts of a type that have changed since.
+    /// The source of the parts that replace withheld ones: the configuration that this client ACKed, or nothing for a new client.
+    /// The configurations of other nodes and of the history may lack a protection that the nodes have had for long.
     fn fallback(
         &self,
         stream: &Stream,
-        nacked: &Snapshot,
+        nacked: &Variant,
         url: &TypeUrl,
-    ) -> Option<(Snapshot, Vec<Part>)> {
-        let by_others = self.acked.iter().map(|(_, snapshot)| snapshot);
-        let configs = self
+    ) -> Option<(Snapshot, Arc<Subscriptions>)> {
+        // With a gap, a fallback cannot tell a resource that the client does not have from one that this replica does not have.
+        if self
             .archive
-            .configs()
-            .filter(|config| !self.decisions().denied.contains(&config.id));
-        let earlier = configs
-            .filter(|config| Some(config.id) != self.served())
-            .map(|config| &config.snapshot);
+            .filled(nacked.origin)
+            .is_none_or(|config| ConfigId::of(&config) != nacked.origin)
+        {
+            return None;
+        }
+        if let Some(acked) = &stream.acked {
+            let is_complete = STEERED
+                .iter()
+                .all(|url| acked.snapshot.set(url).is_some() || nacked.snapshot.set(url).is_none());
+            return is_complete.then(|| (acked.snapshot.clone(), Arc::clone(&acked.subscriptions)));
+        }
+        // If an equal client ACKs the type, the cause is local.
+        let acks = |other: &Stream| {
+            let is_alike = other.client == stream.client && other.subscriptions.has_type(url);
+            let parts = || changed_parts(stream, url, &nacked.snapshot, &Snapshot::empty());
+            is_alike
+                && other
+                    .answer_to(nacked)
+                    .is_some_and(|answer| !answer.nacked.contains(url))
+                && parts()
+                    .iter()
+                    .all(|part| subscribes(other, part, &nacked.snapshot))
+        };
         // A resumed client may use a valid version that this process never had. Leaving the part out would delete it.
-        let nothing = self
-            .streams
-            .values()
-            .all(|stream| !stream.is_resumed)
-            .then(Snapshot::empty);
-        let candidates = stream
-            .acked
-            .iter()
-            .chain(by_others)
-            .chain(earlier)
-            .chain(&nothing);
-        let mut complete =
-            candidates.filter(|candidate| candidate.sets().all(|(_, set)| !set.has_pending()));
-        complete.find_map(|candidate| {
-            let changed = Part::changed(&set_of(nacked, url), &set_of(candidate, url));
-            (!changed.is_empty()).then(|| (candidate.clone(), changed))
-        })
+        (!stream.is_resumed && !self.streams.values().any(acks))
+            .then(|| (Snapshot::empty(), Arc::default()))
     }
 
     /// Returns `None` if the search has ended.
     fn continue_search(&mut self, id: u64, now: Duration) -> Option<()> {
-        let probe = self.streams[&id].probe.as_ref()?;
-        let (url, elapsed) = (probe.url.clone(), now.saturating_sub(probe.began));
-        let assigned = self.assigned(id).filter(|_| elapsed < MAX_SEARCH)?;
-        self.streams.get_mut(&id)?.probe.as_mut()?.variant(
-            &assigned,
-            &self.archive,
-            &self.settings,
-        )?;
+        self.streams
+            .get_mut(&id)?
+            .probing
+            .as_mut()?
+            .probe
+            .time_passed(now);
+        let assigned = self.assigned(id)?;
+        let stream = self.streams.get_mut(&id)?;
         // Two probes in a row can have the same content, and therefore the same answer.
-        while self.streams[&id].probe.as_ref()?.progress == Progress::Continues {
-            let variant = self.variant(id)?;
-            let stream = self.streams.get_mut(&id)?;
+        let began = loop {
+            let probing = stream.probing.as_mut()?;
+            let variant = probing.variant(&assigned, &self.archive, &self.settings)?;
+            if probing.probe.state() == Progress::Found {
+                break probing.probe.began;
+            }
+            let url = probing.probe.url.clone();
             let Some(answer) = stream
                 .answer_to(&variant)
                 .filter(|answer| !answer.delayed.contains(&url))
@@ -149,110 +168,139 @@ impl Group {
             if error.is_some() && remaining.removals().iter().any(is_withheld) {
                 return Some(());
             }
-            let probe = stream.probe.as_mut()?;
-            probe.progress = probe.search.answered(error.as_deref());
-            probe.variant = None;
-        }
+            stream.probing.as_mut()?.answered(error.as_deref());
+        };
         let is_silent = |stream: &Stream| {
             stream.is_steered() && stream.answer.is_none() && stream.searched.is_none()
         };
-        let is_found = self.streams[&id].probe.as_ref()?.progress == Progress::Found;
-        if is_found && elapsed < OTHER_ANSWERS && self.streams.values().any(is_silent) {
+        if now.saturating_sub(began) < OTHER_ANSWERS && self.streams.values().any(is_silent) {
             return Some(());
         }
-        let probe = self.streams.get_mut(&id)?.probe.take()?;
-        if is_found {
-            self.vote(id, *probe, assigned.origin);
-        }
+        let probing = self.streams.get_mut(&id)?.probing.take()?;
+        self.vote(id, &probing, assigned.origin);
         None
     }
 
-    fn vote(&mut self, id: u64, probe: Probe, origin: ConfigId) {
-        let fallback = Config::new(probe.fallback, self.settings.clock.time());
-        for (part, error) in probe.search.invalid {
-            let Some(version) = self
-                .archive
-                .config(origin)
-                .and_then(|config| part.version(&config.snapshot))
-            else {
-                continue;
+    fn vote(&mut self, id: u64, probing: &Probing, origin: ConfigId) -> Option<()> {
+        let (config, stream) = (self.archive.filled(origin)?, &self.streams[&id]);
+        let fallback = Config::new(probing.probe.fallback.clone(), self.settings.clock.time());
+        let units = Units::new(&config, &fallback.snapshot, &*self.settings.references);
+        let vote = |(part, error): &(Part, String)| {
+            let replacement = part.version(&fallback.snapshot);
+            let is_safe = match part
+                .resource(&fallback.snapshot)
+                .filter(|_| replacement.is_some())
+            {
+                Some(old) => probing.received.includes(old),
+                None => !self
+                    .streams
+                    .values()
+                    .any(|other| may_use_older(other, part, &config)),
             };
-            let stream = &self.streams[&id];
-            let vote = Vote {
+            let (version, unit) = (
+                part.version(&config).filter(|_| is_safe)?,
+                Some(units.fingerprint(part)?),
+            );
+            Some(Vote {
                 finding: Finding {
+                    part: part.clone(),
                     version,
-                    replacement: part.version(&fallback.snapshot),
-                    part,
+                    replacement,
+                    unit,
                 },
                 voter: stream.voter.clone(),
                 client: stream.client.clone(),
-                error,
+                error: error.clone(),
                 fallback: fallback.id,
                 quorum: self.settings.quorum,
-            };
+            })
+        };
+        let votes: Vec<_> = probing.probe.invalid().iter().filter_map(vote).collect();
+        drop(units);
+        for vote in votes {
             self.decide(Change::Quarantine(QuarantineChange::Vote(Box::new(vote))));
         }
         self.archive.copies.push(fallback);
         self.archive.update_copies();
         self.count_acks();
+        Some(())
     }
 
-    /// Records which client versions ACK the suspects.
-    pub(super) fn count_acks(&mut self) {
+    /// Records which client versions ACK the suspects. Only subscribers count.
+    pub(crate) fn count_acks(&mut self) {
         for suspect in self.decisions().quarantine.0.clone() {
             let Finding { part, version, .. } = &suspect.finding;
             let (url, mut versions) = (part.url(), HashMap::new());
-            let mut voters = BTreeMap::<String, BTreeSet<String>>::new();
-            for stream in self
-                .streams
-                .values()
-                .filter(|stream| stream.types.contains_key(&url))
-            {
-                if let Some(answer) = stream
+            let mut voters = BTreeMap::<&String, BTreeSet<&String>>::new();
+            for stream in self.streams.values() {
+                let Some(answer) = stream
                     .answer
                     .as_ref()
                     .filter(|answer| !answer.nacked.contains(&url))
+                else {
+                    continue;
+                };
+                let acked = versions.entry(set_of(&answer.permitted, &url).id());
+                if subscribes(stream, part, &answer.permitted)
+                    && *acked.or_insert_with(|| part.version(&answer.permitted)) == Some(*version)
                 {
-                    let acked = versions.entry(set_of(&answer.permitted, &url).id());
-                    if *acked.or_insert_with(|| part.version(&answer.permitted)) == Some(*version) {
-                        voters
-                            .entry(stream.client.clone())
-                            .or_default()
-                            .insert(stream.voter.clone());
-                    }
+                    voters
+                        .entry(&stream.client)
+                        .or_default()
+                        .insert(&stream.voter);
                 }
             }
-            for (client, voters) in voters {
-                if suspect.lacks_acks(&client, voters.len()) {
-                    let acked =
-                        QuarantineChange::Acked(suspect.finding.clone(), client, voters.len());
-                    self.decide(Change::Quarantine(acked));
-                }
-            }
-        }
-    }
-
-    /// Releases the suspects that neither the model nor the served configuration has.
-    pub(super) fn release_changed_parts(&mut self) {
-        for suspect in self.decisions().quarantine.0.clone() {
-            if !self.is_in_use(&suspect.finding) {
-                self.decide(Change::Quarantine(QuarantineChange::Release(
-                    suspect.finding,
+            let counts = voters
+                .into_iter()
+                .map(|(client, voters)| (client.clone(), voters.len()));
+            for (client, nodes) in
+                Vec::from_iter(counts.filter(|(client, nodes)| suspect.lacks_acks(client, *nodes)))
+            {
+                self.decide(Change::Quarantine(QuarantineChange::Acked(
+                    suspect.finding.clone(),
+                    client,
+                    nodes,
                 )));
             }
         }
     }
+}
 
-    fn is_in_use(&self, finding: &Finding) -> bool {
-        let served = self.served().and_then(|id| self.archive.config(id));
-        let mut configs = self.archive.model().into_iter().chain(served);
-        configs.any(|config| finding.part.version(&config.snapshot) == Some(finding.version))
-    }
+fn subscribes(stream: &Stream, part: &Part, snapshot: &Snapshot) -> bool {
+    part.resource(snapshot)
+        .is_some_and(|resource| stream.subscriptions.includes(resource))
+}
+
+/// Whether a client that does not ACK a part may have an older version of it.
+fn may_use_older(stream: &Stream, part: &Part, config: &Snapshot) -> bool {
+    let acks = stream.answer.as_ref().is_some_and(|answer| {
+        !answer.nacked.contains(&part.url())
+            && part.resource(&answer.permitted).map(|it| it.version())
+                == part.resource(config).map(|it| it.version())
+    });
+    let has_older = || {
+        stream.acked.as_ref().map_or(stream.is_resumed, |acked| {
+            part.version(&acked.snapshot).is_some()
+        })
+    };
+    subscribes(stream, part, config) && !acks && has_older()
+}
+
+/// The changed parts of a type to which a client subscribes.
+fn changed_parts(
+    stream: &Stream,
+    url: &TypeUrl,
+    nacked: &Snapshot,
+    fallback: &Snapshot,
+) -> Vec<Part> {
+    let mut changed = Part::changed(&set_of(nacked, url), &set_of(fallback, url));
+    changed.retain(|part| subscribes(stream, part, nacked));
+    changed
 }
 
 /// The changed parts of a type that the last NACK names, or else all changed parts.
 fn suspicious(stream: &Stream, url: &TypeUrl, nacked: &Snapshot, fallback: &Snapshot) -> Vec<Part> {
-    let changed = Part::changed(&set_of(nacked, url), &set_of(fallback, url)).into_iter();
+    let changed = changed_parts(stream, url, nacked, fallback).into_iter();
     let error = stream.types.get(url).map_or("", String::as_str);
     let (named, others): (Vec<_>, Vec<_>) = changed.partition(|part| part.is_named_in(error));
     if named.is_empty() { others } else { named }

@@ -2,11 +2,16 @@
 //! and the streams.
 
 mod canaries;
+mod holds;
 mod isolation;
-mod probe;
+mod offers;
+mod probing;
+mod staging;
 mod state;
 mod status;
 mod stream;
+mod streams;
+mod subscriptions;
 mod variants;
 
 pub(crate) use self::state::Group;

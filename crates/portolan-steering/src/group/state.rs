@@ -1,55 +1,106 @@
-//! The model, the decisions and the streams of a group.
+//! The model and the decisions of a group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::task::Waker;
+use std::time::{Duration, SystemTime};
 
-use portolan_core::{Coverage, Snapshot, TurnEnd};
+use portolan_core::{Generation, Resource, Snapshot};
 
+use super::staging::{Hurry, Staging};
 use super::stream::Stream;
-use super::variants::{Variant, Variants};
+use super::variants::Variants;
 use crate::archive::Archive;
+use crate::compose::compose;
 use crate::config::{Config, ConfigId, Target};
 use crate::decisions::{Change, Decisions};
-use crate::rollout::Judge;
+use crate::ledger::{Ledger, Proposal};
+use crate::quarantine::{Finding, QuarantineChange, Units};
+use crate::rollout::{Judge, RolloutChange};
 use crate::settings::Settings;
 
-/// The number of ACKed snapshots from which the search of a new stream can start.
-const MAX_ACKED: usize = 4;
+/// A text for operators, and the time since when such a text applies.
+pub(super) type Notice = Option<(String, SystemTime)>;
 
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(super) settings: Arc<Settings>,
     pub(crate) archive: Archive,
-    pub(crate) streams: BTreeMap<u64, Stream>,
-    /// Whether the model is from the source, and not from the disk.
-    pub(crate) is_live: bool,
+    pub(super) origin: Origin,
+    pub(super) staging: Staging,
+    /// The last generation of the cache.
+    pub(crate) generation: Generation,
     /// The revision of the decisions in the store; `None` until they were read.
     pub(crate) revision: Option<u64>,
+    /// Whether the disk had decisions at the start.
+    has_own_decisions: bool,
+    /// Whether an operator has given a command to this process.
+    pub(super) is_commanded: bool,
     /// Whether the archive changed since it was written to the disk.
     pub(crate) is_unsaved: bool,
-    pub(crate) store_error: Option<String>,
-    pub(crate) disk_error: Option<String>,
-    pub(crate) judge: Option<Judge>,
+    pub(crate) store_error: Notice,
+    pub(crate) disk_error: Notice,
+    pub(crate) streams: BTreeMap<u64, Stream>,
+    /// The last request of each polling client, by its node and subscription.
+    pub(super) polls: HashMap<u64, u64>,
     pub(super) variants: Variants,
-    /// The last configurations that any client ACKed, newest first.
-    pub(super) acked: Vec<(ConfigId, Snapshot)>,
+    pub(crate) judge: Option<Judge>,
+    /// The configurations before and after the rollout, and the changed resources.
+    pub(super) change: Option<([ConfigId; 2], Vec<Resource>)>,
+    pub(super) notices: Notices,
+}
+
+/// The origin of the model.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The disk, unless there is no model.
+    Disk,
+    /// The disk. The source has a model, and its translation decides whether the group still exists.
+    DiskUntilTranslated,
+    Source,
+}
+
+/// The holds that do not follow from the decisions.
+#[derive(Debug, Default)]
+pub(super) struct Notices {
+    pub(super) lack: Notice,
+    pub(super) probing: Notice,
+    pub(super) small: Notice,
+    /// Whether the group has been small for so long that its nodes are not just connecting.
+    pub(super) stays_small: bool,
+    pub(super) clash: Notice,
+    /// The time after which a write counts as slow.
+    pub(super) write_wait: Duration,
 }
 
 impl Group {
-    pub(crate) fn new(archive: Archive, revision: Option<u64>, settings: Arc<Settings>) -> Self {
+    pub(crate) fn new(
+        archive: Archive,
+        revision: Option<u64>,
+        write_wait: Duration,
+        settings: Arc<Settings>,
+    ) -> Self {
         Self {
             settings,
+            has_own_decisions: archive.ledger.written().is_some()
+                || archive.ledger.decisions().decided().is_some(),
             archive,
-            streams: BTreeMap::new(),
-            is_live: false,
+            origin: Origin::Disk,
+            staging: Staging::default(),
+            generation: Generation::default(),
             revision,
+            is_commanded: false,
             is_unsaved: false,
             store_error: None,
             disk_error: None,
-            judge: None,
+            streams: BTreeMap::new(),
+            polls: HashMap::new(),
             variants: Variants::default(),
-            acked: Vec::new(),
+            judge: None,
+            change: None,
+            notices: Notices {
+                write_wait,
+                ..Notices::default()
+            },
         }
     }
 
@@ -59,11 +110,7 @@ impl Group {
 
     /// The model as the target of a change.
     pub(crate) fn target(&self) -> Option<Target> {
-        Some(Target {
-            id: self.archive.model()?.id,
-            previous: None,
-            in_steps: self.settings.plan.is_some(),
-        })
+        Some(self.settings.target(self.archive.model()?.id, None))
     }
 
     /// The configuration of all nodes except canaries.
@@ -72,194 +119,265 @@ impl Group {
         Some(self.decisions().served(target.id, target.in_steps))
     }
 
-    /// The snapshot for the cache.
-    pub(crate) fn snapshot(&mut self) -> Option<Snapshot> {
-        let variant = self
-            .variants
-            .get(self.served()?, "", &self.archive, &self.settings)?;
-        Some(variant.snapshot)
+    /// The last model from the publisher, even if it waits for the disk.
+    pub(crate) fn newest_model(&self) -> Option<&Config> {
+        self.staging.newest().or_else(|| self.archive.model())
     }
 
-    /// Whether this replica may know less than its clients or the other replicas.
-    pub(crate) fn is_provisional(&self) -> bool {
-        !self.is_live || self.revision.is_none()
+    pub(crate) fn is_live(&self) -> bool {
+        self.origin == Origin::Source
     }
 
-    /// Whether the group has changes for the store. A model from the disk may be outdated, so it waits for the source.
-    pub(crate) fn has_changes(&self) -> bool {
-        let mut pending = self.archive.ledger.pending().iter();
-        pending.any(|(change, _)| self.is_live || !matches!(change, Change::Model(_)))
+    pub(crate) fn is_restored(&self) -> bool {
+        !self.is_live() && !self.is_staging() && self.archive.model().is_some()
     }
 
-    pub(crate) fn set_model(&mut self, model: &Config) {
+    /// Whether the replica can tell if the model is rolled back. While the store fails, its own last knowledge counts.
+    pub(super) fn knows_decisions(&self) -> bool {
+        let has_own = self.has_own_decisions || !self.settings.is_shared;
+        self.revision.is_some() || self.is_commanded || (self.store_error.is_some() && has_own)
+    }
+
+    pub(crate) fn expect_translation(&mut self) {
+        if self.is_restored() {
+            self.origin = Origin::DiskUntilTranslated;
+        }
+    }
+
+    pub(crate) fn keep_restored(&mut self) {
+        if self.origin == Origin::DiskUntilTranslated {
+            self.origin = Origin::Disk;
+        }
+    }
+
+    /// Takes a snapshot from the publisher. With `waits`, nodes get it after the next write.
+    pub(crate) fn set_model(&mut self, snapshot: Snapshot, waits: bool) -> ConfigId {
+        let mut model = Config::new(snapshot, self.settings.clock.time());
+        // After a denial, the publisher returns the restored configuration with new endpoints.
+        if let Some(stored) = self
+            .archive
+            .model()
+            .filter(|stored| ConfigId::of(&stored.snapshot) == model.id)
+        {
+            (model.id, model.omitted) = (stored.id, stored.omitted.clone());
+        }
+        let id = model.id;
+        let is_new = self
+            .archive
+            .model()
+            .is_none_or(|current| !current.snapshot.same_content(&model.snapshot));
+        if waits && is_new {
+            self.staging.add(model);
+        } else {
+            self.staging.discard();
+            self.adopt(&model);
+        }
+        id
+    }
+
+    /// Starts a write. Returns its number, and the archive as it is after the newest model.
+    pub(crate) fn begin_write(&mut self) -> (u64, Archive) {
+        self.is_unsaved = false;
+        let mut archive = self.archive.clone();
+        if let Some(model) = self.staging.newest() {
+            archive.add_model(model.clone(), !self.is_live(), &self.settings);
+        }
+        (self.staging.begin(self.settings.clock.elapsed()), archive)
+    }
+
+    pub(crate) fn is_staging(&self) -> bool {
+        self.staging.newest().is_some()
+    }
+
+    pub(crate) fn is_writing(&self) -> bool {
+        self.staging.waits_since().is_some()
+    }
+
+    /// A write has succeeded or failed.
+    pub(crate) fn write_ended(&mut self, number: u64) {
+        if let Some(model) = self.staging.ended(number, self.settings.clock.elapsed()) {
+            self.adopt(&model);
+        }
+    }
+
+    /// Lets models pass a slow write. Returns the time of the next call.
+    pub(crate) fn hurry(&mut self) -> Option<Duration> {
+        let (wait, now) = (self.notices.write_wait, self.settings.clock.elapsed());
+        let current = self.archive.model().filter(|_| self.is_live()).cloned();
+        match (self.staging.hurry(current.as_ref(), wait, now), current) {
+            (Some(Hurry::Everything(model)), _) => self.adopt(&model),
+            (Some(Hurry::Endpoints(model)), Some(mut current)) => {
+                let old = &current.snapshot;
+                current.snapshot =
+                    compose(old, &model.snapshot, &[old], &*self.settings.references);
+                self.adopt(&current);
+            }
+            _ => {}
+        }
+        self.staging.deadline(wait)
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.archive.history.clear();
+        self.staging.discard();
+        (self.origin, self.variants) = (Origin::Disk, Variants::default());
+    }
+
+    pub(crate) fn command(&mut self, change: Change) {
+        self.is_commanded |= !matches!(change, Change::Quarantine(_));
+        self.decide(change);
+    }
+
+    pub(super) fn decide(&mut self, change: Change) {
+        self.is_unsaved |= !matches!(change, Change::Rollout(_, RolloutChange::Report(..)));
+        self.archive.ledger.push(change, self.settings.clock.time());
+    }
+
+    /// The number of changes for the store. A model from the disk may be outdated, so it waits for the source.
+    pub(crate) fn changes(&self) -> usize {
+        let pending = self.archive.ledger.pending();
+        let is_due = pending
+            .iter()
+            .any(|(change, _)| self.is_live() || !matches!(change, Change::Model(_)));
+        if is_due { pending.len() } else { 0 }
+    }
+
+    /// The store has these decisions, which refer to `copies`. Returns whether it has lost newer ones.
+    pub(crate) fn read(
+        &mut self,
+        revision: u64,
+        stored: &Decisions,
+        written: SystemTime,
+        copies: Vec<Config>,
+    ) -> bool {
+        let now = self.settings.clock.time();
+        self.revision = Some(revision);
+        if !copies.is_empty() {
+            self.archive.copies.extend(copies);
+            self.variants = Variants::default();
+        }
+        self.change_ledger(|ledger| ledger.read(stored, written, now))
+    }
+
+    pub(crate) fn accepted(&mut self, proposal: Proposal, written: SystemTime) {
+        let has_events = !proposal.events.is_empty();
+        self.is_unsaved |= has_events;
+        self.change_ledger(|ledger| ledger.accepted(proposal, written));
+        // The end of a rollout can replace the last configuration with a suspect.
+        if has_events && self.is_live() && self.decisions().rollout().is_none() {
+            self.release_changed_parts();
+        }
+    }
+
+    /// Returns the error if it is the first one since the last success.
+    pub(crate) fn set_store_error(&mut self, error: Option<String>) -> Option<String> {
+        let is_alone = error.is_some() && !self.settings.is_shared;
+        self.change_ledger(|ledger| ledger.set_alone(is_alone));
+        notice(&mut self.store_error, error, self.settings.clock.time())
+    }
+
+    /// Returns the error if it is the first one since the last success.
+    pub(crate) fn set_disk_error(&mut self, error: Option<String>) -> Option<String> {
+        notice(&mut self.disk_error, error, self.settings.clock.time())
+    }
+
+    fn change_ledger<T>(&mut self, change: impl FnOnce(&mut Ledger) -> T) -> T {
+        // Reports of a rollout change all the time, and are of no use after a restart.
+        let essence = |ledger: &Ledger| {
+            let hour = ledger
+                .written()
+                .and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
+            let has_models = ledger
+                .pending()
+                .iter()
+                .any(|(change, _)| matches!(change, Change::Model(_)));
+            let decisions = ledger.decisions();
+            (
+                decisions.decided(),
+                decisions.model,
+                decisions.quarantine.clone(),
+                has_models,
+                hour.map(|age| age.as_secs() / 3600),
+            )
+        };
+        let (before, configs) = (essence(&self.archive.ledger), self.decisions().configs());
+        let result = change(&mut self.archive.ledger);
+        self.archive.update_copies();
+        self.is_unsaved |= before != essence(&self.archive.ledger);
+        if configs != self.decisions().configs() {
+            self.variants = Variants::default();
+        }
+        result
+    }
+
+    fn adopt(&mut self, model: &Config) {
         let previous = self
             .archive
             .model()
-            .cloned()
-            .filter(|previous| self.is_live && previous.id == model.id);
+            .filter(|previous| self.is_live() && previous.id == model.id)
+            .cloned();
         self.archive
-            .add_model(model.clone(), !self.is_live, &self.settings);
-        self.is_live = true;
+            .add_model(model.clone(), !self.is_live(), &self.settings);
+        self.origin = Origin::Source;
         match previous {
-            Some(previous) => self.variants.model_changed(
-                &previous.snapshot,
-                &model.snapshot,
-                &self.archive,
-                &*self.settings.references,
-            ),
+            Some(previous) => {
+                self.variants.model_changed(
+                    &previous.snapshot,
+                    &model.snapshot,
+                    &self.archive,
+                    &*self.settings.references,
+                );
+            }
             None => {
                 self.variants = Variants::default();
                 self.release_changed_parts();
             }
         }
-    }
-
-    pub(crate) fn clear(&mut self) {
-        self.archive.history.clear();
-        self.is_live = false;
-    }
-
-    pub(crate) fn decide(&mut self, change: Change) {
-        self.archive.ledger.push(change, self.settings.clock.time());
-        self.is_unsaved = true;
-    }
-
-    /// The store has these decisions, which include the first `count` pending changes and refer to `copies`.
-    pub(crate) fn stored(
-        &mut self,
-        revision: u64,
-        decisions: Decisions,
-        count: usize,
-        copies: Vec<Config>,
-    ) {
-        let before = self.decisions().clone();
-        self.revision = Some(revision);
-        self.archive.ledger.stored(decisions, count);
-        self.archive.copies.extend(copies);
-        self.archive.update_copies();
-        self.is_unsaved |= count > 0 || before != *self.decisions();
-        if before.configs() != self.decisions().configs() {
-            self.variants = Variants::default();
-        }
-        // The end of a rollout can replace the last configuration with a suspect.
-        if count > 0 && self.is_live && self.decisions().rollout().is_none() {
-            self.release_changed_parts();
-        }
-        if before.quarantine != self.decisions().quarantine {
-            self.count_acks();
-        }
-    }
-
-    /// The snapshot for a stream.
-    pub(crate) fn load(&mut self, id: u64) -> Option<Snapshot> {
-        let variant = self.variant(id)?;
-        let snapshot = variant.snapshot.clone();
-        let is_provisional = self.is_provisional();
-        let stream = self.streams.get_mut(&id)?;
-        if !is_provisional {
-            stream.load(variant);
-            return Some(snapshot);
-        }
-        // The client may have newer resources of the types that it has not requested yet.
-        let mut requested = Snapshot::builder();
-        requested.set_coverage(Coverage::only([]));
-        for url in stream.types.keys() {
-            if let Some(set) = snapshot.set(url) {
-                requested.put_set(url, set.clone()).ok()?;
-            }
-        }
-        Some(requested.build())
-    }
-
-    /// Whether the stream has loaded the model, except for quarantined parts.
-    pub(crate) fn has_model(&self, id: u64) -> bool {
-        let stream = self
-            .streams
-            .get(&id)
-            .filter(|stream| stream.probe.is_none());
-        let loaded = stream.and_then(|stream| stream.loaded.as_ref());
-        loaded
-            .zip(self.archive.model())
-            .is_some_and(|(loaded, model)| loaded.origin == model.id)
-    }
-
-    /// Returns whether the driver has work because of the turn.
-    pub(crate) fn turn_ended(&mut self, id: u64, turn: &TurnEnd<'_>) -> bool {
-        let has_new_sets = self.archive.add_sent(turn.permitted);
-        self.is_unsaved |= has_new_sets;
-        let Some(stream) = self.streams.get_mut(&id) else {
-            return false;
-        };
-        let Some(is_nacking) = stream
-            .turn_ended(turn)
-            .map(|answer| !answer.nacked.is_empty())
-        else {
-            return has_new_sets;
-        };
-        let content = stream.loaded.as_ref().map(|loaded| loaded.content);
-        let is_acked = stream
-            .acked
-            .as_ref()
-            .is_some_and(|acked| acked.id() == turn.loaded.id());
-        if let Some(content) =
-            content.filter(|_| is_acked && stream.probe.is_none() && self.settings.quarantines)
+        if model.snapshot.is_urgent()
+            && self
+                .decisions()
+                .rollout()
+                .is_some_and(|rollout| rollout.to == model.id)
         {
-            self.acked.retain(|(other, _)| *other != content);
-            self.acked.insert(0, (content, turn.loaded.clone()));
-            self.acked.truncate(MAX_ACKED);
+            self.decide(Change::Rollout(model.id, RolloutChange::Complete));
         }
-        let needs_search = self.settings.quarantines && is_nacking && stream.searched != content;
-        has_new_sets || needs_search || stream.probe.is_some()
     }
 
-    /// The streams that need another snapshot than they loaded. The cache only wakes streams after its own changes.
-    pub(crate) fn outdated(&mut self) -> Vec<Waker> {
-        let mut wakers = Vec::new();
-        for id in self.stream_ids() {
-            let (variant, stream) = (self.variant(id), &self.streams[&id]);
-            let value = |variant: &Variant| variant.snapshot.id();
-            if variant.is_some() && variant.as_ref().map(value) != stream.loaded.as_ref().map(value)
-            {
-                wakers.push(stream.waker.clone());
+    /// Releases the suspects whose unit neither the model nor the served configuration has.
+    fn release_changed_parts(&mut self) {
+        for suspect in self.decisions().quarantine.0.clone() {
+            if !self.is_in_use(&suspect.finding, suspect.fallback) {
+                self.decide(Change::Quarantine(QuarantineChange::Release(
+                    suspect.finding,
+                )));
             }
         }
-        wakers
     }
 
-    /// Whether a rollout or a search depends on the time.
-    pub(crate) fn is_active(&self) -> bool {
-        self.decisions().rollout().is_some()
-            || self.streams.values().any(|stream| stream.probe.is_some())
+    fn is_in_use(&self, finding: &Finding, fallback: Option<ConfigId>) -> bool {
+        let fallback = fallback.and_then(|id| self.archive.filled(id));
+        let ids = self
+            .archive
+            .model()
+            .map(|model| model.id)
+            .into_iter()
+            .chain(self.served());
+        ids.filter_map(|id| self.archive.filled(id)).any(|config| {
+            let unit = || {
+                Units::new(&config, fallback.as_ref()?, &*self.settings.references)
+                    .fingerprint(&finding.part)
+            };
+            finding.part.version(&config) == Some(finding.version)
+                && finding
+                    .unit
+                    .is_none_or(|voted| unit().is_none_or(|unit| unit == voted))
+        })
     }
+}
 
-    pub(super) fn stream_ids(&self) -> Vec<u64> {
-        self.streams.keys().copied().collect()
-    }
-
-    pub(super) fn variant(&mut self, id: u64) -> Option<Variant> {
-        let assigned = self.assigned(id)?;
-        let probe = self.streams.get_mut(&id)?.probe.as_mut();
-        let probe = probe.and_then(|probe| probe.variant(&assigned, &self.archive, &self.settings));
-        Some(probe.unwrap_or(assigned))
-    }
-
-    /// The variant that the decisions assign to a stream.
-    pub(super) fn assigned(&mut self, id: u64) -> Option<Variant> {
-        let stream = self.streams.get(&id)?;
-        // The model may be rolled back, so it waits for the first attempt to read the decisions.
-        let is_reading = self.is_live && self.store_error.is_none();
-        if self.is_provisional() && (stream.is_resumed || is_reading) {
-            return None;
-        }
-        let rollout = self
-            .decisions()
-            .rollout()
-            .filter(|_| self.is_canary(stream));
-        let canary = rollout
-            .map(|rollout| rollout.to)
-            .filter(|to| self.archive.config(*to).is_some());
-        let config = canary.or_else(|| self.served())?;
-        self.variants
-            .get(config, &stream.client, &self.archive, &self.settings)
-    }
+/// Replaces the text of a notice, and keeps its start. Returns the text if the notice is new.
+pub(super) fn notice(slot: &mut Notice, text: Option<String>, now: SystemTime) -> Option<String> {
+    let since = slot.take().map(|(_, since)| since);
+    *slot = text.clone().map(|text| (text, since.unwrap_or(now)));
+    text.filter(|_| since.is_none())
 }

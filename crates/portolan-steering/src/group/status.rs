@@ -1,12 +1,12 @@
-use std::collections::BTreeSet;
-
 use super::state::Group;
 use crate::config::Config;
-use crate::decisions::Phase;
-use crate::hold::{Hold, HoldCause};
-use crate::quarantine::Suspect;
+use crate::event::StoredEvent;
+use crate::hold::HoldCause;
+use crate::quarantine::{Suspect, Units};
 use crate::rollout::Rollout;
 use crate::status::{GroupStatus, PastConfig, QuarantineStatus, RollbackStatus, RolloutStatus};
+
+const MAX_LISTED: usize = 16;
 
 impl Group {
     /// `None` if the group has no model.
@@ -17,18 +17,16 @@ impl Group {
         if history.iter().all(|config| config.id != served) {
             history.extend(self.archive.config(served));
         }
+        let holds = self.holds(name);
         Some(GroupStatus {
             name: name.to_owned(),
             model: self.archive.model()?.id,
             served,
-            is_restored: !self.is_live,
-            rollback: match &decisions.phase {
-                Phase::Rollback { until, reason } => Some(RollbackStatus {
-                    until: *until,
-                    reason: reason.clone(),
-                }),
-                _ => None,
-            },
+            is_restored: !self.is_live(),
+            rollback: decisions.rollback().map(|(until, reason)| RollbackStatus {
+                until,
+                reason: reason.to_owned(),
+            }),
             rollout: decisions
                 .rollout()
                 .map(|rollout| self.rollout_status(rollout)),
@@ -42,58 +40,19 @@ impl Group {
                 .into_iter()
                 .map(|config| self.past_config(config))
                 .collect(),
-            events: decisions.events.iter().rev().cloned().collect(),
-            holds: self.holds(name),
-            errors: self
-                .disk_error
+            events: decisions
+                .events
                 .iter()
-                .chain(&self.store_error)
-                .cloned()
+                .rev()
+                .map(StoredEvent::event)
                 .collect(),
+            errors: holds
+                .iter()
+                .filter(|hold| hold.cause == HoldCause::StoreFailed)
+                .map(|hold| hold.reason.clone())
+                .collect(),
+            holds,
         })
-    }
-
-    pub(crate) fn holds(&self, name: &str) -> Vec<Hold> {
-        let (Some(model), decisions) = (self.archive.model(), self.decisions()) else {
-            return Vec::new();
-        };
-        let errors = self.disk_error.iter().chain(&self.store_error);
-        let mut holds: Vec<_> = errors
-            .map(|error| (HoldCause::StoreFailed, error.clone()))
-            .collect();
-        if !self.is_live {
-            holds.push((
-                HoldCause::Restored,
-                "the source has not provided a model".to_owned(),
-            ));
-        }
-        match &decisions.phase {
-            Phase::Rollback { reason, .. } => holds.push((HoldCause::Rollback, reason.clone())),
-            Phase::Rollout(rollout) => {
-                holds.push((HoldCause::Rollout, format!("rollout of {}", rollout.to)))
-            }
-            Phase::Follow if self.served() == Some(model.id) => {}
-            Phase::Follow => holds.push((
-                HoldCause::ReplicasDiffer,
-                format!("the model here is {}", model.id),
-            )),
-        }
-        let suspects = decisions.quarantine.0.iter();
-        let suspects = suspects.filter(|suspect| self.quarantine_status(suspect).is_some());
-        holds.extend(
-            suspects.map(|suspect| (HoldCause::Quarantine, suspect.finding.part.to_string())),
-        );
-        let since = decisions
-            .events
-            .last()
-            .map_or(model.since, |event| event.at);
-        let hold = |(cause, reason)| Hold {
-            group: name.to_owned(),
-            cause,
-            reason,
-            since,
-        };
-        holds.into_iter().map(hold).collect()
     }
 
     fn rollout_status(&self, rollout: &Rollout) -> RolloutStatus {
@@ -113,16 +72,13 @@ impl Group {
             acked: total.acked,
             nacked: total.nacked.len(),
             waiting: total.waiting,
+            overtaken: rollout.overtaken().collect(),
         }
     }
 
     /// `None` if the suspect is not withheld from any client.
     fn quarantine_status(&self, suspect: &Suspect) -> Option<QuarantineStatus> {
-        let clients = suspect
-            .voters
-            .values()
-            .filter(|client| suspect.applies_to(client, self.settings.quorum));
-        let clients: BTreeSet<_> = clients.cloned().collect();
+        let clients = self.protected_clients(suspect);
         let part = &suspect.finding.part;
         (!clients.is_empty()).then(|| QuarantineStatus {
             type_url: part.url(),
@@ -132,7 +88,18 @@ impl Group {
             error: suspect.error.clone(),
             nacked_by: suspect.voters.keys().cloned().collect(),
             clients: (!suspect.acked.is_empty()).then(|| clients.into_iter().collect()),
+            withheld_with: self.withheld_with(suspect).unwrap_or_default(),
         })
+    }
+
+    fn withheld_with(&self, suspect: &Suspect) -> Option<Vec<String>> {
+        let [served, fallback] =
+            [self.served()?, suspect.fallback?].map(|id| self.archive.filled(id));
+        let part = &suspect.finding.part;
+        let members = Units::new(&served?, &fallback?, &*self.settings.references)
+            .changed_members(vec![part.clone()]);
+        let others = members.iter().filter(|member| !member.overlaps(part));
+        Some(others.take(MAX_LISTED).map(ToString::to_string).collect())
     }
 
     fn past_config(
@@ -141,6 +108,7 @@ impl Group {
             id,
             snapshot,
             since,
+            ..
         }: &Config,
     ) -> PastConfig {
         PastConfig {

@@ -1,9 +1,13 @@
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::task::Waker;
+use std::time::Duration;
 
-use portolan_core::{Node, Peer, Snapshot, TurnEnd, TypeUrl};
+use portolan_core::well_known::CLUSTER;
+use portolan_core::{Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
 
-use super::probe::Probe;
+use super::probing::Probing;
+use super::subscriptions::Subscriptions;
 use super::variants::Variant;
 use crate::config::{ConfigId, STEERED, digest, set_of};
 use crate::settings::Settings;
@@ -27,14 +31,35 @@ pub(crate) struct Stream {
     pub(super) types: BTreeMap<TypeUrl, String>,
     /// Whether the client has resources from an earlier stream.
     pub(super) is_resumed: bool,
+    /// Whether the client may have resources that this replica lacks.
+    pub(super) has_resources: bool,
+    /// Empty without a plan or a quarantine.
+    pub(super) subscriptions: Arc<Subscriptions>,
+    /// The changed resources of a rollout to which the client subscribes, with the ids of the change.
+    pub(super) interest: Option<([ConfigId; 2], u64)>,
+    /// The snapshot of the last offer that the stream loaded.
+    pub(super) offered: Option<ValueId>,
+    /// The last offer, if it was a whole variant.
     pub(super) loaded: Option<Variant>,
     /// The last answer to the loaded configuration.
     pub(super) answer: Option<Answer>,
-    /// The last snapshot whose configuration the client ACKed.
-    pub(super) acked: Option<Snapshot>,
-    pub(super) probe: Option<Box<Probe>>,
+    /// The last configuration that the client ACKed, and the one before.
+    pub(super) acked: Option<Acked>,
+    acked_before: Option<Acked>,
+    pub(super) probing: Option<Box<Probing>>,
+    /// Whether the stream is one request of a polling client, and when it ended.
+    pub(super) is_poll: bool,
+    pub(super) ended: Option<Duration>,
     /// The configuration of the last search. A client gets one search for each configuration.
     pub(super) searched: Option<ConfigId>,
+}
+
+/// A configuration as a client ACKed it. The client only received the subscribed resources.
+#[derive(Clone, Debug)]
+pub(super) struct Acked {
+    content: ConfigId,
+    pub(super) snapshot: Snapshot,
+    pub(super) subscriptions: Arc<Subscriptions>,
 }
 
 /// A client has answered all responses. The lists contain steered types.
@@ -44,6 +69,13 @@ pub(super) struct Answer {
     pub(super) nacked: Vec<TypeUrl>,
     /// The types with updates that a transition delays.
     pub(super) delayed: Vec<TypeUrl>,
+}
+
+impl Answer {
+    /// The first type that the client NACKed in the version that it should get.
+    pub(super) fn first_nacked(&self) -> Option<&TypeUrl> {
+        self.nacked.iter().find(|url| !self.delayed.contains(url))
+    }
 }
 
 impl Stream {
@@ -58,10 +90,17 @@ impl Stream {
             waker,
             types: BTreeMap::new(),
             is_resumed: false,
+            has_resources: false,
+            subscriptions: Arc::default(),
+            interest: None,
+            offered: None,
             loaded: None,
             answer: None,
             acked: None,
-            probe: None,
+            acked_before: None,
+            probing: None,
+            is_poll: false,
+            ended: None,
             searched: None,
         }
     }
@@ -70,11 +109,22 @@ impl Stream {
         if self.types.contains_key(url) {
             return;
         }
-        self.is_resumed |= has_versions;
+        if has_versions && !self.is_resumed {
+            // The stream may have loaded the snapshot of a new node, which says nothing about this client.
+            (self.is_resumed, self.has_resources, self.loaded) = (true, true, None);
+        }
         if url.len() <= MAX_ERROR && self.types.len() < MAX_TYPES {
             self.types.insert(url.into(), String::new());
             self.answer = None;
         }
+    }
+
+    pub(super) fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
+        Arc::make_mut(&mut self.subscriptions).change(change);
+        self.interest = None;
+        // The client has not answered for the added names yet.
+        self.answer
+            .take_if(|answer| answer.nacked.is_empty() && !change.added.is_empty());
     }
 
     pub(crate) fn nacked(&mut self, url: &TypeUrl, error: &str) {
@@ -94,9 +144,11 @@ impl Stream {
 
     pub(super) fn load(&mut self, variant: Variant) {
         if self.answer_to(&variant).is_none() {
+            self.keep_acked_types();
             self.answer = None;
         }
-        if self.probe.is_none() {
+        self.has_resources |= variant.lack.is_none();
+        if self.probing.is_none() {
             self.searched
                 .take_if(|searched| *searched != variant.content);
         }
@@ -110,9 +162,10 @@ impl Stream {
 
     /// Returns the answer, if the turn ended with one.
     pub(super) fn turn_ended(&mut self, turn: &TurnEnd<'_>) -> Option<&Answer> {
-        self.loaded
-            .as_ref()
-            .filter(|loaded| loaded.snapshot.id() == turn.loaded.id())?;
+        let loaded = self.loaded.as_ref();
+        let content = loaded
+            .filter(|loaded| loaded.snapshot.id() == turn.loaded.id())?
+            .content;
         let nacked: Vec<_> = turn
             .nacked?
             .iter()
@@ -125,14 +178,71 @@ impl Stream {
         };
         let requested = STEERED.iter().filter(|url| self.types.contains_key(*url));
         let delayed: Vec<_> = requested.filter(is_delayed).cloned().collect();
-        if nacked.is_empty() && delayed.is_empty() && self.is_steered() {
-            self.acked = Some(turn.loaded.clone());
+        if !nacked.is_empty() {
+            // A client ACKs a listener before it subscribes to the routes that it then NACKs.
+            if self
+                .acked
+                .as_ref()
+                .is_some_and(|acked| acked.content == content)
+            {
+                self.acked = self.acked_before.take();
+            }
+        } else if delayed.is_empty() && !self.subscriptions.is_empty() {
+            let (snapshot, subscriptions) = (turn.loaded.clone(), Arc::clone(&self.subscriptions));
+            let before = self.acked.replace(Acked {
+                content,
+                snapshot,
+                subscriptions,
+            });
+            self.acked_before = before
+                .filter(|before| before.content != content)
+                .or_else(|| self.acked_before.take());
         }
         Some(self.answer.insert(Answer {
             permitted: turn.permitted.clone(),
             nacked,
             delayed,
         }))
+    }
+
+    /// Frees the snapshots that only a search needs.
+    pub(super) fn forget_acks(&mut self) {
+        (self.acked, self.acked_before) = (None, None);
+    }
+
+    /// The client moves on from a configuration of which it NACKed some types. It uses the other types, so a later probe must not
+    /// return to their older versions.
+    fn keep_acked_types(&mut self) {
+        let (Some(answer), Some(loaded), Some(acked)) =
+            (&self.answer, &self.loaded, &mut self.acked)
+        else {
+            return;
+        };
+        if answer.nacked.is_empty() {
+            return;
+        }
+        let is_taken = |url: &&TypeUrl| {
+            self.subscriptions.has_type(url)
+                && !answer.nacked.contains(url)
+                && !answer.delayed.contains(url)
+        };
+        let mut sets = Vec::new();
+        for url in STEERED.iter().filter(is_taken) {
+            let (mut set, old) = (set_of(&loaded.snapshot, url), set_of(&acked.snapshot, url));
+            if *url == CLUSTER {
+                // The NACKed types still use the removed clusters.
+                let mut all = old.edit();
+                set.diff_from(&old)
+                    .upserts()
+                    .iter()
+                    .for_each(|cluster| _ = all.upsert(cluster.clone()));
+                set = all.finish();
+            }
+            Arc::make_mut(&mut acked.subscriptions).copy_type(url, &self.subscriptions);
+            sets.push((url.clone(), set));
+        }
+        acked.snapshot = acked.snapshot.with_sets(sets);
+        acked.content = ConfigId::of(&acked.snapshot);
     }
 }
 

@@ -1,11 +1,12 @@
-use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
-use portolan_core::{References, ResourceSet, Snapshot};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
+use portolan_core::{References, Resource, ResourceSet, Snapshot};
 
 use crate::archive::Archive;
-use crate::compose::{compose, fill_gaps};
-use crate::config::{ConfigId, STEERED};
-use crate::quarantine::{Finding, withhold};
+use crate::compose::{compose, removed_secrets, with_types, without_types};
+use crate::config::{ConfigId, STEERED, describe, set_of};
+use crate::quarantine::{Finding, Units, withhold};
 use crate::settings::Settings;
 
 /// A snapshot for some nodes of a group.
@@ -16,38 +17,134 @@ pub(super) struct Variant {
     /// Differs from `origin` if parts are withheld.
     pub(super) content: ConfigId,
     pub(super) snapshot: Snapshot,
+    /// Describes a secret that this replica lacks. The variant would break nodes that have it.
+    pub(super) lack: Option<Arc<str>>,
+    /// The snapshot without the types in which a store left out resources, because a response would delete these.
+    without_gaps: Option<Snapshot>,
+    without_source: Arc<OnceLock<Snapshot>>,
 }
 
 impl Variant {
     /// Combines a configuration with the other types of the model.
     pub(super) fn new(
         origin: ConfigId,
-        config: &Snapshot,
+        config: Snapshot,
         archive: &Archive,
         references: &dyn References,
     ) -> Self {
         let snapshots = archive.configs().map(|config| &config.snapshot);
-        let snapshots: Vec<_> = snapshots.chain([config]).collect();
-        let snapshot = match snapshots[0].id() == config.id() {
+        let snapshots: Vec<_> = snapshots.chain([&config]).collect();
+        let (model, mut lack) = (snapshots[0], None);
+        let snapshot = match model.id() == config.id() {
             true => config.clone(),
-            false => compose(config, snapshots[0], &snapshots[1..], references),
+            false => {
+                let snapshot = compose(&config, model, &snapshots[1..], references);
+                let mut removed = removed_secrets(&config, model, references).into_iter();
+                let removed = removed.find(|(_, name)| !has_secret(&snapshot, name));
+                lack = removed.map(|(resource, name)| needs_secret(&resource, &name).into());
+                snapshot
+            }
         };
         Self {
             origin,
             content: ConfigId::of(&snapshot),
             snapshot,
+            lack,
+            without_gaps: None,
+            without_source: Arc::default(),
         }
     }
 
     /// Takes the endpoints and secrets of a new model.
     pub(super) fn update(&mut self, archive: &Archive, references: &dyn References) {
-        *self = Self::new(self.origin, &self.snapshot, archive, references);
+        *self = Self::new(self.origin, self.snapshot.clone(), archive, references);
     }
+
+    /// The variant for a node that has resources, or `None` if the node must keep its configuration.
+    pub(super) fn for_running_node(mut self) -> Option<Self> {
+        self.snapshot = self.without_gaps.take().unwrap_or(self.snapshot);
+        self.lack.is_none().then_some(self)
+    }
+
+    /// The snapshot for a node that may have newer endpoints than the stored model. It only has the endpoints of the clusters
+    /// that differ from that model, because the node waits for them.
+    pub(super) fn without_source(&self, model: &Snapshot, references: &dyn References) -> Snapshot {
+        let build = || {
+            let (clusters, stored) = (
+                set_of(&self.snapshot, &CLUSTER),
+                set_of(&self.snapshot, &ENDPOINT),
+            );
+            let mut endpoints = stored.edit();
+            let needed = |cluster: &Resource| {
+                Vec::from_iter(cluster.facts(references).references_to(&ENDPOINT).cloned())
+            };
+            for name in clusters.iter().flat_map(needed) {
+                endpoints.upsert(
+                    Resource::pending(&ENDPOINT, name).expect("the name is that of a reference"),
+                );
+            }
+            for name in clusters
+                .diff_from(&set_of(model, &CLUSTER))
+                .upserts()
+                .iter()
+                .flat_map(needed)
+            {
+                stored
+                    .get(&name)
+                    .into_iter()
+                    .for_each(|resource| _ = endpoints.upsert(resource.clone()));
+            }
+            with_types(&self.snapshot, &STEERED).with_sets([(ENDPOINT, endpoints.finish())])
+        };
+        self.without_source.get_or_init(build).clone()
+    }
+
+    /// Handles the names that stand for resources which a store left out. New nodes start without these resources.
+    fn close_gaps(&mut self, archive: &Archive) {
+        let (Some(model), Some(config)) = (archive.model(), archive.config(self.origin)) else {
+            return;
+        };
+        let gaps = STEERED
+            .iter()
+            .filter(|url| set_of(&self.snapshot, url).has_pending());
+        let gaps: Vec<_> = gaps.cloned().collect();
+        for url in &gaps {
+            let set = set_of(&self.snapshot, url);
+            // Nodes with the model need no response for a type that is equal in it.
+            let is_as_in_model = set.same_content(&set_of(&model.snapshot, url))
+                && config.omitted.get(url) == model.omitted.get(url);
+            if let Some(name) = set.pending().next().filter(|_| !is_as_in_model) {
+                let resource = describe(url.as_str(), name);
+                self.lack =
+                    Some(format!("{resource} has an inline secret, so it was not stored").into());
+            }
+        }
+        self.without_gaps = Some(without_types(&self.snapshot, &gaps));
+        self.snapshot = self.snapshot.with_sets(gaps.into_iter().map(|url| {
+            let set = set_of(&self.snapshot, &url);
+            let mut edit = set.edit();
+            set.pending().for_each(|name| _ = edit.remove(name));
+            (url, edit.finish())
+        }));
+        self.content = ConfigId::of(&self.snapshot);
+    }
+}
+
+pub(super) fn has_secret(snapshot: &Snapshot, name: &str) -> bool {
+    snapshot.lookup(&SECRET, name).present().is_some()
+}
+
+pub(super) fn needs_secret(resource: &Resource, secret: &str) -> String {
+    let resource = describe(resource.type_url().as_str(), resource.name());
+    format!("{resource} needs the secret {secret:?}, which the model no longer has")
 }
 
 /// The variants in use. Streams share them, and therefore their differences and encoded responses.
 #[derive(Debug, Default)]
-pub(super) struct Variants(Vec<(Vec<(Finding, ConfigId)>, Variant)>);
+pub(super) struct Variants {
+    known: Vec<(Vec<(Finding, ConfigId)>, Variant)>,
+    passing: Option<Snapshot>,
+}
 
 impl Variants {
     /// The variant of a configuration for a client version, or `None` if this replica does not have the configuration.
@@ -58,48 +155,65 @@ impl Variants {
         archive: &Archive,
         settings: &Settings,
     ) -> Option<Variant> {
-        let suspects = archive.ledger.decisions().quarantine.0.iter();
-        let suspects = suspects.filter(|suspect| suspect.applies_to(client, settings.quorum));
+        let suspects = archive
+            .ledger
+            .decisions()
+            .quarantine
+            .in_force(client, settings.quorum);
         let withheld: Vec<_> = suspects
             .filter_map(|suspect| Some((suspect.finding.clone(), suspect.fallback?)))
             .collect();
-        let known = self
-            .0
-            .iter()
-            .find(|(key, variant)| variant.origin == id && *key == withheld);
-        if let Some((_, variant)) = known {
+        let mut known = self.known.iter();
+        if let Some((_, variant)) =
+            known.find(|(key, variant)| variant.origin == id && *key == withheld)
+        {
             return Some(variant.clone());
         }
-        let model = &archive.model()?.snapshot;
-        let complete = |id| {
-            let stored = &archive.config(id)?.snapshot;
-            Some(if ConfigId::of(stored) == id {
-                stored.clone()
-            } else {
-                fill_gaps(stored, model)
-            })
-        };
-        let mut config = complete(id)?;
-        let mut parts = BTreeMap::<_, Vec<_>>::new();
-        for (finding, fallback) in &withheld {
-            if finding.part.version(&config) == Some(finding.version) {
-                parts
-                    .entry(*fallback)
-                    .or_default()
-                    .push(finding.part.clone());
+        archive.model()?;
+        let (origin, references) = (archive.filled(id)?, &*settings.references);
+        let mut config = origin.clone();
+        for votes in withheld.chunk_by(|a, b| a.1 == b.1) {
+            let Some(fallback) = archive.filled(votes[0].1) else {
+                continue;
+            };
+            let units = Units::new(&origin, &fallback, references);
+            // A quarantine steps aside if this replica lacks a replacement, or if the unit is no longer the one of the votes.
+            let applies = |finding: &&Finding| {
+                let unit = || units.fingerprint(&finding.part);
+                finding.part.version(&origin) == Some(finding.version)
+                    && unit().is_some_and(|unit| finding.unit.is_none_or(|voted| voted == unit))
+            };
+            let parts = votes.iter().map(|(finding, _)| finding).filter(applies);
+            let parts: Vec<_> = parts.map(|finding| finding.part.clone()).collect();
+            if !parts.is_empty() {
+                let next = withhold(&config, &fallback, parts, references);
+                if Variant::new(id, next.clone(), archive, references)
+                    .lack
+                    .is_none()
+                {
+                    config = next;
+                }
             }
         }
-        for (fallback, parts) in parts {
-            if let Some(fallback) = complete(fallback) {
-                config = withhold(&config, &fallback, parts, &*settings.references);
-            }
+        let mut variant = Variant::new(id, config, archive, references);
+        if ConfigId::of(&origin) != id {
+            variant.close_gaps(archive);
         }
-        let variant = Variant::new(id, &config, archive, &*settings.references);
-        self.0.push((withheld, variant.clone()));
+        self.known.push((withheld, variant.clone()));
         Some(variant)
     }
 
-    /// The model was `previous` before. A change of endpoints does not repeat the work on the configuration.
+    /// The types of the model that are not steered. Nodes that get them keep their configuration.
+    pub(super) fn passing(&mut self, archive: &Archive) -> Option<Snapshot> {
+        let model = &archive.model()?.snapshot;
+        Some(
+            self.passing
+                .get_or_insert_with(|| without_types(model, &STEERED))
+                .clone(),
+        )
+    }
+
+    /// The model was `previous` before. A change of endpoints does not repeat the work on the quarantine.
     pub(super) fn model_changed(
         &mut self,
         previous: &Snapshot,
@@ -116,9 +230,11 @@ impl Variants {
             };
             id(previous) == id(model) && previous.label(url) == model.label(url)
         });
-        self.0
-            .retain(|(_, variant)| is_same && variant.content != variant.origin);
-        self.0
+        self.passing = None;
+        self.known.retain(|(_, variant)| {
+            is_same && variant.content != variant.origin && variant.without_gaps.is_none()
+        });
+        self.known
             .iter_mut()
             .for_each(|(_, variant)| variant.update(archive, references));
     }

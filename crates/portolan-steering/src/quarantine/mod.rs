@@ -1,14 +1,20 @@
-//! Quarantine of NACKed resources. A [`Search`] finds the invalid parts on the stream that NACKed, and the node votes against
+//! Quarantine of NACKed resources. A [`Probe`] finds the invalid parts on the stream that NACKed, and the node votes against
 //! them. After a quorum of votes, the group gets snapshots that [`withhold`] these parts.
 
+mod addresses;
+mod domains;
 mod part;
+mod probe;
 mod search;
 mod suspects;
 #[cfg(test)]
 mod tests;
+mod units;
 mod withhold;
 
 pub(crate) use self::part::Part;
-pub(crate) use self::search::{Progress, Search};
+pub(crate) use self::probe::Probe;
+pub(crate) use self::search::Progress;
 pub(crate) use self::suspects::{Finding, Quarantine, QuarantineChange, Suspect, Vote};
+pub(crate) use self::units::Units;
 pub(crate) use self::withhold::withhold;

@@ -8,13 +8,12 @@ use prost::Message;
 use prost::encoding::{self, DecodeContext};
 use serde::{Deserialize, Serialize};
 
-use crate::config::{digest, set_of};
+use crate::config::{describe, digest, set_of};
 
 /// The field `virtual_hosts` of a `RouteConfiguration`.
 const VIRTUAL_HOSTS: u32 = 2;
 
-/// The unit of a quarantine: a resource. A route configuration has one part for each virtual host and one for its other
-/// fields, because it usually holds the routes of many services.
+/// A resource, or a virtual host of a route configuration, which usually holds the routes of many services.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) type_url: String,
@@ -31,7 +30,22 @@ impl Part {
         }
     }
 
-    /// The parts that are new or changed in `new`, sorted.
+    pub(super) fn whole(url: &TypeUrl, name: &str) -> Self {
+        Self {
+            type_url: url.to_string(),
+            name: name.to_owned(),
+            host: None,
+        }
+    }
+
+    /// Whether the parts are equal, or one contains the other.
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        let is_same_resource = self.type_url == other.type_url && self.name == other.name;
+        is_same_resource && (self.host.is_none() || other.host.is_none() || self.host == other.host)
+    }
+
+    /// The parts that are new or changed in `new`, sorted. If the other fields of a route configuration changed, its virtual hosts
+    /// are no parts of their own, because these fields can have the rules that protect them.
     pub(crate) fn changed(new: &ResourceSet, old: &ResourceSet) -> Vec<Self> {
         let mut parts = Vec::new();
         for resource in new.diff_from(old).upserts() {
@@ -39,10 +53,11 @@ impl Part {
                 Split::of(Some(resource)),
                 Split::of(old.get(resource.name())),
             );
+            let is_divisible = old.rest.is_none() || new.rest == old.rest;
             let hosts = new
                 .hosts
                 .iter()
-                .filter(|(name, host)| old.hosts.get(*name) != Some(host));
+                .filter(|(name, host)| is_divisible && old.hosts.get(*name) != Some(host));
             parts.extend((new.rest != old.rest).then(|| Self::new(resource, None)));
             parts.extend(hosts.map(|(name, _)| Self::new(resource, Some(name))));
         }
@@ -70,12 +85,12 @@ impl Part {
         Some(digest(content.into_iter().chain(rivals)))
     }
 
-    pub(super) fn resource<'a>(&self, snapshot: &'a Snapshot) -> Option<&'a Resource> {
+    pub(crate) fn resource<'a>(&self, snapshot: &'a Snapshot) -> Option<&'a Resource> {
         snapshot.lookup(&self.url(), &self.name).present()
     }
 
     /// For a virtual host, the domains of all virtual hosts beside it. For a listener, the addresses of all listeners.
-    pub(super) fn claims(&self, snapshot: &Snapshot) -> BTreeMap<Self, BTreeSet<Bytes>> {
+    fn claims(&self, snapshot: &Snapshot) -> BTreeMap<Self, BTreeSet<Bytes>> {
         let claims = |body: Bytes| Claimant::decode(body).unwrap_or_default().claims;
         if self.host.is_some() {
             let hosts = Split::of(self.resource(snapshot)).hosts.into_iter();
@@ -120,18 +135,17 @@ impl fmt::Display for Part {
         if let Some(host) = &self.host {
             write!(f, "virtual host {host:?} of ")?;
         }
-        let message = self.type_url.rsplit('.').next().unwrap_or_default();
-        write!(f, "{message} {:?}", self.name)
+        f.write_str(&describe(&self.type_url, &self.name))
     }
 }
 
 /// A `VirtualHost` with its domains, or a `Listener` with its address.
 #[derive(Message)]
-struct Claimant {
+pub(super) struct Claimant {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(bytes = "bytes", repeated, tag = "2")]
-    claims: Vec<Bytes>,
+    pub(super) claims: Vec<Bytes>,
 }
 
 /// The encoded parts of a resource. Decoding the whole message would lose the fields of newer releases of Envoy.

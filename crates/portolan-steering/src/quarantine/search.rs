@@ -8,15 +8,16 @@ use super::suspects::MAX_PER_NODE;
 /// Each probe consists of the parts that the client ACKed and some more. The client therefore never loses a change that it
 /// ACKed. One invalid part among n costs about 2·log2(n) probes, or three if it is among the likely ones.
 #[derive(Debug)]
-pub(crate) struct Search {
+pub(super) struct Search {
     /// The parts that the current probe adds. If there are none, the client must ACK it.
     trying: Vec<Part>,
     /// The last batch is the next one.
     untried: Vec<Vec<Part>>,
     /// With the errors of their NACKs.
-    pub(crate) invalid: Vec<(Part, String)>,
+    pub(super) invalid: Vec<(Part, String)>,
 }
 
+/// The state of a search, see [`Probe`](super::probe::Probe).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     Continues,
@@ -27,7 +28,7 @@ pub(crate) enum Progress {
 }
 
 impl Search {
-    pub(crate) fn new(changed: Vec<Part>, is_likely: impl Fn(&Part) -> bool) -> Self {
+    pub(super) fn new(changed: Vec<Part>, is_likely: impl Fn(&Part) -> bool) -> Self {
         let (likely, others): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_likely);
         // Envoy applies the valid clusters and listeners of a NACKed response. The first probe should not revert them.
         let (trying, untried) = if likely.is_empty() {
@@ -43,7 +44,7 @@ impl Search {
     }
 
     /// The parts that the current probe does not contain.
-    pub(crate) fn withheld(&self) -> Vec<Part> {
+    pub(super) fn withheld(&self) -> Vec<Part> {
         let invalid = self.invalid.iter().map(|(part, _)| part);
         invalid
             .chain(self.untried.iter().flatten())
@@ -52,14 +53,14 @@ impl Search {
     }
 
     /// Adds parts that changed during the search to the current probe.
-    pub(crate) fn add(&mut self, changed: Vec<Part>) {
+    pub(super) fn add(&mut self, changed: Vec<Part>) {
         self.trying.extend(changed);
         self.trying.sort();
         self.trying.dedup();
     }
 
     /// The client ACKed the current probe, or NACKed it with this error.
-    pub(crate) fn answered(&mut self, error: Option<&str>) -> Progress {
+    pub(super) fn answered(&mut self, error: Option<&str>) -> Progress {
         let mut tried = mem::take(&mut self.trying);
         match (error, tried.len()) {
             (None, _) if self.untried.is_empty() => return Progress::Found,

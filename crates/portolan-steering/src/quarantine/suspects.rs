@@ -1,6 +1,7 @@
 //! The votes against parts, which the replicas share.
 
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +26,9 @@ pub(crate) struct Finding {
     pub(crate) version: u64,
     /// The version that they ACK instead. Voters must agree on it, so that one client cannot choose it for the group.
     pub(crate) replacement: Option<u64>,
+    /// The [fingerprint](super::units::Units::fingerprint) of the parts that are withheld with it. Earlier releases stored none.
+    #[serde(default)]
+    pub(crate) unit: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,6 +41,9 @@ pub(crate) struct Suspect {
     pub(crate) acked: BTreeMap<String, usize>,
     /// The configuration with the replacement. Set when the voters are a quorum.
     pub(crate) fallback: Option<ConfigId>,
+    /// The time of the quorum.
+    #[serde(default)]
+    pub(crate) since: Option<SystemTime>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -62,9 +69,35 @@ impl Quarantine {
         self.0.iter().filter_map(|suspect| suspect.fallback)
     }
 
-    pub(crate) fn apply(&mut self, change: &QuarantineChange) -> Vec<(EventKind, String)> {
+    /// The suspects that are withheld from nodes with this client version, oldest first.
+    pub(crate) fn in_force<'a>(
+        &'a self,
+        client: &'a str,
+        quorum: usize,
+    ) -> impl Iterator<Item = &'a Suspect> {
+        self.0
+            .iter()
+            .filter(move |suspect| self.applies_to(suspect, client, quorum))
+    }
+
+    pub(crate) fn applies_to(&self, suspect: &Suspect, client: &str, quorum: usize) -> bool {
+        // New nodes vote to leave a part out. That must not delete the version that another node still uses.
+        let uses_older = |other: &Suspect| {
+            let (own, other) = (&suspect.finding, &other.finding);
+            other.replacement.is_some() && other.version == own.version && other.part == own.part
+        };
+        suspect.fallback.is_some()
+            && suspect.is_nacked_by(client, quorum)
+            && (suspect.finding.replacement.is_some() || !self.0.iter().any(uses_older))
+    }
+
+    pub(crate) fn apply(
+        &mut self,
+        change: &QuarantineChange,
+        at: SystemTime,
+    ) -> Vec<(EventKind, String)> {
         let event = match change {
-            QuarantineChange::Vote(vote) => self.vote(vote),
+            QuarantineChange::Vote(vote) => self.vote(vote, at),
             QuarantineChange::Acked(finding, client, nodes) => {
                 if let Some(at) = self
                     .position(finding)
@@ -89,7 +122,7 @@ impl Quarantine {
         event.into_iter().collect()
     }
 
-    fn vote(&mut self, vote: &Vote) -> Option<(EventKind, String)> {
+    fn vote(&mut self, vote: &Vote, time: SystemTime) -> Option<(EventKind, String)> {
         let at = self.position(&vote.finding).or_else(|| self.add(vote))?;
         let suspect = &mut self.0[at];
         if suspect.voters.len() < vote.quorum.saturating_add(MAX_NAMES) {
@@ -103,7 +136,7 @@ impl Quarantine {
         {
             return None;
         }
-        suspect.fallback = Some(vote.fallback);
+        (suspect.fallback, suspect.since) = (Some(vote.fallback), Some(time));
         Some((
             EventKind::Quarantined,
             format!("quarantined {}", vote.finding.part),
@@ -130,6 +163,7 @@ impl Quarantine {
             voters: BTreeMap::new(),
             acked: BTreeMap::new(),
             fallback: None,
+            since: None,
         });
         Some(self.0.len() - 1)
     }
@@ -142,11 +176,6 @@ impl Quarantine {
 }
 
 impl Suspect {
-    /// Whether nodes with this client version get the replacement.
-    pub(crate) fn applies_to(&self, client: &str, quorum: usize) -> bool {
-        self.fallback.is_some() && self.is_nacked_by(client, quorum)
-    }
-
     /// Nodes that ACK outvote those with the same client version, whose NACKs then have a local cause.
     fn is_nacked_by(&self, client: &str, quorum: usize) -> bool {
         let votes = self

@@ -1,9 +1,13 @@
 use portolan_core::Snapshot;
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_references::EnvoyReferences;
-use portolan_resources::{AddTyped, build};
+use portolan_resources::{AddTyped, TypedResource, build};
+use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
+use prost::Message;
 
-use super::*;
+use super::part::Part;
+use super::search::{Progress, Search};
+use super::withhold::withhold;
 use crate::config::set_of;
 
 /// Virtual hosts with their domains and clusters.
@@ -11,7 +15,8 @@ fn routes(hosts: &[(&str, &str, &str)]) -> Snapshot {
     let mut out = Snapshot::builder();
     let mut built = Vec::new();
     for (name, domains, cluster) in hosts {
-        out.add(&build::eds_cluster(*cluster)).unwrap();
+        out.upsert(build::eds_cluster(*cluster).to_resource())
+            .unwrap();
         built.push(build::virtual_host(
             *name,
             domains.split(' '),
@@ -141,4 +146,131 @@ fn the_number_of_probes_is_limited() {
     assert_eq!(search(200, &[host("unchanged")], ""), (None, 1));
     let (found, probes) = search(200, &(0..200).map(host).collect::<Vec<_>>(), "");
     assert!(found.is_none() && probes < 50);
+}
+
+#[test]
+fn a_virtual_host_is_not_divided_from_changed_fields_of_its_route_configuration() {
+    let config = |hosts: &[(&str, &str)], header: &str| {
+        let hosts = hosts
+            .iter()
+            .map(|(name, to)| build::virtual_host(*name, [*name], [build::prefix_route("/", *to)]));
+        let mut routes = build::route_configuration("routes", hosts);
+        routes.request_headers_to_remove.push(header.to_owned());
+        let mut out = Snapshot::builder();
+        out.add(&routes).unwrap();
+        out.build()
+    };
+    let old = config(&[("www", "1")], "old-rule");
+    let new = config(&[("payroll", "1"), ("www", "2")], "new-rule");
+    let whole = Part::whole(&ROUTE, "routes");
+    assert_eq!(
+        Part::changed(&set_of(&new, &ROUTE), &set_of(&old, &ROUTE)),
+        std::slice::from_ref(&whole)
+    );
+    assert_withheld(&old, &new, whole, &old);
+    assert_withheld(&old, &new, host("www"), &old);
+}
+
+#[test]
+fn a_listener_that_takes_connections_from_another_one_is_withheld_with_it() {
+    let config = |listeners: &[(&str, &str, u32)]| {
+        let mut out = Snapshot::builder();
+        for (name, address, revision) in listeners {
+            let mut listener =
+                build::listener(*name, address.parse::<std::net::SocketAddr>().unwrap(), []);
+            listener.stat_prefix = revision.to_string();
+            out.add(&listener).unwrap();
+        }
+        out.build()
+    };
+    let old = config(&[("any", "0.0.0.0:80", 1), ("other", "0.0.0.0:81", 1)]);
+    let new = config(&[
+        ("any", "0.0.0.0:80", 2),
+        ("login", "10.0.0.1:80", 1),
+        ("other", "0.0.0.0:81", 2),
+    ]);
+    let expected = config(&[("any", "0.0.0.0:80", 1), ("other", "0.0.0.0:81", 2)]);
+    assert_withheld(&old, &new, Part::whole(&LISTENER, "login"), &expected);
+}
+
+/// The virtual host that Envoy chooses for a host name. Panics if a domain has two of them.
+fn virtual_host_for(snapshot: &Snapshot, request: &str) -> Option<VirtualHost> {
+    let routes =
+        RouteConfiguration::decode(snapshot.lookup(&ROUTE, "routes").present()?.body()).unwrap();
+    let rank = |domain: &str| match (domain.strip_prefix('*'), domain.strip_suffix('*')) {
+        (Some(""), _) => Some((0, 0)),
+        (Some(suffix), _) => {
+            (request.len() > suffix.len() && request.ends_with(suffix)).then_some((2, suffix.len()))
+        }
+        (_, Some(prefix)) => (request.len() > prefix.len() && request.starts_with(prefix))
+            .then_some((1, prefix.len())),
+        _ => (domain == request).then_some((3, 0)),
+    };
+    let hosts = routes.virtual_hosts.iter();
+    let mut matches: Vec<_> = hosts
+        .flat_map(|host| {
+            host.domains
+                .iter()
+                .filter_map(move |domain| Some((rank(domain)?, host)))
+        })
+        .collect();
+    matches.sort_by_key(|(rank, _)| *rank);
+    assert!(matches.windows(2).all(|pair| pair[0].0 != pair[1].0));
+    matches.pop().map(|(_, host)| host.clone())
+}
+
+#[test]
+fn each_request_meets_the_virtual_host_of_the_old_or_the_new_configuration() {
+    const DOMAINS: [&str; 7] = ["*", "*.x", "*.b.x", "a.*", "a.b.*", "a.b.x", "c.x"];
+    const NAMES: [&str; 4] = ["0", "1", "2", "3"];
+    let mut divided = 0;
+    for seed in 0..500 {
+        let random = |purpose: &str, at: usize| {
+            crate::config::digest([format!("{seed} {purpose} {at}")]) as usize
+        };
+        let config = |is_new: bool| {
+            let choose = |purpose: &str, at, count| match is_new && random(purpose, at) % 3 == 0 {
+                true => random(purpose, at) / 1000 % count,
+                false => random(purpose, at) / 3 % count,
+            };
+            let hosts = (0..NAMES.len()).map(|host| {
+                let domains =
+                    (0..DOMAINS.len()).filter(|at| choose("owner", *at, NAMES.len() + 2) == host);
+                (
+                    NAMES[host],
+                    Vec::from_iter(domains.map(|at| DOMAINS[at])).join(" "),
+                    NAMES[choose("cluster", host, 4)],
+                )
+            });
+            let hosts: Vec<_> = hosts
+                .filter(|(_, domains, _)| !domains.is_empty())
+                .collect();
+            routes(&Vec::from_iter(hosts.iter().map(
+                |(name, domains, cluster)| (*name, domains.as_str(), *cluster),
+            )))
+        };
+        let (old, new) = (config(false), config(true));
+        let mixed = withhold(
+            &new,
+            &old,
+            vec![host(random("bad", 0) % 4), host(random("bad", 1) % 4)],
+            &EnvoyReferences::default(),
+        );
+        for request in [
+            "a.b.x", "a.b.y", "a.c.x", "a.b.b.x", "a.c.b.x", "a.y", "c.x", "d.b.x", "d.x", "z",
+        ] {
+            let [old, new, mixed] =
+                [&old, &new, &mixed].map(|snapshot| virtual_host_for(snapshot, request));
+            assert!(
+                mixed == old || mixed == new,
+                "seed {seed}, {request}: {old:?}\n{new:?}\n{mixed:?}"
+            );
+        }
+        divided += usize::from(
+            [&old, &new]
+                .iter()
+                .all(|whole| !set_of(whole, &ROUTE).same_content(&set_of(&mixed, &ROUTE))),
+        );
+    }
+    assert!(divided > 100, "only {divided} changes were divided");
 }

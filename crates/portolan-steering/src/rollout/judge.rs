@@ -38,8 +38,8 @@ struct StepState {
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
     pub(crate) report: Report,
-    /// The next node that can become a canary.
-    pub(crate) candidate: Option<String>,
+    /// The next nodes that can become canaries, each with its rank, by the changed resources to which they subscribe.
+    pub(crate) candidates: BTreeMap<u64, (u64, String)>,
     /// Whether the decision store is unreachable.
     pub(crate) is_isolated: bool,
 }
@@ -96,11 +96,12 @@ impl Judge {
     ) -> Option<RolloutChange> {
         let Observed {
             mut report,
-            candidate,
+            candidates,
             is_isolated,
         } = observed;
         let step = plan.through(rollout.step).last()?;
         report.step = rollout.step;
+        report.drafted = Some(rollout.drafted.len());
         report.heartbeat = now.as_secs() / HEARTBEAT.as_secs();
         report.is_soaking = report.acked > 0 && !self.step.has_soaked(plan, now);
         let have_all_reported = self.add_up(rollout, &report, settings.replica, now);
@@ -108,10 +109,11 @@ impl Judge {
             acked,
             waiting,
             is_soaking,
+            coverage,
             ..
         } = self.total;
         let nacked = self.total.nacked.len();
-        if acked + waiting + nacked == 0 && candidate.is_none() {
+        if acked + waiting + nacked == 0 && candidates.is_empty() {
             // A group without nodes cannot test a configuration, so the rollout pauses.
             self.step.began = now;
         }
@@ -129,7 +131,14 @@ impl Judge {
             && elapsed >= FIRST_REPORTS
             && waiting + nacked < settings.quorum
             && (waiting == 0 || elapsed >= plan.timeout / 4);
-        if acked == 0 {
+        // A step that chooses its nodes drafts fewer than a quorum, because the operator did not choose these.
+        let max_drafts = step
+            .share()
+            .map_or_else(|| settings.quorum.max(2) - 1, |_| settings.quorum);
+        let (can_draft, untested) = (rollout.drafts() < max_drafts, coverage.untested());
+        let is_tested =
+            acked > 0 && (untested == 0 || (!can_draft && untested & coverage.nacked == 0));
+        if !is_tested {
             self.step.soak_end = None;
         } else if is_answered {
             self.step
@@ -137,15 +146,23 @@ impl Judge {
                 .get_or_insert_with(|| now.saturating_add(step.soak_time));
         }
         let place = rollout.drafted.len();
-        let drafts = is_answered && acked == 0 && step.share().is_some() && place < settings.quorum;
-        if is_answered && acked > 0 && !is_soaking {
+        let drafts =
+            is_answered && !is_tested && can_draft && (acked > 0 || step.share().is_some());
+        let helps =
+            |(resources, _): &(u64, _)| drafts && (untested == 0 || resources & untested != 0);
+        let candidate = candidates
+            .into_iter()
+            .filter(helps)
+            .map(|(_, node)| node)
+            .min();
+        if is_answered && is_tested && !is_soaking {
             let is_last = rollout.step + 1 >= plan.steps.len();
             Some(if is_last {
                 RolloutChange::Complete
             } else {
                 RolloutChange::Pass(rollout.step)
             })
-        } else if let Some(node) = candidate.filter(|_| drafts) {
+        } else if let Some((_, node)) = candidate {
             Some(RolloutChange::Draft { place, node })
         } else {
             let is_stored = rollout
@@ -195,7 +212,11 @@ impl Judge {
                 .get(other)
                 .is_some_and(|(_, arrived)| now < *arrived + EXPIRY)
             {
-                is_complete &= report.step == rollout.step;
+                is_complete &= report.step == rollout.step
+                    && report
+                        .drafted
+                        .is_none_or(|drafted| drafted == rollout.drafted.len());
+                self.total.coverage.add(report.coverage);
                 self.total.acked += report.acked;
                 self.total.waiting += report.waiting;
                 self.total.nacked.extend(report.nacked.iter().cloned());

@@ -9,6 +9,8 @@ use crate::plan::{RolloutPlan, Step};
 
 /// Each restart of a replica adds a report.
 const MAX_REPORTS: usize = 128;
+/// Each rollout that overtakes another one can add drafted nodes.
+const MAX_INHERITED: usize = 32;
 
 /// The shared state of a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -16,10 +18,20 @@ pub(crate) struct Rollout {
     pub(crate) to: ConfigId,
     /// From 0.
     pub(crate) step: usize,
-    /// Nodes that are canaries because no other canary ACKed.
+    /// Nodes that are canaries because no other canary ACKed the change.
     pub(crate) drafted: Vec<String>,
     /// By replica, oldest first.
     pub(super) reports: Vec<(u64, Report)>,
+    /// The configuration that orders the nodes, if it is not `to`. A rollout keeps the order of the one that it overtakes, so each of
+    /// its steps selects the same nodes.
+    #[serde(default)]
+    order: Option<ConfigId>,
+    /// The overtaken rollouts that reached more nodes than this one, with their steps. Newer ones follow, and have lower steps.
+    #[serde(default)]
+    overtaken: Vec<(ConfigId, usize)>,
+    /// The number of nodes that overtaken rollouts drafted.
+    #[serde(default)]
+    inherited: usize,
 }
 
 /// The canaries of a replica.
@@ -36,6 +48,43 @@ pub(crate) struct Report {
     pub(crate) error: String,
     /// Whether the soak time or the health check is outstanding.
     pub(super) is_soaking: bool,
+    /// The number of drafted nodes that the report includes.
+    #[serde(default)]
+    pub(super) drafted: Option<usize>,
+    /// Earlier releases count each ACK for the whole change.
+    #[serde(default = "Coverage::complete")]
+    pub(crate) coverage: Coverage,
+}
+
+/// The changed resources to which nodes subscribe. Each resource has one bit; beyond 64 resources, they share the bits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Coverage {
+    /// By canaries that ACKed.
+    pub(crate) acked: u64,
+    /// By canaries that NACKed.
+    pub(crate) nacked: u64,
+    /// By nodes that are not canaries.
+    pub(crate) others: u64,
+}
+
+impl Coverage {
+    fn complete() -> Self {
+        Self {
+            acked: u64::MAX,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        self.acked |= other.acked;
+        self.nacked |= other.nacked;
+        self.others |= other.others;
+    }
+
+    /// The resources that the next step would send although no canary has ACKed them.
+    pub(super) fn untested(self) -> u64 {
+        self.others & !self.acked
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -59,7 +108,40 @@ impl Rollout {
             step: 0,
             drafted: Vec::new(),
             reports: Vec::new(),
+            order: None,
+            overtaken: Vec::new(),
+            inherited: 0,
         }
+    }
+
+    /// Starts the next rollout. Nodes keep the configuration of this one until the next one reaches them.
+    pub(crate) fn overtaken_by(mut self, to: ConfigId) -> Self {
+        self.overtaken
+            .extend((self.step > 0).then_some((self.to, self.step)));
+        self.drafted
+            .drain(..self.drafted.len().saturating_sub(MAX_INHERITED));
+        Self {
+            order: self.order.or(Some(self.to)),
+            overtaken: self.overtaken,
+            inherited: self.drafted.len(),
+            drafted: self.drafted,
+            ..Self::new(to)
+        }
+    }
+
+    pub(crate) fn pass(&mut self) {
+        self.step += 1;
+        self.overtaken.retain(|(_, step)| *step > self.step);
+    }
+
+    /// The overtaken configurations that some nodes still have, newest first.
+    pub(crate) fn overtaken(&self) -> impl Iterator<Item = ConfigId> {
+        self.overtaken.iter().rev().map(|(id, _)| *id)
+    }
+
+    /// The number of nodes that this rollout drafted.
+    pub(super) fn drafts(&self) -> usize {
+        self.drafted.len().saturating_sub(self.inherited)
     }
 
     pub(crate) fn report(&mut self, replica: u64, report: &Report) {
@@ -71,14 +153,45 @@ impl Rollout {
 
     /// Whether a node is a canary. See [`RolloutPlan::chosen_in`].
     pub(crate) fn selects(&self, plan: &RolloutPlan, node: &str, chosen_in: Option<usize>) -> bool {
-        let share = plan.through(self.step).iter().filter_map(Step::share).max();
-        chosen_in.is_some_and(|step| step <= self.step)
-            || self.drafted.iter().any(|drafted| drafted == node)
-            || share.is_some_and(|share| self.rank(node) < share.into())
+        self.selects_in(self.step, plan, node, chosen_in)
+    }
+
+    /// The newest configuration that this rollout or an overtaken one has sent to a node.
+    pub(crate) fn config_of(
+        &self,
+        plan: &RolloutPlan,
+        node: &str,
+        chosen_in: Option<usize>,
+    ) -> Option<ConfigId> {
+        let mut rollouts = self
+            .overtaken
+            .iter()
+            .copied()
+            .chain([(self.to, self.step)])
+            .rev();
+        Some(
+            rollouts
+                .find(|(_, step)| self.selects_in(*step, plan, node, chosen_in))?
+                .0,
+        )
     }
 
     /// From 0 to 99. It depends on the configuration, so that the same nodes do not bear the risk of every change.
     pub(crate) fn rank(&self, node: &str) -> u64 {
-        digest([&self.to.0.to_le_bytes(), node.as_bytes()]) % 100
+        let order = self.order.unwrap_or(self.to);
+        digest([&order.0.to_le_bytes(), node.as_bytes()]) % 100
+    }
+
+    fn selects_in(
+        &self,
+        step: usize,
+        plan: &RolloutPlan,
+        node: &str,
+        chosen_in: Option<usize>,
+    ) -> bool {
+        let share = plan.through(step).iter().filter_map(Step::share).max();
+        chosen_in.is_some_and(|first| first <= step)
+            || self.drafted.iter().any(|drafted| drafted == node)
+            || share.is_some_and(|share| self.rank(node) < share.into())
     }
 }

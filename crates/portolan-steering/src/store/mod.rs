@@ -1,13 +1,15 @@
-//! The stores: the interface for decisions, its implementations, and the layout of the records.
+//! The stores: their interfaces and implementations, and the layout of the records.
 
+mod archives;
 #[cfg(feature = "disk")]
 mod disk;
 mod interface;
 mod memory;
 mod records;
 
+pub(crate) use self::archives::{ArchiveStore, Receipt, Removal, Save};
 #[cfg(feature = "disk")]
 pub use self::disk::DiskStore;
 pub use self::interface::{DecisionStore, StoreFuture};
 pub use self::memory::MemoryStore;
-pub(crate) use self::records::{Record, Records};
+pub(crate) use self::records::{Found, Record, Records, Upload};

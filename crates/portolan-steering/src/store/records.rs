@@ -2,9 +2,12 @@
 //!
 //! `decisions/GROUP` has the record of a group as JSON. `content/HASH/NONCE/N` are the parts of the configurations that the
 //! record refers to, because a new replica cannot get them from its source. The parts are written before the record.
+//!
+//! A record has the [fingerprint](crate::key) of its group key. Another key with the same name uses `decisions/GROUP#FINGERPRINT`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -16,6 +19,7 @@ use super::interface::{DecisionStore, StoreFuture};
 use crate::archive::{Archive, Encoder, Secrets, decode};
 use crate::config::{Config, ConfigId, digest};
 use crate::decisions::Decisions;
+use crate::key::{with_suffix, without_suffix};
 use crate::store_error::StoreError;
 
 const FORMAT: u32 = 1;
@@ -33,6 +37,7 @@ pub(crate) struct Records {
     store: Box<dyn DecisionStore>,
     secrets: Secrets,
     count: AtomicUsize,
+    encoding: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -41,6 +46,33 @@ pub(crate) struct Record {
     pub(crate) written: SystemTime,
     pub(crate) decisions: Decisions,
     content: Content,
+    /// Earlier releases stored none.
+    #[serde(default)]
+    pub(crate) key: Option<u64>,
+}
+
+/// The part of a record that all formats have.
+#[derive(Deserialize)]
+struct Header {
+    format: u32,
+}
+
+/// The record of a group, unless it is damaged.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) name: String,
+    pub(crate) revision: u64,
+    pub(crate) record: Result<Record, StoreError>,
+    /// The revisions of all records that were read for it.
+    pub(crate) seen: Vec<(String, u64)>,
+}
+
+/// Encoded configurations. A retry of a failed write uses them again.
+#[derive(Clone)]
+pub(crate) struct Upload {
+    pub(crate) configs: BTreeSet<ConfigId>,
+    bytes: Arc<[u8]>,
+    checksum: u64,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -56,13 +88,20 @@ impl Record {
         &self.content.configs
     }
 
+    /// Drops the reference to damaged content, so that a replica that has the configurations uploads them again.
+    pub(crate) fn forget_configs(&mut self) {
+        self.content = Content::default();
+    }
+
     fn parse(bytes: &[u8]) -> Result<Self, StoreError> {
-        let problem = match serde_json::from_slice::<Self>(bytes) {
-            Ok(record) if record.format == FORMAT => return Ok(record),
-            Ok(record) => format!("format {} is not supported", record.format),
-            Err(error) => error.to_string(),
-        };
-        Err(unreadable(&problem))
+        let damaged = |error: serde_json::Error| unreadable(&error.to_string());
+        match serde_json::from_slice::<Header>(bytes)
+            .map_err(damaged)?
+            .format
+        {
+            FORMAT => serde_json::from_slice(bytes).map_err(damaged),
+            other => Err(unreadable(&format!("format {other} is not supported"))),
+        }
     }
 }
 
@@ -73,6 +112,7 @@ impl Default for Record {
             written: UNIX_EPOCH,
             decisions: Decisions::default(),
             content: Content::default(),
+            key: None,
         }
     }
 }
@@ -83,6 +123,7 @@ impl Records {
             store,
             secrets,
             count: AtomicUsize::new(0),
+            encoding: tokio::sync::Mutex::default(),
         }
     }
 
@@ -102,6 +143,39 @@ impl Records {
             .unwrap_or(Ok(()))
     }
 
+    /// Whether half of the limit for records is used. The rest is for decisions, and not for first models.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.count.load(Ordering::Relaxed) >= MAX_RECORDS / 2
+    }
+
+    /// Reads the record of a group key. Replicas can disagree on which of two keys gets a name, but they find the same records.
+    pub(crate) async fn find(&self, group: &str, key: Option<u64>) -> Result<Found, StoreError> {
+        let read = async |name: String| {
+            let (revision, record) = self.read(&name).await?;
+            let seen = vec![(name.clone(), revision)];
+            Ok::<_, StoreError>(Found {
+                seen,
+                name,
+                revision,
+                record,
+            })
+        };
+        let name = without_suffix(group, key);
+        let plain = read(name.to_owned()).await?;
+        let owner = plain.record.as_ref().ok().and_then(|record| record.key);
+        let Some(key) = key.filter(|key| owner != Some(*key)) else {
+            return Ok(plain);
+        };
+        let suffixed = read(with_suffix(name, key)).await?;
+        let seen = [&plain.seen[..], &suffixed.seen].concat();
+        let found = if suffixed.revision == 0 && owner.is_none() && name == group {
+            plain
+        } else {
+            suffixed
+        };
+        Ok(Found { seen, ..found })
+    }
+
     /// The revision of a record, and the record unless it is damaged.
     pub(crate) async fn read(
         &self,
@@ -115,30 +189,52 @@ impl Records {
         )
     }
 
-    /// The configurations of a record, unless they are damaged.
+    /// The configurations of a record, or `None` if parts of them are lost or damaged.
     pub(crate) async fn download(
         &self,
         record: &Record,
-    ) -> Result<Result<Vec<Config>, StoreError>, StoreError> {
+    ) -> Result<Option<Vec<Config>>, StoreError> {
         let mut bytes = Vec::new();
         for key in &record.content.keys {
             bytes.extend(in_time(self.store.get(key)).await?.unwrap_or_default().1);
         }
         let checksum = record.content.checksum;
+        let _turn = self.encoding.lock().await;
         let decoding = spawn_blocking(move || match digest([&bytes]) == checksum {
-            true => decode(&bytes).map(|archive| archive.copies),
-            false => Err(unreadable("the checksum of their resources is wrong")),
+            true => decode(&bytes).map(|archive| Some(archive.copies)),
+            false => Ok(None),
         });
-        decoding.await.map_err(StoreError::new)
+        decoding.await.map_err(StoreError::new)?
     }
 
-    /// Replaces a record, and returns whether it still had this revision. `copies` replace its configurations.
+    pub(crate) async fn encode(&self, copies: Vec<Config>) -> Result<Upload, StoreError> {
+        let configs = copies.iter().map(|config| config.id).collect();
+        let mut encoder = Encoder::new(self.secrets);
+        // One group at a time, because a model can change thousands of them.
+        let _turn = self.encoding.lock().await;
+        let encoding = spawn_blocking(move || {
+            let bytes = encoder
+                .encode(&Archive {
+                    copies,
+                    ..Archive::default()
+                })
+                .concat();
+            Upload {
+                configs,
+                checksum: digest([&bytes]),
+                bytes: bytes.into(),
+            }
+        });
+        encoding.await.map_err(StoreError::new)
+    }
+
+    /// Replaces a record, and returns whether it still had this revision. `upload` replaces its configurations.
     pub(crate) async fn write(
         &self,
         group: &str,
         revision: u64,
         record: &mut Record,
-        copies: Option<Vec<Config>>,
+        upload: Option<&Upload>,
     ) -> Result<bool, StoreError> {
         if revision == 0 && self.count.load(Ordering::Relaxed) >= MAX_RECORDS {
             return Err(StoreError::new(format!(
@@ -146,10 +242,10 @@ impl Records {
             )));
         }
         let mut obsolete = Vec::new();
-        if let Some(copies) = copies {
+        if let Some(upload) = upload {
             // These parts belong to the current record, or to writers that fail if this one succeeds.
             obsolete = self.parts(group).await?;
-            record.content = self.upload(group, copies).await?;
+            record.content = self.upload(group, upload).await?;
         }
         let bytes = serde_json::to_vec(record).map_err(StoreError::new)?;
         if bytes.len() > MAX_VALUE {
@@ -199,19 +295,12 @@ impl Records {
         Ok(in_time(self.store.list(&directory(group))).await?.1)
     }
 
-    async fn upload(&self, group: &str, copies: Vec<Config>) -> Result<Content, StoreError> {
-        let configs = copies.iter().map(|config| config.id).collect();
-        let mut encoder = Encoder::new(self.secrets);
-        let encoding = spawn_blocking(move || {
-            let bytes = encoder
-                .encode(&Archive {
-                    copies,
-                    ..Archive::default()
-                })
-                .concat();
-            (digest([&bytes]), bytes)
-        });
-        let (checksum, bytes) = encoding.await.map_err(StoreError::new)?;
+    async fn upload(&self, group: &str, upload: &Upload) -> Result<Content, StoreError> {
+        let Upload {
+            configs,
+            bytes,
+            checksum,
+        } = upload.clone();
         let prefix = format!(
             "{}{:016x}/",
             directory(group),

@@ -3,7 +3,9 @@ use std::time::Duration;
 use portolan_cache::SnapshotCache;
 use portolan_core::node_hash::Constant;
 use portolan_core::{Node, Snapshot, SnapshotWriter};
-use portolan_steering::{ConfigId, EventKind, GroupStatus, SteeredCache, SteeringBuilder};
+use portolan_steering::{
+    ConfigId, EventKind, GroupStatus, HoldCause, SteeredCache, SteeringBuilder,
+};
 use portolan_testkit::fixture::{self, Fixture, FixtureReferences};
 use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, Setup};
 
@@ -38,6 +40,15 @@ impl Replica {
             .iter()
             .rev()
             .map(|event| event.kind)
+            .collect()
+    }
+
+    pub(crate) fn holds(&self) -> Vec<HoldCause> {
+        self.0
+            .steering()
+            .holds()
+            .iter()
+            .map(|hold| hold.cause)
             .collect()
     }
 

@@ -15,10 +15,17 @@ use crate::bed::{GROUP, Replica, fleet, model, routes, run, with};
 use crate::rollback::roll_back;
 
 pub(crate) fn on_disk(directory: impl AsRef<Path>) -> SteeringBuilder {
-    Steering::builder().with_disk(DiskStore::open(directory.as_ref().join("db")).unwrap())
+    Steering::builder().with_disk(open(directory.as_ref().join("db")))
 }
 
-fn restored(directory: impl AsRef<Path>) -> Option<Snapshot> {
+/// A publisher waits for each write, however slow the machine is.
+pub(crate) fn open(file: impl AsRef<Path>) -> DiskStore {
+    DiskStore::open(file)
+        .unwrap()
+        .with_write_wait(std::time::Duration::from_secs(3600))
+}
+
+pub(crate) fn restored(directory: impl AsRef<Path>) -> Option<Snapshot> {
     Replica::start(on_disk(directory)).0.get(&GROUP.to_owned())
 }
 
@@ -93,8 +100,7 @@ async fn a_transition_continues_after_a_restart_with_a_change() {
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_keeps_the_last_snapshot_and_does_not_stop_publications() {
     let directory = tempdir().unwrap();
-    let disk = DiskStore::open(directory.path().join("db"))
-        .unwrap()
+    let disk = open(directory.path().join("db"))
         .with_max_size(100_000)
         .unwrap();
     let (replica, mut fleet) = fleet(Steering::builder().with_disk(disk.clone()), 1).await;
@@ -127,8 +133,7 @@ async fn a_full_disk_keeps_the_last_snapshot_and_does_not_stop_publications() {
 #[tokio::test(start_paused = true)]
 async fn the_file_does_not_grow_with_publications_and_forgets_cleared_groups() {
     let directory = tempdir().unwrap();
-    let disk = DiskStore::open(directory.path().join("db"))
-        .unwrap()
+    let disk = open(directory.path().join("db"))
         .with_max_size(300_000)
         .unwrap();
     let replica = Replica::start(Steering::builder().with_disk(disk));

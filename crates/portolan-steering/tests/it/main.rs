@@ -5,8 +5,14 @@
 mod bed;
 mod crash;
 mod disk;
+mod disk_faults;
+mod keys;
+mod layers;
 mod quarantine;
 mod released;
+mod remote;
 mod rollback;
 mod rollout;
+mod secrets;
 mod stores;
+mod subscriptions;

@@ -170,3 +170,88 @@ async fn a_restart_without_a_store_does_not_delete_the_valid_version_of_a_nacked
     run(&mut fleet, 90).await;
     assert_eq!(have_x(&fleet), [true; 3]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_that_nacks_a_listener_does_not_get_an_earlier_one() {
+    let (replica, mut fleet) = fleet(quarantining(), 3).await;
+    replica.publish(&with(
+        &model("a"),
+        [fixture::listener("l", "r").revision(2)],
+    ));
+    run(&mut fleet, 1).await;
+    fleet.extend(replica.envoys(3..4));
+    fleet[3]
+        .client
+        .reject_when(|resource| resource.body().ends_with(b"rev=2"));
+    for _ in 0..10 {
+        run(&mut fleet, 1).await;
+        assert!(fleet[3].client.listeners().is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listener_and_its_routes_are_quarantined_together() {
+    let (listener, route) = (
+        fixture::listener("l", "r").revision(2),
+        fixture::route("r", ["a"]).revision(2),
+    );
+    for (change, other) in [
+        (
+            [listener.clone().bad(), route.clone()],
+            "RouteConfiguration \"r\"",
+        ),
+        ([listener, route.bad()], "Listener \"l\""),
+    ] {
+        let (replica, mut fleet) = fleet(quarantining(), 3).await;
+        replica.publish(&with(
+            &with(&model("a"), change),
+            [fixture::static_cluster("x")],
+        ));
+        run(&mut fleet, 5).await;
+        fleet.extend(replica.envoys(3..4));
+        run(&mut fleet, 1).await;
+        assert_eq!(replica.status().quarantine[0].withheld_with, [other]);
+        for envoy in &fleet {
+            assert_eq!(
+                [&envoy.client.listeners()["l"], &envoy.client.routes()["r"]],
+                ["rds=r", "to=a"]
+            );
+        }
+        assert_eq!(have_x(&fleet), [true; 4]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quorum_of_new_nodes_does_not_delete_the_version_that_another_node_uses() {
+    let store = MemoryStore::default();
+    let replicas = [(); 2].map(|()| Replica::start(quarantining().with_decisions(store.clone())));
+    replicas[0].publish(&with(&model("a"), [fixture::static_cluster("x")]));
+    let mut fleet = replicas[0].envoys(0..1);
+    run(&mut fleet, 1).await;
+    replicas
+        .iter()
+        .for_each(|replica| _ = replica.publish(&with_bad("a")));
+    fleet.extend(
+        replicas[0]
+            .envoys(1..4)
+            .into_iter()
+            .chain(replicas[1].envoys(4..7)),
+    );
+    run(&mut fleet, 90).await;
+    assert_eq!(have_x(&fleet[..1]), [true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_change_that_joins_a_quarantined_unit_reverts_nothing_that_nodes_have_acked() {
+    let (replica, mut fleet) = fleet(quarantining(), 3).await;
+    let moved = with(&with_bad("b"), [fixture::route("r", ["b"])]);
+    for next in [with_bad("a"), moved.clone()] {
+        replica.publish(&next);
+        run(&mut fleet, 30).await;
+    }
+    replica.publish(&with(&moved, [fixture::route("r", ["b", "x"])]));
+    for _ in 0..90 {
+        run(&mut fleet, 1).await;
+        assert_eq!(routes(&fleet), "bbb");
+    }
+}

@@ -5,7 +5,9 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use portolan_steering::EventKind::{
     RolloutCompleted, RolloutOvertaken, RolloutStarted, StepPassed,
 };
-use portolan_steering::{MemoryStore, RolloutPlan, Steering, SteeringBuilder, Step, Until};
+use portolan_steering::{
+    HoldCause, MemoryStore, RolloutPlan, Steering, SteeringBuilder, Step, Until,
+};
 use portolan_testkit::fixture;
 
 use crate::bed::{GROUP, Replica, fleet, model, routes, run, with};
@@ -271,4 +273,107 @@ async fn a_rollback_on_a_replica_that_lags_behind_outlasts_its_late_model() {
     lagging.publish(&model("b"));
     run(&mut envoys, 2).await;
     assert_eq!(routes(&envoys), "aaaa");
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_keep_an_overtaken_change_until_the_next_rollout_reaches_them() {
+    let store = MemoryStore::default();
+    let plan = plan([
+        Step::nodes(|node| node.id() == "n0"),
+        Step::percent(50),
+        Step::percent(100),
+    ]);
+    let steering = || {
+        Steering::builder()
+            .with_rollout(plan.clone())
+            .with_decisions(store.clone())
+    };
+    let (mut replica, mut fleet) = fleet(steering(), 12).await;
+    // `b` is overtaken in the last step, `c` in the second one, and `d` in the first one.
+    let mut before = routes(&fleet);
+    for (cluster, seconds) in [("b", 25), ("c", 15), ("d", 5), ("e", 55)] {
+        if cluster == "e" {
+            assert_eq!(replica.status().rollout.unwrap().overtaken.len(), 2);
+            assert!(
+                ['b', 'c', 'd']
+                    .iter()
+                    .all(|cluster| before.contains(*cluster)),
+                "{before}"
+            );
+            replica = Replica::start(steering());
+            fleet
+                .iter_mut()
+                .for_each(|envoy| envoy.connect_to(&replica.0));
+        }
+        replica.publish(&model(cluster));
+        for _ in 0..seconds {
+            run(&mut fleet, 1).await;
+            let now = routes(&fleet);
+            assert!(
+                now.chars()
+                    .zip(before.chars())
+                    .all(|(now, before)| now >= before),
+                "{before} to {now}"
+            );
+            before = now;
+        }
+    }
+    assert_eq!(before, "e".repeat(12));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_comes_with_the_first_restart_has_a_rollout() {
+    let store = MemoryStore::default();
+    let (_, mut fleet) = fleet(in_steps().with_decisions(store.clone()), 4).await;
+    let replica = Replica::start(in_steps().with_decisions(store));
+    replica.publish(&model("b"));
+    fleet
+        .iter_mut()
+        .for_each(|envoy| envoy.connect_to(&replica.0));
+    run(&mut fleet, 5).await;
+    assert_eq!(routes(&fleet), "bbba");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_urgent_publication_skips_the_steps() {
+    let (replica, mut fleet) = fleet(in_steps(), 4).await;
+    for (next, expected) in [
+        (model("b"), "bbba"),
+        (model("b").urgent(), "bbbb"),
+        (model("c").urgent(), "cccc"),
+        (model("d"), "dddc"),
+    ] {
+        replica.publish(&next);
+        run(&mut fleet, 1).await;
+        assert_eq!(routes(&fleet), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_is_too_small_for_the_plan_or_the_quorum_has_a_warning() {
+    let (replica, mut fleet) = fleet(in_steps(), 0).await;
+    for (number, expected) in [
+        "reaches the whole group, and NACKs",
+        "with 2 nodes, NACKs cannot reach the quorum of 3",
+        "",
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        fleet.extend(replica.envoys(number..number + 1));
+        run(&mut fleet, 3).await;
+        let warning = replica
+            .status()
+            .holds
+            .pop()
+            .map(|hold| hold.reason)
+            .unwrap_or_default();
+        assert!(
+            warning.contains(expected) && warning.is_empty() == expected.is_empty(),
+            "{warning}"
+        );
+    }
+    fleet.pop();
+    run(&mut fleet, 3).await;
+    assert_eq!(replica.holds(), [HoldCause::SmallGroup]);
 }

@@ -1,62 +1,15 @@
-use std::future::pending;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use portolan_core::SnapshotWriter;
-use portolan_steering::{
-    DecisionStore, DiskStore, MemoryStore, Steering, SteeringError, StoreFuture, Until,
-};
-use tokio::time::{advance, sleep, timeout};
+use portolan_steering::{DecisionStore, DiskStore, MemoryStore, Steering, SteeringError, Until};
+use portolan_testkit::fixture;
+use tokio::time::{advance, timeout};
 
-use crate::bed::{GROUP, Replica, fleet, model, routes, run};
+use crate::bed::{GROUP, Replica, fleet, model, routes, run, with};
+use crate::disk::on_disk;
+use crate::remote::{Link, Remote};
 use crate::rollback::roll_back;
 use crate::rollout::in_steps;
-
-/// A store behind a network with latency, which can be cut.
-#[derive(Clone, Debug, Default)]
-struct Remote {
-    store: MemoryStore,
-    is_cut: Arc<AtomicBool>,
-}
-
-impl Remote {
-    fn call<'a, T>(
-        &'a self,
-        call: impl FnOnce() -> StoreFuture<'a, T> + Send + 'a,
-    ) -> StoreFuture<'a, T> {
-        Box::pin(async move {
-            sleep(Duration::from_millis(10)).await;
-            match self.is_cut.load(Ordering::Relaxed) {
-                true => pending().await,
-                false => call().await,
-            }
-        })
-    }
-}
-
-impl DecisionStore for Remote {
-    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Option<(u64, Vec<u8>)>> {
-        self.call(|| self.store.get(key))
-    }
-
-    fn list<'a>(&'a self, prefix: &'a str) -> StoreFuture<'a, (u64, Vec<(String, u64)>)> {
-        self.call(|| self.store.list(prefix))
-    }
-
-    fn swap<'a>(
-        &'a self,
-        key: &'a str,
-        expected: u64,
-        value: Option<Vec<u8>>,
-    ) -> StoreFuture<'a, bool> {
-        self.call(move || self.store.swap(key, expected, value))
-    }
-
-    fn changed(&self, after: u64) -> StoreFuture<'_, ()> {
-        self.call(move || self.store.changed(after))
-    }
-}
 
 #[tokio::test(start_paused = true)]
 async fn both_stores_compare_swap_list_and_notify() {
@@ -86,10 +39,14 @@ async fn both_stores_compare_swap_list_and_notify() {
 async fn changes_and_rollbacks_work_during_an_outage_of_the_store_and_are_shared_afterwards() {
     let remote = Remote::default();
     let (cut, mut envoys) = fleet(Steering::builder().with_decisions(remote.clone()), 2).await;
-    let (other, more) = fleet(Steering::builder().with_decisions(remote.store), 1).await;
+    let (other, more) = fleet(
+        Steering::builder().with_decisions(remote.with_own_link()),
+        1,
+    )
+    .await;
     envoys.extend(more);
     let good = cut.status().model;
-    remote.is_cut.store(true, Ordering::Relaxed);
+    remote.set(Link::Hangs);
     cut.publish(&model("b"));
     other.publish(&model("b"));
     run(&mut envoys, 1).await;
@@ -102,7 +59,7 @@ async fn changes_and_rollbacks_work_during_an_outage_of_the_store_and_are_shared
     assert!(matches!(result, Err(SteeringError::NotStored(_))));
     run(&mut envoys, 1).await;
     assert_eq!((&*routes(&envoys), cut.status().errors.len()), ("aab", 1));
-    remote.is_cut.store(false, Ordering::Relaxed);
+    remote.set(Link::Works);
     run(&mut envoys, 8).await;
     assert_eq!((&*routes(&envoys), cut.status().errors.len()), ("aaa", 0));
 }
@@ -111,11 +68,11 @@ async fn changes_and_rollbacks_work_during_an_outage_of_the_store_and_are_shared
 async fn a_rollout_pauses_during_an_outage_of_the_store() {
     let remote = Remote::default();
     let (replica, mut fleet) = fleet(in_steps().with_decisions(remote.clone()), 4).await;
-    remote.is_cut.store(true, Ordering::Relaxed);
+    remote.set(Link::Hangs);
     replica.publish(&model("b"));
     run(&mut fleet, 60).await;
     assert_eq!(routes(&fleet), "bbba");
-    remote.is_cut.store(false, Ordering::Relaxed);
+    remote.set(Link::Works);
     run(&mut fleet, 20).await;
     assert_eq!(routes(&fleet), "bbbb");
 }
@@ -175,4 +132,166 @@ async fn decisions_only_expire_after_their_group() {
         assert_eq!(store.list("").await.unwrap().1.len(), keys);
         replica.0.clear(&GROUP.to_owned());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_restore_the_newest_decisions_to_a_store_that_lost_them() {
+    let (remote, directory) = (Remote::default(), tempfile::tempdir().unwrap());
+    let own = remote.with_own_link();
+    let (mut first, mut envoys) = fleet(on_disk(&directory).with_decisions(own.clone()), 3).await;
+    roll_back(&first, &mut envoys, Until::Released).await;
+    remote.wipe();
+    first = Replica::start(on_disk(&directory).with_decisions(own.clone()));
+    envoys
+        .iter_mut()
+        .for_each(|envoy| envoy.connect_to(&first.0));
+    let second = Replica::start(Steering::builder().with_decisions(remote.clone()));
+    first.publish(&model("b"));
+    second.publish(&model("b"));
+    run(&mut envoys, 2).await;
+    assert_eq!(
+        (&*routes(&envoys), second.status().served),
+        ("aaa", first.status().served)
+    );
+
+    // The first replica misses the release, and is the first to see the next loss.
+    own.set(Link::Fails);
+    second.0.steering().release(GROUP).await.unwrap();
+    remote.set(Link::Fails);
+    remote.wipe();
+    for link in [own, remote] {
+        link.set(Link::Works);
+        run(&mut envoys, 15).await;
+    }
+    assert_eq!(routes(&envoys), "bbb");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_that_the_store_did_not_get_survives_a_restart_unless_a_later_decision_exists() {
+    for (is_overruled, expected) in [(false, "a"), (true, "b")] {
+        let (remote, directory) = (Remote::default(), tempfile::tempdir().unwrap());
+        let (replica, _) = fleet(on_disk(&directory).with_decisions(remote.clone()), 0).await;
+        let (good, bad) = (replica.status().model, replica.publish(&model("b")));
+        remote.set(Link::IsFull);
+        replica
+            .0
+            .steering()
+            .rollback(GROUP, good, Until::Released)
+            .await
+            .unwrap_err();
+        run(&mut [], 1).await;
+        drop(replica);
+        run(&mut [], 1).await;
+        remote.set(Link::Works);
+        if is_overruled {
+            let other = Replica::start(Steering::builder().with_decisions(remote.clone()));
+            other.publish(&model("b"));
+            // The clock of each replica starts at the real time.
+            run(&mut [], 60).await;
+            other
+                .0
+                .steering()
+                .rollback(GROUP, bad, Until::Released)
+                .await
+                .unwrap();
+        }
+        let replica = Replica::start(on_disk(&directory).with_decisions(remote));
+        replica.publish(&model("b"));
+        let mut envoys = replica.envoys(0..1);
+        run(&mut envoys, 1).await;
+        assert_eq!(routes(&envoys), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reconnected_nodes_get_endpoints_but_no_configuration_while_the_decisions_are_unknown() {
+    let remote = Remote::default();
+    let (_, mut envoys) = fleet(Steering::builder().with_decisions(remote.clone()), 3).await;
+    remote.set(Link::Hangs);
+    let replica = Replica::start(Steering::builder().with_decisions(remote));
+    replica.publish(&with(&model("b"), [fixture::endpoints("a", "second")]));
+    envoys
+        .iter_mut()
+        .for_each(|envoy| envoy.connect_to(&replica.0));
+    run(&mut envoys, 6).await;
+    assert_eq!(
+        (&*routes(&envoys), envoys[0].client.endpoints("a")),
+        ("aaa", Some("host=second"))
+    );
+    assert!(replica.status().errors[0].contains("until the store works or the group is released"));
+    replica.0.steering().release(GROUP).await.unwrap_err();
+    run(&mut envoys, 1).await;
+    assert_eq!(routes(&envoys), "bbb");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_of_a_newer_release_stays_in_effect_and_in_the_store() {
+    for (known, newer, error) in [
+        ("\"rolled_back\"", "\"newer_kind\"", ""),
+        ("\"released\"", "\"newer_end\"", ""),
+        ("\"Rollback\"", "\"NewerPhase\"", ""),
+        ("\"format\":1,", "\"format\":1,\"newer_field\":[],", ""),
+        (
+            "\"format\":1,",
+            "\"format\":2,\"content\":7,",
+            "format 2 is not supported",
+        ),
+    ] {
+        let store = MemoryStore::default();
+        let (replica, mut envoys) =
+            fleet(Steering::builder().with_decisions(store.clone()), 3).await;
+        roll_back(&replica, &mut envoys, Until::Released).await;
+        let read = async || {
+            store
+                .get("decisions/edge")
+                .await
+                .unwrap()
+                .map(|(at, bytes)| (at, String::from_utf8(bytes).unwrap()))
+        };
+        let (revision, record) = read().await.unwrap();
+        assert!(record.contains(known));
+        store
+            .swap(
+                "decisions/edge",
+                revision,
+                Some(record.replace(known, newer).into()),
+            )
+            .await
+            .unwrap();
+
+        let replica = Replica::start(Steering::builder().with_decisions(store.clone()));
+        replica.publish(&model("c"));
+        envoys
+            .iter_mut()
+            .for_each(|envoy| envoy.connect_to(&replica.0));
+        run(&mut envoys, 2).await;
+        let errors = replica.status().errors.concat();
+        assert!(
+            errors.contains(error) && errors.is_empty() == error.is_empty(),
+            "{errors}"
+        );
+        assert_eq!(routes(&envoys), "aaa", "{newer}");
+        assert!(read().await.unwrap().1.contains(newer) || newer.contains("newer_field"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_command_for_a_rollout_that_another_replica_has_ended_is_an_error() {
+    let remote = Remote::default();
+    let replicas = [(); 2].map(|()| Replica::start(in_steps().with_decisions(remote.clone())));
+    for cluster in ["a", "b"] {
+        replicas
+            .iter()
+            .for_each(|replica| _ = replica.publish(&model(cluster)));
+        run(&mut [], 1).await;
+    }
+    let [first, second] = replicas.each_ref().map(|replica| replica.0.steering());
+    let results = tokio::join!(first.complete_rollout(GROUP), second.cancel_rollout(GROUP));
+    assert!(
+        matches!(
+            results,
+            (Ok(()), Err(SteeringError::RolloutEnded)) | (Err(SteeringError::RolloutEnded), Ok(()))
+        ),
+        "{results:?}"
+    );
 }

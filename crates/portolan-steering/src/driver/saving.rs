@@ -1,0 +1,135 @@
+//! Takes the models of a group, and writes its archive to the disk before nodes get them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portolan_core::{Published, Snapshot};
+use tokio::time::sleep;
+
+use super::state::{Driver, RETRY};
+use crate::group::Group;
+use crate::store::{Removal, Save};
+
+impl Driver {
+    pub(crate) fn set_model(&self, snapshot: Snapshot) -> Published {
+        let mut group = self.group();
+        // After an error, the retries write the newest model, and nothing waits for them.
+        let disk = self
+            .stores
+            .disk
+            .as_ref()
+            .filter(|_| group.disk_error.is_none());
+        let (before, id) = (group.generation, group.set_model(snapshot, disk.is_some()));
+        let mut error = None;
+        if let Some(disk) = disk {
+            let number = self.save(&mut group, Removal::Unused);
+            drop(group);
+            disk.wait(&self.receipt, number);
+            group = self.group();
+            error = self.follow_disk(&mut group).0;
+            if group.is_writing() {
+                self.needs_save.notify_one();
+            }
+        } else {
+            group.is_unsaved = true;
+        }
+        self.publish(&mut group);
+        if group.needs_pass() {
+            self.wake();
+        }
+        let (generation, is_served) = (
+            group.generation,
+            group.served() == Some(id) && !group.is_staging(),
+        );
+        drop(group);
+        self.log_disk_error(error);
+        match is_served {
+            true if generation == before => Published::Unchanged(generation),
+            true => Published::Changed(generation),
+            false => Published::Changed(generation.next()),
+        }
+    }
+
+    pub(crate) fn clear_if(&self, removal: Removal, condition: impl FnOnce(&Group) -> bool) {
+        let number = self.change(|group| {
+            condition(group).then(|| {
+                group.clear();
+                self.save(group, removal)
+            })
+        });
+        if let Some((disk, number)) = self.stores.disk.as_ref().zip(number) {
+            disk.wait(&self.receipt, number);
+        }
+    }
+
+    /// Writes the changes that no publisher waits for, repeats failed writes, and publishes the models of slow ones.
+    pub(crate) async fn keep_saved(&self) {
+        let mut retry = Duration::ZERO;
+        while self.stores.disk.is_some() {
+            let now = self.settings.clock.elapsed();
+            let (error, deadline) = {
+                let mut group = self.group();
+                let model = group.archive.model().map(|model| model.snapshot.id());
+                let (error, deadline) = self.follow_disk(&mut group);
+                let is_due = if group.disk_error.is_some() {
+                    now >= retry
+                } else {
+                    group.is_unsaved
+                };
+                if is_due && !group.is_writing() && group.newest_model().is_some() {
+                    self.save(&mut group, Removal::Unused);
+                    retry = now + RETRY;
+                }
+                if model != group.archive.model().map(|model| model.snapshot.id()) {
+                    self.publish(&mut group);
+                    self.wake();
+                }
+                let is_failing = group.disk_error.is_some() && !group.is_writing() && retry > now;
+                (error, deadline.or_else(|| is_failing.then_some(retry)))
+            };
+            self.log_disk_error(error);
+            tokio::select! {
+                biased;
+                () = self.needs_save.notified() => {}
+                () = self.receipt.has_news.notified() => {}
+                () = sleep(deadline.unwrap_or_default().saturating_sub(now)), if deadline.is_some() => {}
+            }
+        }
+    }
+
+    /// Starts a write, and returns its number. The lock of the group orders the writes.
+    fn save(&self, group: &mut Group, removal: Removal) -> u64 {
+        let Some(disk) = &self.stores.disk else {
+            return 0;
+        };
+        let (number, archive) = group.begin_write();
+        let (secrets, receipt) = (self.stores.secrets, Arc::clone(&self.receipt));
+        disk.submit(
+            &self.name,
+            Save {
+                archive,
+                secrets,
+                removal,
+                number,
+                receipt,
+            },
+        );
+        number
+    }
+
+    /// Returns a new error of the disk, and the time of the next call.
+    fn follow_disk(&self, group: &mut Group) -> (Option<String>, Option<Duration>) {
+        let error = self.receipt.take().and_then(|(number, error)| {
+            group.write_ended(number);
+            group.set_disk_error(error)
+        });
+        (error, group.hurry())
+    }
+
+    fn log_disk_error(&self, error: Option<String>) {
+        self.log_error(
+            error,
+            "cannot write to the disk; a restart would restore an older snapshot",
+        );
+    }
+}

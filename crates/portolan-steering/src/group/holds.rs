@@ -1,0 +1,137 @@
+//! The reasons why the nodes of a group do not get the model.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime};
+
+use super::state::{Group, notice};
+use crate::decisions::Until;
+use crate::hold::{Hold, HoldCause};
+use crate::quarantine::Suspect;
+
+impl Group {
+    pub(crate) fn holds(&self, name: &str) -> Vec<Hold> {
+        let (Some(model), notices, clock) =
+            (self.newest_model(), &self.notices, &self.settings.clock)
+        else {
+            return Vec::new();
+        };
+        let slow = self
+            .staging
+            .waits_since()
+            .filter(|since| clock.elapsed().saturating_sub(*since) >= notices.write_wait);
+        let slow = slow.map(|since| {
+            let text = format!(
+                "a write to the disk takes more than {:?}; endpoints and secrets go ahead",
+                notices.write_wait
+            );
+            (text, clock.time_at(since))
+        });
+        let restored = self.is_restored().then(|| {
+            let text =
+                "the source has not provided a model since the start; new nodes get the stored one";
+            (text.to_owned(), clock.time_at(Duration::ZERO))
+        });
+        let mut store_error = self.store_error.clone();
+        if let Some((text, _)) = store_error.as_mut().filter(|_| !self.knows_decisions()) {
+            text.push_str("; reconnected nodes keep their configuration until the store works or the group is released");
+        }
+        let mut holds = vec![
+            (HoldCause::StoreFailed, self.disk_error.clone()),
+            (HoldCause::StoreFailed, store_error),
+            (HoldCause::StoreSlow, slow),
+            (HoldCause::Restored, restored),
+            (HoldCause::MissingSecret, notices.lack.clone()),
+            (HoldCause::Probing, notices.probing.clone()),
+            (
+                HoldCause::SmallGroup,
+                notices.small.clone().filter(|_| notices.stays_small),
+            ),
+            (HoldCause::NameClash, notices.clash.clone()),
+        ];
+        holds.extend(
+            self.decided_holds(model.since)
+                .map(|(cause, reason, since)| (cause, Some((reason, since)))),
+        );
+        holds.sort_by_key(|(cause, _)| *cause);
+        let hold = |(cause, notice): (_, Option<_>)| {
+            notice.map(|(reason, since)| Hold {
+                group: name.to_owned(),
+                cause,
+                reason,
+                since,
+            })
+        };
+        holds.into_iter().filter_map(hold).collect()
+    }
+
+    /// Another group key has this name. Returns a warning once.
+    pub(crate) fn name_clashes(&mut self, name: &str) -> Option<String> {
+        let text = format!(
+            "another group key has the name {name:?}; give the keys distinct names with `with_group_names`"
+        );
+        notice(
+            &mut self.notices.clash,
+            Some(text),
+            self.settings.clock.time(),
+        )
+    }
+
+    /// The client versions of the voters from which a suspect is withheld.
+    pub(super) fn protected_clients(&self, suspect: &Suspect) -> BTreeSet<String> {
+        let applies = |client: &&String| {
+            self.decisions()
+                .quarantine
+                .applies_to(suspect, client, self.settings.quorum)
+        };
+        suspect.voters.values().filter(applies).cloned().collect()
+    }
+
+    fn decided_holds(
+        &self,
+        model_since: SystemTime,
+    ) -> impl Iterator<Item = (HoldCause, String, SystemTime)> {
+        let decisions = self.decisions();
+        let (since, mut holds) = (decisions.since().unwrap_or(model_since), Vec::new());
+        if let Some((model, served)) = self.archive.model().zip(self.served()) {
+            if self.archive.config(served).is_none() {
+                let text = format!(
+                    "cannot read the stored decisions: their configuration {served} is lost; release the group"
+                );
+                holds.push((HoldCause::StoreFailed, text, since));
+            }
+            if let Some((until, reason)) = decisions.rollback() {
+                let end = if until == Until::Released {
+                    "it is released"
+                } else {
+                    "the model changes"
+                };
+                holds.push((
+                    HoldCause::Rollback,
+                    format!("to {served} until {end}: {reason}"),
+                    since,
+                ));
+            } else if let Some(rollout) = decisions.rollout() {
+                holds.push((
+                    HoldCause::Rollout,
+                    format!("rollout of {} in step {}", rollout.to, rollout.step + 1),
+                    since,
+                ));
+            } else if served != model.id {
+                let text = format!(
+                    "the model of this replica is {}, but the nodes get {served}",
+                    model.id
+                );
+                holds.push((HoldCause::ReplicasDiffer, text, since.max(model_since)));
+            }
+        }
+        let suspects = decisions
+            .quarantine
+            .0
+            .iter()
+            .filter(|suspect| !self.protected_clients(suspect).is_empty());
+        holds.into_iter().chain(suspects.map(move |suspect| {
+            let text = format!("{} is quarantined: {}", suspect.finding.part, suspect.error);
+            (HoldCause::Quarantine, text, suspect.since.unwrap_or(since))
+        }))
+    }
+}

@@ -1,0 +1,201 @@
+//! Chooses the snapshot of each stream.
+//!
+//! | state of the replica | a new node gets | a node that has resources gets |
+//! |---|---|---|
+//! | the model is from the disk | the stored variant, unless its translation is due | nothing; after a rollback, its configuration |
+//! | the decisions are being read | nothing | nothing |
+//! | the decisions cannot be read | the model | endpoints, secrets and runtime layers |
+//! | it lacks a configuration or a secret | as much as possible; in a rollout, its target | the same |
+//! | otherwise | its variant | its variant |
+
+use std::task::Waker;
+use std::time::Duration;
+
+use portolan_core::Snapshot;
+
+use super::state::{Group, Origin, notice};
+use super::variants::{Variant, has_secret, needs_secret};
+use crate::compose::{removed_secrets, with_types};
+use crate::config::ConfigId;
+
+/// Nodes have had the time to get an older rollback, and may have newer endpoints than the disk.
+const RECENT_ROLLBACK: Duration = Duration::from_secs(60);
+
+enum Offer {
+    Whole(Variant),
+    /// The client may have newer resources of the types that it has not requested yet, so it only gets the requested ones.
+    Provisional(Snapshot),
+    /// The client keeps its resources of some types.
+    Partial(Snapshot),
+}
+
+impl Offer {
+    fn snapshot(&self) -> &Snapshot {
+        match self {
+            Self::Whole(variant) => &variant.snapshot,
+            Self::Provisional(snapshot) | Self::Partial(snapshot) => snapshot,
+        }
+    }
+}
+
+impl Group {
+    /// The snapshot for the cache.
+    pub(crate) fn snapshot(&mut self) -> Option<Snapshot> {
+        let variant = self.variant_of(self.served()?, "");
+        let lack = variant
+            .as_ref()
+            .and_then(|variant| Some(variant.lack.as_ref()?.to_string()));
+        notice(&mut self.notices.lack, lack, self.settings.clock.time());
+        let snapshot = variant
+            .map(|variant| variant.snapshot)
+            .or_else(|| self.variants.passing(&self.archive))?;
+        Some(snapshot.with_urgency_of(&self.archive.model()?.snapshot))
+    }
+
+    /// The snapshot for a stream.
+    pub(crate) fn load(&mut self, id: u64) -> Option<Snapshot> {
+        let offer = self.offer(id)?;
+        let (stream, snapshot) = (self.streams.get_mut(&id)?, offer.snapshot().clone());
+        stream.offered = Some(snapshot.id());
+        if let Offer::Whole(variant) = offer {
+            stream.load(variant);
+            return Some(snapshot);
+        }
+        (stream.loaded, stream.answer) = (None, None);
+        Some(match offer {
+            Offer::Provisional(_) => with_types(&snapshot, stream.types.keys()),
+            _ => snapshot,
+        })
+    }
+
+    /// The streams that need another snapshot than they loaded. The cache only wakes streams after its own changes.
+    pub(crate) fn outdated(&mut self) -> Vec<Waker> {
+        let mut wakers = Vec::new();
+        for id in self.open_streams() {
+            let (offer, stream) = (self.offer(id), &self.streams[&id]);
+            let is_outdated = offer.is_some_and(|offer| {
+                Some(offer.snapshot().id()) != stream.offered
+                    || matches!(offer, Offer::Whole(_)) != stream.loaded.is_some()
+            });
+            wakers.extend(is_outdated.then(|| stream.waker.clone()));
+        }
+        wakers
+    }
+
+    /// The reason why a rollback to this configuration would break nodes. A secret that has left them is not sent again, because it
+    /// may be revoked.
+    pub(crate) fn missing_secret(&mut self, to: ConfigId) -> Option<String> {
+        let served = self.variant_of(self.served()?, "");
+        let (config, model) = (self.archive.filled(to)?, &self.archive.model()?.snapshot);
+        let mut removed = removed_secrets(&config, model, &*self.settings.references).into_iter();
+        match removed.find(|(_, name)| {
+            served
+                .as_ref()
+                .is_none_or(|served| !has_secret(&served.snapshot, name))
+        }) {
+            Some((resource, name)) => Some(needs_secret(&resource, &name)),
+            None => Some(self.variant_of(to, "")?.lack?.to_string()),
+        }
+    }
+
+    /// The variant that the decisions assign to a stream, if the stream gets all of it.
+    pub(super) fn assigned(&mut self, id: u64) -> Option<Variant> {
+        match self.assigned_offer(id)? {
+            Offer::Whole(variant) => Some(variant),
+            Offer::Provisional(_) | Offer::Partial(_) => None,
+        }
+    }
+
+    fn offer(&mut self, id: u64) -> Option<Offer> {
+        let offer = self.assigned_offer(id)?;
+        let (Offer::Whole(assigned), Some(probing)) =
+            (&offer, &mut self.streams.get_mut(&id)?.probing)
+        else {
+            return Some(offer);
+        };
+        Some(
+            probing
+                .variant(assigned, &self.archive, &self.settings)
+                .map_or(offer, Offer::Whole),
+        )
+    }
+
+    fn assigned_offer(&mut self, id: u64) -> Option<Offer> {
+        let stream = self.streams.get(&id)?;
+        let is_resumed = stream.is_resumed;
+        if !self.is_live() {
+            if self.origin == Origin::DiskUntilTranslated
+                && stream.offered.is_none()
+                && !self.is_commanded
+            {
+                return None;
+            }
+            if is_resumed && !self.is_commanded && !self.is_newly_rolled_back() {
+                return None;
+            }
+            let (variant, model) = (self.chosen(id)?, &self.archive.model()?.snapshot);
+            return Some(match is_resumed {
+                true => Offer::Partial(variant.without_source(model, &*self.settings.references)),
+                false => Offer::Provisional(variant.snapshot),
+            });
+        }
+        let chosen = if self.knows_decisions() {
+            self.chosen(id).map(Offer::Whole)
+        } else {
+            // The model may be rolled back, so it waits for the first attempt to read the decisions.
+            self.store_error.as_ref()?;
+            self.chosen(id)
+                .filter(|_| !is_resumed)
+                .map(|variant| Offer::Provisional(variant.snapshot))
+        };
+        chosen.or_else(|| self.variants.passing(&self.archive).map(Offer::Partial))
+    }
+
+    /// `None` if the node must keep its configuration.
+    fn chosen(&mut self, id: u64) -> Option<Variant> {
+        let (stream, decisions) = (self.streams.get(&id)?, self.archive.ledger.decisions());
+        let (served, rollout) = (self.served()?, decisions.rollout());
+        let reached = rollout.zip(self.settings.plan.as_ref());
+        let reached = reached
+            .and_then(|(rollout, plan)| rollout.config_of(plan, &stream.node, stream.chosen_in));
+        let mut get = |id| {
+            self.variants
+                .get(id, &stream.client, &self.archive, &self.settings)
+        };
+        let variant = get(reached.unwrap_or(served));
+        if stream.has_resources {
+            // A canary whose target this replica lacks, and an additional canary, stay with their configuration.
+            let loaded = stream
+                .loaded
+                .as_ref()
+                .filter(|loaded| rollout.is_some() && !decisions.denied.contains(&loaded.origin));
+            let variant = variant.and_then(Variant::for_running_node);
+            return variant.or_else(|| get(loaded?.origin)?.for_running_node());
+        }
+        let variant = variant.or_else(|| get(served));
+        // A new node is better off as an additional canary than without a listener.
+        let is_complete = variant
+            .as_ref()
+            .is_some_and(|variant| variant.lack.is_none());
+        rollout
+            .filter(|_| !is_complete)
+            .and_then(|rollout| get(rollout.to))
+            .or(variant)
+    }
+
+    fn variant_of(&mut self, config: ConfigId, client: &str) -> Option<Variant> {
+        self.variants
+            .get(config, client, &self.archive, &self.settings)
+    }
+
+    fn is_newly_rolled_back(&self) -> bool {
+        let (decisions, started) = (
+            self.decisions(),
+            self.settings.clock.time_at(Duration::ZERO),
+        );
+        let is_recent = decisions.since().is_some_and(|since| {
+            started.duration_since(since).unwrap_or_default() < RECENT_ROLLBACK
+        });
+        self.knows_decisions() && decisions.rollback().is_some() && is_recent
+    }
+}

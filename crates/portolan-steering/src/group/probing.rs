@@ -1,0 +1,88 @@
+use std::sync::Arc;
+
+use portolan_core::{Resource, Snapshot};
+
+use super::subscriptions::Subscriptions;
+use super::variants::Variant;
+use crate::archive::Archive;
+use crate::config::{STEERED, set_of};
+use crate::quarantine::{Probe, Progress};
+use crate::settings::Settings;
+
+/// Turns the probes of a search into snapshots for its stream.
+#[derive(Debug)]
+pub(super) struct Probing {
+    pub(super) probe: Probe,
+    /// The resources of the fallback that the client received.
+    pub(super) received: Arc<Subscriptions>,
+    /// The variant that the stream gets after the search.
+    assigned: Variant,
+    /// The current probe.
+    variant: Option<Variant>,
+}
+
+impl Probing {
+    pub(super) fn new(probe: Probe, received: Arc<Subscriptions>, assigned: Variant) -> Self {
+        Self {
+            probe,
+            received,
+            assigned,
+            variant: None,
+        }
+    }
+
+    /// The snapshot for the stream, or `None` if the search has failed.
+    pub(super) fn variant(
+        &mut self,
+        assigned: &Variant,
+        archive: &Archive,
+        settings: &Settings,
+    ) -> Option<Variant> {
+        let references = &*settings.references;
+        let before = std::mem::replace(&mut self.assigned, assigned.clone());
+        if before.content != assigned.content {
+            self.probe
+                .target_changed(&before.snapshot, &assigned.snapshot);
+            self.variant = None;
+        } else if before.snapshot.id() != assigned.snapshot.id()
+            && let Some(variant) = &mut self.variant
+        {
+            variant.update(archive, references);
+        }
+        if self.probe.state() == Progress::Failed {
+            return None;
+        }
+        if self.variant.is_none() {
+            let config = self.hide_unreceived(&self.probe.config(&assigned.snapshot, references));
+            self.variant = Some(Variant::new(assigned.origin, config, archive, references));
+        }
+        self.variant.clone()
+    }
+
+    pub(super) fn answered(&mut self, error: Option<&str>) {
+        self.probe.answered(error);
+        self.variant = None;
+    }
+
+    /// A client must not obtain a replaced version by subscribing to it and NACKing. It gets no response for such a name.
+    fn hide_unreceived(&self, config: &Snapshot) -> Snapshot {
+        config.with_sets(STEERED.iter().filter_map(|url| {
+            let set = config.set(url)?;
+            let reverted = set.diff_from(&set_of(&self.assigned.snapshot, url));
+            let mut unreceived = reverted
+                .upserts()
+                .iter()
+                .filter(|old| !self.received.includes(old))
+                .peekable();
+            unreceived.peek()?;
+            let mut edit = set.edit();
+            for old in unreceived {
+                edit.upsert(
+                    Resource::pending(url, old.name().clone())
+                        .expect("the name is that of a resource"),
+                );
+            }
+            Some((url.clone(), edit.finish()))
+        }))
+    }
+}

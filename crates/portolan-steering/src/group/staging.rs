@@ -1,0 +1,140 @@
+//! Delays a model until the disk has it, for a limited time.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::config::Config;
+
+/// Further models replace the newest one.
+const MAX_STAGED: usize = 64;
+/// The configuration waits this many times as long as the other types.
+const CONFIG_WAITS: u32 = 20;
+
+/// The writes of a group that the disk has not finished. They are numbered, and each one includes all earlier ones.
+#[derive(Debug, Default)]
+pub(super) struct Staging {
+    /// The models that nodes do not have yet, oldest first, each with its first write.
+    models: VecDeque<(u64, Config)>,
+    last: u64,
+    /// The time of the last progress, while a write is outstanding.
+    waits_since: Option<Duration>,
+    /// Whether nodes have the endpoints of the newest model.
+    has_gone_ahead: bool,
+}
+
+/// The effect of a slow write.
+#[derive(Debug)]
+pub(super) enum Hurry {
+    Endpoints(Config),
+    Everything(Config),
+}
+
+impl Staging {
+    pub(super) fn newest(&self) -> Option<&Config> {
+        Some(&self.models.back()?.1)
+    }
+
+    pub(super) fn waits_since(&self) -> Option<Duration> {
+        self.waits_since
+    }
+
+    /// Adds a model, which the next write includes.
+    pub(super) fn add(&mut self, model: Config) {
+        self.models.truncate(MAX_STAGED - 1);
+        self.models.push_back((self.last + 1, model));
+        self.has_gone_ahead = false;
+    }
+
+    pub(super) fn discard(&mut self) {
+        self.models.clear();
+    }
+
+    /// Returns the number of a new write.
+    pub(super) fn begin(&mut self, now: Duration) -> u64 {
+        self.waits_since.get_or_insert(now);
+        self.last += 1;
+        self.last
+    }
+
+    /// A write has ended. Returns the newest model that it included.
+    pub(super) fn ended(&mut self, number: u64, now: Duration) -> Option<Config> {
+        self.waits_since = (number < self.last).then_some(now);
+        let count = self.models.partition_point(|(first, _)| *first <= number);
+        Some(self.models.drain(..count).next_back()?.1)
+    }
+
+    /// The time at which [`hurry`](Self::hurry) has a result.
+    pub(super) fn deadline(&self, wait: Duration) -> Option<Duration> {
+        let wait = if self.has_gone_ahead {
+            wait.saturating_mul(CONFIG_WAITS)
+        } else {
+            wait
+        };
+        self.newest().and(self.waits_since)?.checked_add(wait)
+    }
+
+    /// `current` is the model that the nodes have from the source.
+    pub(super) fn hurry(
+        &mut self,
+        current: Option<&Config>,
+        wait: Duration,
+        now: Duration,
+    ) -> Option<Hurry> {
+        self.deadline(wait).filter(|deadline| *deadline <= now)?;
+        let newest = self.newest()?.clone();
+        let is_overdue = now.saturating_sub(self.waits_since?) >= wait.saturating_mul(CONFIG_WAITS);
+        if is_overdue || current.is_none_or(|current| current.id == newest.id) {
+            self.discard();
+            return Some(Hurry::Everything(newest));
+        }
+        self.has_gone_ahead = true;
+        Some(Hurry::Endpoints(newest))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::UNIX_EPOCH;
+
+    use portolan_core::Snapshot;
+    use portolan_testkit::fixture;
+
+    use super::*;
+
+    const WAIT: Duration = Duration::from_millis(250);
+
+    fn model(cluster: &str) -> Config {
+        let mut snapshot = Snapshot::builder();
+        snapshot.insert(fixture::cluster(cluster).into()).unwrap();
+        Config::new(snapshot.build(), UNIX_EPOCH)
+    }
+
+    fn staged(clusters: &[&str]) -> Staging {
+        let mut staging = Staging::default();
+        for cluster in clusters {
+            staging.add(model(cluster));
+            staging.begin(Duration::ZERO);
+        }
+        staging
+    }
+
+    #[test]
+    fn a_write_only_releases_the_models_that_it_included() {
+        let mut staging = staged(&["a", "b", "c"]);
+        assert_eq!(staging.ended(2, WAIT).unwrap().id, model("b").id);
+        assert_eq!(staging.deadline(WAIT), Some(2 * WAIT));
+        assert_eq!(staging.ended(3, WAIT).unwrap().id, model("c").id);
+        assert_eq!(staging.waits_since(), None);
+    }
+
+    #[test]
+    fn endpoints_pass_a_slow_write_first_and_the_configuration_later() {
+        let (mut staging, current) = (staged(&["b"]), model("a"));
+        let mut hurry = |now| staging.hurry(Some(&current), WAIT, now);
+        assert!(hurry(WAIT / 2).is_none());
+        assert!(matches!(hurry(WAIT), Some(Hurry::Endpoints(_))));
+        assert!(hurry(19 * WAIT).is_none());
+        assert!(matches!(hurry(20 * WAIT), Some(Hurry::Everything(_))));
+        assert!(staging.ended(1, 21 * WAIT).is_none());
+    }
+}

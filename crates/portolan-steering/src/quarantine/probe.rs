@@ -1,0 +1,103 @@
+//! The search for the invalid parts on one stream, as a state machine.
+//!
+//! A NACK starts the search. In the state `Continues`, the stream gets [`Probe::config`] instead of its target.
+//!
+//! | event in `Continues` | next state |
+//! |---|---|
+//! | ACK, and untried parts remain | `Continues`, with the next batch |
+//! | ACK, and all parts were tried | `Found` |
+//! | NACK of several added parts | `Continues`, with the first half of them |
+//! | NACK of one added part | `Continues`; the part is invalid |
+//! | NACK without an added part, or after 16 invalid parts | `Failed` |
+//! | the target changes a withheld part | `Failed`; the next NACK starts a new search |
+//! | the target changes other parts | `Continues`; the current probe includes them |
+//! | 3 minutes have passed | `Failed` |
+//!
+//! In `Found`, the node votes against the invalid parts. After `Found` and `Failed`, the stream gets its target again.
+
+use std::time::Duration;
+
+use portolan_core::{References, Snapshot, TypeUrl};
+
+use super::part::Part;
+use super::search::{Progress, Search};
+use super::withhold::withhold;
+use crate::config::{STEERED, set_of};
+
+/// After this time, a client that does not answer its probes loses its place.
+const MAX_SEARCH: Duration = Duration::from_secs(180);
+
+#[derive(Debug)]
+pub(crate) struct Probe {
+    /// The NACKed type.
+    pub(crate) url: TypeUrl,
+    /// The configuration that this client ACKed last. A probe only has parts of it, and parts of the target.
+    pub(crate) fallback: Snapshot,
+    pub(crate) began: Duration,
+    state: Progress,
+    search: Search,
+    /// Changes of other NACKed types, which no probe contains. A transition removes no cluster while the client NACKs them.
+    postponed: Vec<Part>,
+}
+
+impl Probe {
+    /// Starts a search among the `changed` parts of a type.
+    pub(crate) fn new(
+        url: TypeUrl,
+        fallback: Snapshot,
+        changed: Vec<Part>,
+        is_likely: impl Fn(&Part) -> bool,
+        postponed: Vec<Part>,
+        now: Duration,
+    ) -> Self {
+        Self {
+            url,
+            fallback,
+            began: now,
+            state: Progress::Continues,
+            search: Search::new(changed, is_likely),
+            postponed,
+        }
+    }
+
+    pub(crate) fn state(&self) -> Progress {
+        self.state
+    }
+
+    /// The configuration of the current probe.
+    pub(crate) fn config(&self, target: &Snapshot, references: &dyn References) -> Snapshot {
+        withhold(target, &self.fallback, self.withheld(), references)
+    }
+
+    /// The invalid parts, with the errors of their NACKs.
+    pub(crate) fn invalid(&self) -> &[(Part, String)] {
+        &self.search.invalid
+    }
+
+    /// The client ACKed the current probe, or NACKed it with this error.
+    pub(crate) fn answered(&mut self, error: Option<&str>) {
+        if self.state == Progress::Continues {
+            self.state = self.search.answered(error);
+        }
+    }
+
+    pub(crate) fn target_changed(&mut self, old: &Snapshot, new: &Snapshot) {
+        let changed = |url, from, to| Part::changed(&set_of(to, url), &set_of(from, url));
+        let mut replaced = STEERED.iter().flat_map(|url| changed(url, new, old));
+        let withheld = self.withheld();
+        if replaced.any(|replaced| withheld.iter().any(|part| part.overlaps(&replaced))) {
+            self.state = Progress::Failed;
+        }
+        self.search.add(changed(&self.url, old, new));
+    }
+
+    pub(crate) fn time_passed(&mut self, now: Duration) {
+        if now.saturating_sub(self.began) >= MAX_SEARCH {
+            self.state = Progress::Failed;
+        }
+    }
+
+    fn withheld(&self) -> Vec<Part> {
+        [self.search.withheld(), self.postponed.clone()].concat()
+    }
+}

@@ -1,0 +1,85 @@
+//! The interface to the store that holds the archives.
+
+#![cfg_attr(
+    not(feature = "disk"),
+    expect(dead_code, reason = "only the disk reads and answers writes")
+)]
+
+use std::fmt::Debug;
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::{Duration, SystemTime};
+
+use tokio::sync::Notify;
+
+use crate::archive::{Archive, Secrets};
+use crate::lock::lock;
+use crate::store_error::StoreError;
+
+pub(crate) trait ArchiveStore: Debug + Send + Sync {
+    /// Reads the archives of all groups.
+    fn restore(&self) -> Result<Vec<Restored>, StoreError>;
+
+    /// Starts a write, and returns at once. It replaces an earlier write of the group that has not started.
+    fn submit(&self, group: &str, save: Save);
+
+    /// Blocks until a write has ended, but at most for the [`write_wait`](Self::write_wait).
+    fn wait(&self, receipt: &Receipt, number: u64);
+
+    /// The time after which a write counts as slow.
+    fn write_wait(&self) -> Duration;
+
+    /// A description of the damage that was set aside, and its time.
+    fn damage(&self) -> Option<(String, SystemTime)>;
+}
+
+/// A group with its archive, unless that is unreadable.
+pub(crate) type Restored = (String, Result<Archive, StoreError>);
+
+/// Replaces the archive of a group, or deletes it if it has no model.
+#[derive(Debug)]
+pub(crate) struct Save {
+    pub(crate) archive: Archive,
+    pub(crate) secrets: Secrets,
+    pub(crate) removal: Removal,
+    pub(crate) number: u64,
+    pub(crate) receipt: Arc<Receipt>,
+}
+
+/// The reason for the deletion of an archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Removal {
+    /// This process has no nodes for the group. Another process may have some.
+    Unused,
+    /// The source no longer has the group.
+    Revoked,
+}
+
+/// The result of the last write of a group.
+#[derive(Debug, Default)]
+pub(crate) struct Receipt {
+    /// The number of the write, and its result until it is taken.
+    last: Mutex<(u64, Option<Option<String>>)>,
+    has_changed: Condvar,
+    pub(crate) has_news: Notify,
+}
+
+impl Receipt {
+    pub(crate) fn complete(&self, number: u64, error: Option<String>) {
+        *lock(&self.last) = (number, Some(error));
+        self.has_changed.notify_all();
+        self.has_news.notify_one();
+    }
+
+    /// Returns the number and the error of the last write, once.
+    pub(crate) fn take(&self) -> Option<(u64, Option<String>)> {
+        let mut last = lock(&self.last);
+        Some((last.0, last.1.take()?))
+    }
+
+    pub(crate) fn wait(&self, number: u64, limit: Duration) {
+        drop(
+            self.has_changed
+                .wait_timeout_while(lock(&self.last), limit, |last| last.0 < number),
+        );
+    }
+}

@@ -1,0 +1,281 @@
+//! The connection to the file, and its transactions. Only the [writer thread](super::writer) uses it.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rusqlite::{Connection, ErrorCode, OptionalExtension, TransactionBehavior};
+use tokio::sync::oneshot;
+
+use super::log::{self, Log};
+use super::schema;
+use crate::store::archives::{Removal, Save};
+
+/// A process confirms this often that it serves its groups. After three such times, it counts as stopped.
+pub(super) const HEARTBEAT: Duration = Duration::from_secs(20);
+
+pub(super) struct Database {
+    pub(super) connection: Connection,
+    logs: HashMap<String, Log>,
+    /// The checksums of the groups at the start.
+    restored: HashMap<String, i64>,
+    /// A random id of this process; `None` if the file has no table of users.
+    process: Option<i64>,
+}
+
+/// A write that can share a transaction with others.
+pub(super) enum Write {
+    Save(String, Box<Save>),
+    Swap {
+        key: String,
+        expected: u64,
+        value: Option<Vec<u8>>,
+        reply: oneshot::Sender<Result<bool, String>>,
+    },
+}
+
+/// A group with its log and index, unless they are damaged.
+type Stored = (String, rusqlite::Result<Option<Vec<u8>>>);
+
+impl Database {
+    pub(super) fn new(connection: Connection) -> Self {
+        let process =
+            schema::add_users(&connection).then(|| RandomState::new().hash_one(()).cast_signed());
+        Self {
+            connection,
+            logs: HashMap::new(),
+            restored: HashMap::new(),
+            process,
+        }
+    }
+
+    pub(super) fn restore(&mut self) -> rusqlite::Result<Vec<Stored>> {
+        let transaction = self.connection.transaction()?;
+        let read = |group: String| {
+            let found = log::read(&transaction, &group);
+            self.restored.extend(
+                found
+                    .iter()
+                    .flatten()
+                    .map(|(checksum, _)| (group.clone(), *checksum)),
+            );
+            (group, found.map(|found| found.map(|(_, bytes)| bytes)))
+        };
+        Ok(log::groups(&transaction)?.into_iter().map(read).collect())
+    }
+
+    /// Commits writes together, and answers each of them. `describe` turns an error into its message.
+    pub(super) fn commit(
+        &mut self,
+        writes: Vec<Write>,
+        describe: &dyn Fn(&rusqlite::Error) -> String,
+    ) {
+        match self.transact(&writes) {
+            Ok(results) => {
+                for (write, result) in writes.into_iter().zip(results) {
+                    if let Write::Save(group, _) = &write {
+                        self.logs
+                            .get_mut(group)
+                            .into_iter()
+                            .for_each(Log::committed);
+                    }
+                    write.answer(Ok(result));
+                }
+            }
+            // One group that does not fit must not fail the others.
+            Err(error) if writes.len() > 1 && !schema::is_busy(&error) => {
+                writes
+                    .into_iter()
+                    .for_each(|write| self.commit(vec![write], describe));
+            }
+            Err(error) => {
+                for write in writes {
+                    // A rewritten log is shorter, and may fit. Further retries continue it.
+                    if let (Write::Save(group, _), Some(ErrorCode::DiskFull)) =
+                        (&write, error.sqlite_error_code())
+                        && self.logs.get(group).is_some_and(|log| !log.is_new())
+                    {
+                        self.logs.remove(group);
+                    }
+                    write.answer(Err(describe(&error)));
+                }
+            }
+        }
+    }
+
+    /// Confirms that this process serves its groups.
+    pub(super) fn renew(&self) -> rusqlite::Result<()> {
+        let Some(process) = self.process.filter(|_| !self.logs.is_empty()) else {
+            return Ok(());
+        };
+        self.connection
+            .execute_batch("PRAGMA synchronous = NORMAL")?;
+        self.connection.execute(
+            "UPDATE users SET seen = ? WHERE process = ?",
+            (seconds(), process),
+        )?;
+        self.connection
+            .execute("DELETE FROM users WHERE seen < ?", [seconds() - 3600])
+            .map(drop)
+    }
+
+    /// Moves the write-ahead log into the file. Returns whether no other process prevented that.
+    pub(super) fn close(&self) -> rusqlite::Result<bool> {
+        if let Some(process) = self.process.filter(|_| !self.logs.is_empty()) {
+            // Without this, the rows expire.
+            let _ = self
+                .connection
+                .execute("DELETE FROM users WHERE process = ?", [process]);
+        }
+        Ok(schema::number(&self.connection, "PRAGMA wal_checkpoint(TRUNCATE)")? == 0)
+    }
+
+    fn transact(&mut self, writes: &[Write]) -> rusqlite::Result<Vec<bool>> {
+        // A power failure may undo publications, but no decision.
+        let has_decisions = writes
+            .iter()
+            .any(|write| matches!(write, Write::Swap { .. }));
+        self.connection.execute_batch(if has_decisions {
+            "PRAGMA synchronous = FULL"
+        } else {
+            "PRAGMA synchronous = NORMAL"
+        })?;
+        let transaction = self
+            .connection
+            .transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let mut results = Vec::new();
+        for write in writes {
+            results.push(match write {
+                Write::Swap {
+                    key,
+                    expected,
+                    value,
+                    ..
+                } => swap(&transaction, key, *expected, value.as_deref())?,
+                Write::Save(group, save) if save.archive.model().is_none() => {
+                    self.logs.remove(group);
+                    let restored = self
+                        .restored
+                        .remove(group)
+                        .filter(|_| save.removal == Removal::Revoked);
+                    remove(&transaction, group, self.process, restored)?
+                }
+                Write::Save(group, save) => {
+                    let log = self
+                        .logs
+                        .entry(group.clone())
+                        .or_insert_with(|| Log::new(save.secrets));
+                    log.write(&transaction, group, &save.archive, save.secrets)?;
+                    if let Some(process) = self.process.filter(|_| log.is_new()) {
+                        transaction
+                            .prepare("REPLACE INTO users VALUES (?, ?, ?)")?
+                            .execute((group, process, seconds()))?;
+                    }
+                    true
+                }
+            });
+        }
+        transaction.commit().map(|()| results)
+    }
+}
+
+impl Write {
+    fn answer(self, result: Result<bool, String>) {
+        match self {
+            Self::Save(_, save) => save.receipt.complete(save.number, result.err()),
+            Self::Swap { reply, .. } => drop(reply.send(result)),
+        }
+    }
+}
+
+/// Deletes a group unless another process serves it. A group that still has the checksum `revoked` is deleted in any case, because
+/// its other user is most likely the predecessor of this process, which crashed.
+fn remove(
+    transaction: &Connection,
+    group: &str,
+    process: Option<i64>,
+    revoked: Option<i64>,
+) -> rusqlite::Result<bool> {
+    if let Some(process) = process {
+        let is_revoked = revoked.is_some() && log::checksum(transaction, group)? == revoked;
+        let stopped = if is_revoked {
+            i64::MAX
+        } else {
+            seconds() - 3 * HEARTBEAT.as_secs().cast_signed()
+        };
+        transaction.execute(
+            "DELETE FROM users WHERE name = ? AND (process = ? OR seen < ?)",
+            (group, process, stopped),
+        )?;
+        if transaction
+            .prepare("SELECT 1 FROM users WHERE name = ?")?
+            .exists([group])?
+        {
+            return Ok(false);
+        }
+    }
+    log::delete(transaction, group).map(|()| true)
+}
+
+fn swap(
+    transaction: &Connection,
+    key: &str,
+    expected: u64,
+    value: Option<&[u8]>,
+) -> rusqlite::Result<bool> {
+    let current = transaction
+        .prepare("SELECT revision FROM decisions WHERE key = ?")?
+        .query_row([key], revision);
+    if current.optional()?.unwrap_or(0) != expected {
+        return Ok(false);
+    }
+    transaction
+        .prepare("UPDATE clock SET revision = revision + 1")?
+        .execute([])?;
+    match value {
+        Some(value) => transaction
+            .prepare("REPLACE INTO decisions SELECT ?, revision, ? FROM clock")?
+            .execute((key, value))?,
+        None => transaction.execute("DELETE FROM decisions WHERE key = ?", [key])?,
+    };
+    Ok(true)
+}
+
+pub(super) fn get(connection: &Connection, key: &str) -> rusqlite::Result<Option<(u64, Vec<u8>)>> {
+    let mut query = connection.prepare("SELECT revision, value FROM decisions WHERE key = ?")?;
+    query
+        .query_row([key], |row| Ok((revision(row)?, row.get(1)?)))
+        .optional()
+}
+
+pub(super) fn list(
+    connection: &Connection,
+    prefix: &str,
+) -> rusqlite::Result<(u64, Vec<(String, u64)>)> {
+    let transaction = connection.unchecked_transaction()?;
+    let mut query =
+        transaction.prepare("SELECT revision, key FROM decisions WHERE key >= ? ORDER BY key")?;
+    let keys = query.query_map([prefix], |row| {
+        Ok((row.get::<_, String>(1)?, revision(row)?))
+    })?;
+    let keys = keys.take_while(|key| {
+        key.as_ref()
+            .map_or(true, |(key, _)| key.starts_with(prefix))
+    });
+    let keys = keys.collect::<Result<_, _>>()?;
+    Ok((clock(&transaction)?, keys))
+}
+
+pub(super) fn clock(connection: &Connection) -> rusqlite::Result<u64> {
+    schema::number(connection, "SELECT revision FROM clock").map(i64::cast_unsigned)
+}
+
+fn revision(row: &rusqlite::Row<'_>) -> rusqlite::Result<u64> {
+    row.get(0).map(i64::cast_unsigned)
+}
+
+fn seconds() -> i64 {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |age| age.as_secs().cast_signed())
+}

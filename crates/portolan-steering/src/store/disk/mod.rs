@@ -1,0 +1,10 @@
+//! The store in an SQLite file.
+
+mod database;
+mod log;
+mod repair;
+mod schema;
+mod store;
+mod writer;
+
+pub use self::store::DiskStore;

@@ -1,0 +1,99 @@
+//! Opens a file, and creates its tables.
+
+use std::fs::OpenOptions;
+use std::io;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rusqlite::config::DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
+use rusqlite::{Connection, ErrorCode};
+
+pub(super) const FORMAT: i64 = 1;
+
+const TABLES: &str = "
+    BEGIN IMMEDIATE;
+    CREATE TABLE IF NOT EXISTS archives (name TEXT PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL);
+    CREATE TABLE IF NOT EXISTS logs (name TEXT, number INTEGER, data BLOB NOT NULL, PRIMARY KEY (name, number));
+    CREATE TABLE IF NOT EXISTS decisions (key TEXT PRIMARY KEY, revision INTEGER NOT NULL, value BLOB NOT NULL);
+    CREATE TABLE IF NOT EXISTS clock AS SELECT 0 AS revision;
+    PRAGMA user_version = 1;
+    COMMIT;";
+
+/// The processes that serve each group. Earlier releases ignore the table, so it is a part of format 1.
+const USERS: &str = "CREATE TABLE IF NOT EXISTS users (name TEXT, process INTEGER, seen INTEGER NOT NULL, PRIMARY KEY (name, process)) WITHOUT ROWID";
+
+/// How long a write waits for the lock of another process.
+const BUSY: Duration = Duration::from_secs(2);
+/// How long a process waits for another one that creates the same file.
+const CREATION: Duration = Duration::from_secs(30);
+
+/// Creates a file that only its owner can read on Unix.
+pub(super) fn create_private(path: &Path) -> io::Result<std::fs::File> {
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create_new(true).open(path)
+}
+
+pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
+    let connection = Connection::open(path)?;
+    connection.busy_timeout(BUSY)?;
+    // The `-wal` and `-shm` files remain after a stop, because the next start could not create them on a full disk.
+    connection.set_db_config(SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    Ok(connection)
+}
+
+/// Returns the format of the file, after creating the tables of an empty one.
+pub(super) fn format(connection: &Connection) -> rusqlite::Result<i64> {
+    patiently(connection, || {
+        match number(connection, "PRAGMA user_version")? {
+            0 => connection
+                .execute_batch("PRAGMA journal_mode = WAL")
+                .and_then(|()| connection.execute_batch(TABLES))
+                .map(|()| FORMAT),
+            format => Ok(format),
+        }
+    })
+}
+
+/// Sets the options that a backup or an earlier release lacks.
+pub(super) fn complete(connection: &Connection) -> rusqlite::Result<()> {
+    patiently(connection, || {
+        connection.execute_batch("PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = 8388608")
+    })
+}
+
+/// Returns whether the file has the table of users. A full or locked file works without it.
+pub(super) fn add_users(connection: &Connection) -> bool {
+    connection.execute_batch(USERS).is_ok()
+}
+
+pub(super) fn number(connection: &Connection, query: &str) -> rusqlite::Result<i64> {
+    connection.prepare(query)?.query_row([], |row| row.get(0))
+}
+
+pub(super) fn is_busy(error: &rusqlite::Error) -> bool {
+    matches!(
+        error.sqlite_error_code(),
+        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked)
+    )
+}
+
+/// SQLite does not wait for the lock when it changes the journal mode.
+fn patiently<T>(
+    connection: &Connection,
+    work: impl Fn() -> rusqlite::Result<T>,
+) -> rusqlite::Result<T> {
+    let began = Instant::now();
+    loop {
+        match work() {
+            Err(error) if is_busy(&error) && began.elapsed() < CREATION => {
+                if !connection.is_autocommit() {
+                    connection.execute_batch("ROLLBACK")?;
+                }
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,296 @@
+use std::fmt::{self, Display};
+use std::path::Path;
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::{Duration, Instant, SystemTime};
+
+use portolan_core::LogLimit;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::oneshot;
+use tokio::task::block_in_place;
+
+use super::database::{self, Database, Write};
+use super::repair::{self, Damage};
+use super::schema::{self, FORMAT};
+use super::writer::Writer;
+use crate::archive::decode;
+use crate::lock::lock;
+use crate::store::archives::{ArchiveStore, Receipt, Restored, Save};
+use crate::store::interface::{DecisionStore, StoreFuture};
+use crate::store_error::StoreError;
+
+/// The time between two checks for decisions of other processes.
+const POLL: Duration = Duration::from_millis(100);
+/// Publishers wait for the disk during at most one in this many parts of the time.
+const WAITING_SHARE: u32 = 4;
+
+/// Stores publications and decisions in an SQLite database. Clones share one thread, which owns the connection.
+///
+/// Each write is in a transaction, and survives the end of the process at any point. A power failure can undo the last
+/// publications, but no decision. Several processes on one machine can use the same file. Network file systems are not
+/// supported.
+///
+/// Dropping the last clone finishes the writes and moves the write-ahead log into the file, so that a copy of this one file is a
+/// backup. That happens at the latest when the Tokio runtime shuts down.
+///
+/// ```no_run
+/// use portolan_steering::{DiskStore, Steering};
+///
+/// let steering = Steering::builder().with_disk(DiskStore::open("/var/lib/control-plane/state.db")?);
+/// # Ok::<(), portolan_steering::StoreError>(())
+/// ```
+#[derive(Clone)]
+pub struct DiskStore {
+    path: Arc<Path>,
+    shared: Arc<Shared>,
+    write_wait: Duration,
+}
+
+struct Shared {
+    writer: Writer,
+    damage: Option<Damage>,
+    /// The start of the current period, and the time that publishers have waited in it.
+    waited: Mutex<(Instant, Duration)>,
+}
+
+impl DiskStore {
+    /// Opens or creates a database. On Unix, only its owner can read a new file.
+    ///
+    /// The call reads the whole file. If parts of it are damaged, it copies the file to `PATH.damaged`, and continues with the
+    /// readable parts. The log and [`Steering::holds`](crate::Steering::holds) report that.
+    ///
+    /// # Errors
+    /// The directory does not exist, the file is not writable or is not a database, or a newer release has written it.
+    pub fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
+        let path = path.as_ref();
+        let failed = |error: rusqlite::Error| error_at(path, error);
+        // Closing an existing file would release the locks that SQLite holds on it.
+        match schema::create_private(path).map(drop) {
+            Err(error) if !path.exists() => return Err(error_at(path, error)),
+            _ => {}
+        }
+        let mut connection = schema::connect(path).map_err(failed)?;
+        match schema::format(&connection).map_err(failed)? {
+            FORMAT => {}
+            other => {
+                return Err(error_at(
+                    path,
+                    format!("format {other} is not supported; this release reads format {FORMAT}"),
+                ));
+            }
+        }
+        let mut damage = None;
+        if let Some(problem) = repair::check(&connection).map_err(failed)? {
+            drop(connection);
+            let found = damage.insert(repair::repair(path, &problem));
+            tracing::error!(damage = LogLimit::cut(&found.text), "the store is damaged");
+            connection = schema::connect(path).map_err(failed)?;
+        }
+        schema::complete(&connection).map_err(failed)?;
+        let writer = Writer::start(Database::new(connection), path.into())
+            .map_err(|error| error_at(path, error))?;
+        let shared = Arc::new(Shared {
+            writer,
+            damage,
+            waited: Mutex::new((Instant::now(), Duration::ZERO)),
+        });
+        Self {
+            path: path.into(),
+            shared,
+            write_wait: Duration::from_millis(250),
+        }
+        .with_max_size(1 << 30)
+    }
+
+    /// Limits the size of the database, in bytes. Default: 1 GiB. At the limit, the store behaves as on a full disk. The
+    /// write-ahead log needs some MiB in addition, or the size of the largest publication of all groups.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn with_max_size(self, bytes: u64) -> Result<Self, StoreError> {
+        self.run(move |database| {
+            let pages =
+                bytes / schema::number(&database.connection, "PRAGMA page_size")?.unsigned_abs();
+            schema::number(
+                &database.connection,
+                &format!("PRAGMA max_page_count = {}", pages.max(1)),
+            )
+        })?;
+        Ok(self)
+    }
+
+    /// Sets how long endpoints, secrets and runtime layers wait for their write before nodes get them. Default: 250 ms. A changed
+    /// configuration waits 20 times as long, unless it is the first one of its group in this process.
+    ///
+    /// A publisher blocks for at most this time, and for at most a quarter of all time. Its further publications return at once,
+    /// are written together, and then reach the nodes.
+    #[must_use]
+    pub fn with_write_wait(mut self, wait: Duration) -> Self {
+        self.write_wait = wait;
+        self
+    }
+
+    /// Writes a consistent copy of the store to a new file, while the store is in use. To restore it, stop the process, delete
+    /// the store with its `-wal` and `-shm` files, and put the copy in its place.
+    ///
+    /// # Errors
+    /// The file exists, or cannot be written. An incomplete copy is deleted.
+    pub async fn backup(&self, to: impl AsRef<Path>) -> Result<(), StoreError> {
+        let (from, to) = (Arc::clone(&self.path), to.as_ref().to_owned());
+        // A connection of its own does not delay the writes.
+        let copy = move || {
+            let name = to
+                .to_str()
+                .ok_or_else(|| error_at(&to, "the path is not UTF-8"))?;
+            let file = schema::create_private(&to).map_err(|error| error_at(&to, error))?;
+            let copied = schema::connect(&from)
+                .and_then(|connection| connection.execute("VACUUM INTO ?", [name]));
+            let synced = copied
+                .map_err(|error| error_at(&to, error))
+                .and_then(|_| file.sync_all().map_err(|error| error_at(&to, error)));
+            synced.inspect_err(|_| drop(std::fs::remove_file(&to)))
+        };
+        tokio::task::spawn_blocking(copy)
+            .await
+            .map_err(StoreError::new)?
+    }
+
+    fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Database) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let (reply, result) = mpsc::channel();
+        self.shared
+            .writer
+            .call(Box::new(move |database| drop(reply.send(work(database)))));
+        self.answer(result.recv().ok())
+    }
+
+    fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
+    ) -> StoreFuture<'_, T> {
+        Box::pin(async {
+            let (reply, result) = oneshot::channel();
+            self.shared.writer.call(Box::new(move |database| {
+                drop(reply.send(work(&database.connection)))
+            }));
+            self.answer(result.await.ok())
+        })
+    }
+
+    fn answer<T>(&self, result: Option<Result<T, impl Display>>) -> Result<T, StoreError> {
+        result
+            .ok_or_else(|| error_at(&self.path, "the disk does not answer"))?
+            .map_err(|error| error_at(&self.path, error))
+    }
+}
+
+impl DecisionStore for DiskStore {
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Option<(u64, Vec<u8>)>> {
+        let key = key.to_owned();
+        self.read(move |connection| database::get(connection, &key))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str) -> StoreFuture<'a, (u64, Vec<(String, u64)>)> {
+        let prefix = prefix.to_owned();
+        self.read(move |connection| database::list(connection, &prefix))
+    }
+
+    fn swap<'a>(
+        &'a self,
+        key: &'a str,
+        expected: u64,
+        value: Option<Vec<u8>>,
+    ) -> StoreFuture<'a, bool> {
+        Box::pin(async move {
+            let (reply, result) = oneshot::channel();
+            self.shared.writer.swap(Write::Swap {
+                key: key.to_owned(),
+                expected,
+                value,
+                reply,
+            });
+            result
+                .await
+                .map_err(|_| error_at(&self.path, "the disk does not answer"))?
+                .map_err(StoreError::new)
+        })
+    }
+
+    fn changed(&self, after: u64) -> StoreFuture<'_, ()> {
+        Box::pin(async move {
+            while self.read(database::clock).await? == after {
+                tokio::time::sleep(POLL).await;
+            }
+            Ok(())
+        })
+    }
+}
+
+impl ArchiveStore for DiskStore {
+    fn restore(&self) -> Result<Vec<Restored>, StoreError> {
+        let restore = |(group, bytes): (_, rusqlite::Result<Option<Vec<u8>>>)| {
+            let bytes = bytes.map_err(|error| error_at(&self.path, error));
+            let damaged = || {
+                error_at(
+                    &self.path,
+                    "the checksum of the stored publications is wrong",
+                )
+            };
+            (
+                group,
+                bytes.and_then(|bytes| decode(&bytes.ok_or_else(damaged)?)),
+            )
+        };
+        Ok(self
+            .run(Database::restore)?
+            .into_iter()
+            .map(restore)
+            .collect())
+    }
+
+    fn submit(&self, group: &str, save: Save) {
+        self.shared.writer.save(group, save);
+    }
+
+    fn wait(&self, receipt: &Receipt, number: u64) {
+        let began = Instant::now();
+        let limit = {
+            let mut waited = lock(&self.shared.waited);
+            if waited.0.elapsed() >= self.write_wait.saturating_mul(WAITING_SHARE) {
+                *waited = (began, Duration::ZERO);
+            }
+            self.write_wait
+                .saturating_sub(waited.1.max(self.shared.writer.busy_for()))
+        };
+        match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+            _ if limit.is_zero() => return,
+            Ok(RuntimeFlavor::MultiThread) => block_in_place(|| receipt.wait(number, limit)),
+            _ => receipt.wait(number, limit),
+        }
+        lock(&self.shared.waited).1 += began.elapsed();
+    }
+
+    fn write_wait(&self) -> Duration {
+        self.write_wait
+    }
+
+    fn damage(&self) -> Option<(String, SystemTime)> {
+        let damage = self
+            .shared
+            .damage
+            .as_ref()
+            .filter(|damage| damage.copy.as_deref().is_none_or(Path::exists))?;
+        Some((damage.text.clone(), damage.found))
+    }
+}
+
+impl fmt::Debug for DiskStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("DiskStore").field(&self.path).finish()
+    }
+}
+
+fn error_at(path: &Path, error: impl Display) -> StoreError {
+    StoreError::new(format!("{}: {error}", path.display()))
+}

@@ -1,0 +1,215 @@
+//! The thread that owns the connection. It takes all waiting work at once, and commits the writes in one transaction.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{io, mem, thread};
+
+use portolan_core::LogLimit;
+use tokio::runtime::Handle;
+
+use super::database::{Database, HEARTBEAT, Write};
+use crate::lock::lock;
+use crate::store::archives::Save;
+
+/// After this time without progress, the thread counts as hanging. It gets no more work, and a shutdown no longer waits for it.
+const HANGS: Duration = Duration::from_secs(10);
+
+pub(super) type Call = Box<dyn FnOnce(&mut Database) + Send>;
+
+/// Dropping it finishes the waiting work, and closes the file.
+pub(super) struct Writer(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    queue: Mutex<Queue>,
+    has_work: Condvar,
+    is_idle: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    calls: Vec<Call>,
+    swaps: Vec<Write>,
+    /// At most one for each group.
+    saves: BTreeMap<String, Save>,
+    /// The start of the current batch.
+    busy_since: Option<Instant>,
+    is_watched: bool,
+    is_closed: bool,
+    has_ended: bool,
+}
+
+impl Writer {
+    pub(super) fn start(database: Database, path: Arc<Path>) -> io::Result<Self> {
+        let shared = Arc::new(Shared::default());
+        let own = Arc::clone(&shared);
+        thread::Builder::new()
+            .name("portolan-store".to_owned())
+            .spawn(move || own.run(database, &path))?;
+        Ok(Self(shared))
+    }
+
+    /// The time that the current batch has taken so far.
+    pub(super) fn busy_for(&self) -> Duration {
+        lock(&self.0.queue).busy_for()
+    }
+
+    /// Drops the call if the thread hangs.
+    pub(super) fn call(&self, call: Call) {
+        self.submit(|queue| {
+            queue
+                .calls
+                .extend((queue.busy_for() < HANGS).then_some(call))
+        });
+    }
+
+    /// Drops the write if the thread hangs.
+    pub(super) fn swap(&self, swap: Write) {
+        self.submit(|queue| {
+            queue
+                .swaps
+                .extend((queue.busy_for() < HANGS).then_some(swap))
+        });
+    }
+
+    pub(super) fn save(&self, group: &str, save: Save) {
+        self.submit(|queue| drop(queue.saves.insert(group.to_owned(), save)));
+    }
+
+    fn submit(&self, add: impl FnOnce(&mut Queue)) {
+        let mut queue = lock(&self.0.queue);
+        add(&mut queue);
+        self.0.has_work.notify_one();
+        // Tokio only knows of work on its blocking pool. One task there makes a shutdown wait for the writes, and keeps the paused
+        // clock of a test from running past their deadlines.
+        if let Some(runtime) = Handle::try_current()
+            .ok()
+            .filter(|_| !queue.is_watched && queue.busy_for() < HANGS)
+        {
+            queue.is_watched = true;
+            drop(queue);
+            let watch = Watch(Some(Arc::clone(&self.0)));
+            runtime.spawn_blocking(move || watch.until_idle());
+        }
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        let mut queue = lock(&self.0.queue);
+        queue.is_closed = true;
+        self.0.has_work.notify_one();
+        drop(self.0.wait_while(queue, |queue| !queue.has_ended));
+    }
+}
+
+impl Shared {
+    fn run(&self, mut database: Database, path: &Path) {
+        let describe = |error: &rusqlite::Error| format!("{}: {error}", path.display());
+        let mut renewed = Instant::now();
+        while let Some((calls, writes)) =
+            self.next_batch(HEARTBEAT.saturating_sub(renewed.elapsed()))
+        {
+            calls.into_iter().for_each(|call| call(&mut database));
+            if !writes.is_empty() {
+                database.commit(writes, &describe);
+            }
+            if renewed.elapsed() >= HEARTBEAT {
+                renewed = Instant::now();
+                // The writes of the groups report the same errors.
+                let _ = database.renew();
+            }
+        }
+        let problem = match database.close() {
+            Ok(is_complete) => {
+                (!is_complete).then(|| "another process is using the file".to_owned())
+            }
+            Err(error) => Some(describe(&error)),
+        };
+        if let Some(problem) = problem {
+            tracing::warn!(
+                problem = LogLimit::cut(problem),
+                "cannot move the write-ahead log into the file; a backup needs both"
+            );
+        }
+        drop(database);
+        lock(&self.queue).has_ended = true;
+        self.is_idle.notify_all();
+    }
+
+    /// Returns an empty batch after `limit`, and `None` after the last one.
+    fn next_batch(&self, limit: Duration) -> Option<(Vec<Call>, Vec<Write>)> {
+        let mut queue = lock(&self.queue);
+        queue.busy_since = None;
+        self.is_idle.notify_all();
+        let waited = self
+            .has_work
+            .wait_timeout_while(queue, limit, |queue| queue.is_empty() && !queue.is_closed);
+        let mut queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+        queue.busy_since = Some(Instant::now());
+        if queue.is_empty() && queue.is_closed {
+            return None;
+        }
+        let mut writes = mem::take(&mut queue.swaps);
+        // The caller has reported a failure already.
+        writes.retain(|write| !matches!(write, Write::Swap { reply, .. } if reply.is_closed()));
+        writes.extend(
+            mem::take(&mut queue.saves)
+                .into_iter()
+                .map(|(group, save)| Write::Save(group, Box::new(save))),
+        );
+        Some((mem::take(&mut queue.calls), writes))
+    }
+
+    /// Waits until the condition ends, or the thread hangs.
+    fn wait_while<'a>(
+        &self,
+        mut queue: MutexGuard<'a, Queue>,
+        condition: impl Fn(&Queue) -> bool,
+    ) -> MutexGuard<'a, Queue> {
+        while condition(&queue) && !queue.has_ended && queue.busy_for() < HANGS {
+            let limit = HANGS.saturating_sub(queue.busy_for());
+            queue = self
+                .is_idle
+                .wait_timeout(queue, limit)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
+        }
+        queue
+    }
+}
+
+impl Queue {
+    fn is_empty(&self) -> bool {
+        self.calls.is_empty() && self.swaps.is_empty() && self.saves.is_empty()
+    }
+
+    fn busy_for(&self) -> Duration {
+        self.busy_since
+            .map_or(Duration::ZERO, |since| since.elapsed())
+    }
+}
+
+/// Resets `is_watched`, also if a runtime drops its task.
+struct Watch(Option<Arc<Shared>>);
+
+impl Watch {
+    fn until_idle(mut self) {
+        if let Some(shared) = self.0.take() {
+            let is_working = |queue: &Queue| !queue.is_empty() || queue.busy_since.is_some();
+            shared
+                .wait_while(lock(&shared.queue), is_working)
+                .is_watched = false;
+        }
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        if let Some(shared) = &self.0 {
+            lock(&shared.queue).is_watched = false;
+        }
+    }
+}
