@@ -8,6 +8,7 @@ mod disk;
 mod disk_faults;
 mod keys;
 mod layers;
+mod model;
 mod quarantine;
 mod released;
 mod remote;

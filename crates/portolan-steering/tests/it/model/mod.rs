@@ -1,0 +1,40 @@
+//! Random histories of two or three replicas in virtual time: changes, NACKs, commands, restarts, and stores that fail, hang or
+//! lose their data. `PORTOLAN_SEEDS=FIRST..END` chooses the histories; the default is `0..24`.
+
+mod judge;
+mod world;
+
+use std::collections::BTreeMap;
+
+use self::world::World;
+
+const ACTIONS: usize = 24;
+
+#[test]
+fn steering_invents_nothing_converges_shows_its_holds_and_obeys_operators() {
+    let seeds = std::env::var("PORTOLAN_SEEDS").unwrap_or_else(|_| "0..24".to_owned());
+    let (first, end) = seeds.split_once("..").expect("a range of seeds");
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for seed in first.parse().unwrap()..end.parse().unwrap() {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+        for (fault, history) in runtime.block_on(history(seed)) {
+            found.entry(fault).or_default().push((seed, history));
+        }
+    }
+    for (fault, histories) in &found {
+        let seeds: Vec<_> = histories.iter().map(|(seed, _)| seed).collect();
+        println!("FAULT {fault}: seeds {seeds:?}\n{}\n", histories[0].1);
+    }
+    assert!(found.is_empty(), "{:#?}", found.keys());
+}
+
+/// Returns the faults, each with the history up to its first occurrence.
+async fn history(seed: u64) -> BTreeMap<&'static str, String> {
+    let mut world = World::start(seed).await;
+    for _ in 0..ACTIONS {
+        world.act().await;
+    }
+    world.finish().await;
+    world.judge.faults
+}
