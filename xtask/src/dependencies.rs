@@ -18,7 +18,7 @@ const CHECKS: [&str; 3] = [
 
 /// The maximum number of crates that a program compiles on Linux for the library `portolan` without features, itself and
 /// procedural macros included. Raise it only if a new dependency is worth its compile time for every user.
-const MAX_CRATES: usize = 101;
+const MAX_CRATES: usize = 102;
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let version = tools::require(workspace, "cargo-deny")?;

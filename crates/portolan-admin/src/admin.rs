@@ -137,7 +137,8 @@ impl Admin {
     }
 
     /// The routes, for an axum or tonic server of your own. Their paths are `/`, and those below `/page` and
-    /// `/api/v1`. To serve them below another path, use [`Router::nest`].
+    /// `/api/v1`. To serve them below another path, use [`Router::nest`] with a final slash, because the page refers
+    /// to its files by relative paths.
     ///
     /// ```
     /// use axum::Router;
@@ -145,7 +146,7 @@ impl Admin {
     /// use portolan_server::XdsServer;
     ///
     /// fn routes(xds: &XdsServer) -> Router {
-    ///     Router::new().nest("/fleet", Admin::new(xds).routes())
+    ///     Router::new().nest("/fleet/", Admin::new(xds).routes())
     /// }
     /// ```
     pub fn routes(&self) -> Router {

@@ -151,6 +151,11 @@ fn verify_each_replica(
 }
 
 fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
+    if args.host.is_some() && !args.replica.is_empty() {
+        eprintln!(
+            "warning: --host has no effect beside --replica, because a gRPC client verifies each replica by its own host"
+        );
+    }
     let server = |replica: &Replica| {
         let mut server = GrpcServer::new(replica.authority());
         if let Some(ca) = &args.ca {

@@ -22,3 +22,12 @@ async fn the_page_loads_only_its_own_files() {
         "the policy forbids other servers"
     );
 }
+
+#[tokio::test]
+async fn the_relative_paths_of_a_nested_page_lead_to_its_files() {
+    let mut bed = Bed::new();
+    bed.routes = axum::Router::new().nest("/fleet/", bed.routes);
+    for path in ["/fleet/", "/fleet/page/main.js", "/fleet/api/v1/fleet"] {
+        assert!(bed.get(path).await.status().is_success(), "{path}");
+    }
+}

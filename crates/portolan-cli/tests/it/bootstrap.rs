@@ -83,3 +83,14 @@ fn flags_with_which_envoy_cannot_connect_are_errors() {
         );
     }
 }
+
+#[test]
+fn a_host_beside_the_replicas_of_a_grpc_client_is_a_warning() {
+    let line = "bootstrap --id a --grpc --replica a:1 --host b";
+    let output = Command::new(PORTOLAN)
+        .args(line.split(' '))
+        .output()
+        .unwrap();
+    let warning = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success() && warning.contains("--host has no effect"));
+}

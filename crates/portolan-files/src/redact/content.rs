@@ -27,7 +27,7 @@ pub(super) fn is_web_key(has_member: impl Fn(&str) -> bool) -> bool {
 /// False only if an encoded message has no `Any`, and no text that the functions above accept.
 pub(super) fn may_have_key(encoded: &[u8]) -> bool {
     let words: [&[u8]; 3] = [b"PRIVATE KEY", b"kty", b"type.googleapis.com/"];
-    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/\r\n".contains(byte);
+    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/-_\r\n".contains(byte);
     let mut runs = encoded.split(|byte| !is_base64(byte));
     words.iter().any(|word| find(encoded, word).is_some())
         || runs.any(|run| run.len() >= MIN_BASE64)
@@ -36,11 +36,22 @@ pub(super) fn may_have_key(encoded: &[u8]) -> bool {
 /// JSON has bytes in Base64, and so do many configurations of scripts.
 fn is_base64_key(value: &[u8]) -> bool {
     let is_ignored = |byte: &u8| b"=\r\n".contains(byte);
-    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/".contains(byte);
+    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/-_".contains(byte);
     if value.len() < MIN_BASE64 || !value.iter().all(|b| is_base64(b) || is_ignored(b)) {
         return false;
     }
-    let digits: Vec<u8> = value.iter().copied().filter(|b| !is_ignored(b)).collect();
+    // The alphabet for URLs differs in two digits.
+    let standard = |digit: u8| match digit {
+        b'-' => b'+',
+        b'_' => b'/',
+        _ => digit,
+    };
+    let digits: Vec<u8> = value
+        .iter()
+        .copied()
+        .filter(|b| !is_ignored(b))
+        .map(standard)
+        .collect();
     let decoded = STANDARD_NO_PAD.decode(digits);
     decoded.is_ok_and(|bytes| is_der_key(&bytes) || without_secrets(&bytes).is_some())
 }

@@ -1,7 +1,7 @@
 //! Keys in fields that the schema does not mark, and the decision whether a message has a secret.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use portolan_files::{Printer, Reader};
 use portolan_types::Any;
 use prost_reflect::{DescriptorPool, DynamicMessage};
@@ -87,6 +87,22 @@ fn a_private_key_is_hidden_in_any_field_and_format() {
         endpoints_with(json!({ "key": STANDARD.encode(der()) })),
         endpoints_with(json!({ pem(): true })),
     ]);
+}
+
+#[test]
+fn a_private_key_in_the_base64_for_urls_is_a_secret() {
+    let mut key = der();
+    key[16..].fill(0xfb);
+    let key = URL_SAFE_NO_PAD.encode(key);
+    assert!(key.contains(['-', '_']));
+    let (_, any) = encoded([endpoints_with(json!({ "key": key }))]).remove(0);
+    assert!(Printer::new().has_secret(&any.type_url, &any.value));
+    assert!(
+        !Printer::new()
+            .json(&any.type_url, &any.value)
+            .to_string()
+            .contains(&key)
+    );
 }
 
 #[test]

@@ -16,7 +16,7 @@ use portolan_types::envoy::config::route::v3::{
 
 use super::duration::duration;
 use super::global_rate_limit::descriptor;
-use super::text::exactly;
+use super::text::{exactly, with_prefix};
 
 /// A route configuration.
 ///
@@ -124,6 +124,9 @@ pub trait RouteExt: Sized {
     /// Replaces the matched prefix of the path before the request is forwarded.
     ///
     /// Envoy ignores an empty replacement. To remove the prefix `/api`, match `/api/` and replace it with `/`.
+    ///
+    /// If only the replacement ends with a slash, the route no longer matches paths in which `..` follows the prefix. Otherwise
+    /// `/img../admin` would pass the access rules for `/img`, and reach the backend as `/public/../admin`.
     #[must_use]
     fn with_prefix_rewrite(self, replacement: impl Into<String>) -> Self;
 
@@ -153,8 +156,23 @@ impl RouteExt for Route {
         forwarding(self, |action| action.retry_policy = Some(policy))
     }
 
-    fn with_prefix_rewrite(self, replacement: impl Into<String>) -> Self {
-        forwarding(self, |action| action.prefix_rewrite = replacement.into())
+    fn with_prefix_rewrite(mut self, replacement: impl Into<String>) -> Self {
+        let replacement = replacement.into();
+        if let Some(requests) = &mut self.r#match
+            && let Some(PathSpecifier::Prefix(prefix)) = &requests.path_specifier
+            && replacement.ends_with('/')
+            && !prefix.ends_with('/')
+        {
+            let mut dots = with_prefix(format!("{prefix}.."));
+            dots.ignore_case = requests.case_sensitive == Some(false);
+            requests.headers.push(HeaderMatcher {
+                name: ":path".to_owned(),
+                header_match_specifier: Some(HeaderMatchSpecifier::StringMatch(dots)),
+                invert_match: true,
+                ..HeaderMatcher::default()
+            });
+        }
+        forwarding(self, |action| action.prefix_rewrite = replacement)
     }
 
     fn with_rate_limit(self, entries: impl IntoIterator<Item = LimitEntry>) -> Self {

@@ -42,6 +42,10 @@ const STATUSES: &[(&str, Ipv4Addr, &str, &str, u16)] = &[
     ("no principal", OFFICE, "GET /", "", 403),
     ("paths", OTHER, "GET /public/a", "", 200),
     ("paths", OTHER, "GET /admin", "", 403),
+    ("rewrite", OTHER, "GET /img/a", "", 200),
+    ("rewrite", OTHER, "GET /img../admin", "", 404),
+    ("rewrite", OTHER, "GET /img%2e%2E/admin", "", 404),
+    ("rewrite", OTHER, "GET /img.%2e/admin", "", 404),
     ("jwt", OTHER, "GET /public/a", "", 200),
     ("jwt", OTHER, "GET /admin", "", 401),
     ("jwt", OTHER, "CONNECT web.example:443", "", 401),
@@ -115,6 +119,8 @@ fn listeners() -> Vec<Listener> {
         .with_filter("rbac", &build::rbac([("p", build::rbac_policy([]))]));
     let local = build::rbac_policy([build::remote_range(OTHER.into(), 8)]);
 
+    let rewritten = build::prefix_route("/img", "web").with_prefix_rewrite("/public/");
+
     let mut tunnel = all();
     tunnel.r#match.get_or_insert_default().path_specifier =
         Some(PathSpecifier::ConnectMatcher(ConnectMatcher {}));
@@ -146,6 +152,7 @@ fn listeners() -> Vec<Listener> {
         ),
         listener("no principal", &allowing(build::rbac_policy([]))),
         listener("paths", &allowing(local.with_path_prefixes(["/public/"]))),
+        listener("rewrite", &manager([rewritten])),
         listener("jwt", &jwt),
         listener("edge", &manager([all()])).with_edge_settings(),
         listener("limit", &limited),
