@@ -1,4 +1,4 @@
-//! Tells group keys apart that have the same name.
+//! Distinguishes group keys that have the same name.
 //!
 //! In a process, keys are compared. The stores only have a *fingerprint* of each key, which is a digest of the data that its `Hash`
 //! implementation writes. A key whose name is taken gets the name `NAME#FINGERPRINT`.

@@ -11,7 +11,7 @@ use crate::rollout::RolloutChange;
 
 /// With more pending changes than this, the store has been unreachable for a while.
 const BACKLOG: usize = 64;
-/// A record expires a day after its last write. Older knowledge therefore cannot tell a loss from a rollback that other replicas
+/// A record expires a day after its last write. Older knowledge therefore cannot distinguish a loss from a rollback that other replicas
 /// released long ago.
 const MAX_AGE: Duration = Duration::from_secs(23 * 3600);
 

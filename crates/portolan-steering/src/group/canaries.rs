@@ -70,7 +70,7 @@ impl Group {
         })
     }
 
-    /// Finds the changed resources to which each stream subscribes. The ACK of a canary says nothing about other resources.
+    /// Finds the changed resources to which each stream subscribes. The ACK of a canary does not count for other resources.
     fn update_interests(&mut self, rollout: &Rollout) {
         let ids = [self.decisions().base().unwrap_or(rollout.to), rollout.to];
         if self.streams.is_empty() {

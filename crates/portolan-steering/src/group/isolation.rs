@@ -104,7 +104,7 @@ impl Group {
         nacked: &Variant,
         url: &TypeUrl,
     ) -> Option<(Snapshot, Arc<Subscriptions>)> {
-        // With a gap, a fallback cannot tell a resource that the client does not have from one that this replica does not have.
+        // With a gap, a fallback cannot distinguish a resource that the client lacks from one that this replica lacks.
         if self
             .archive
             .filled(nacked.origin)

@@ -132,7 +132,7 @@ impl Group {
         !self.is_live() && !self.is_staging() && self.archive.model().is_some()
     }
 
-    /// Whether the replica can tell if the model is rolled back. While the store fails, its own last knowledge counts.
+    /// Whether the replica knows whether the model is rolled back. While the store fails, its own last knowledge counts.
     pub(super) fn knows_decisions(&self) -> bool {
         let has_own = self.has_own_decisions || !self.settings.is_shared;
         self.revision.is_some() || self.is_commanded || (self.store_error.is_some() && has_own)

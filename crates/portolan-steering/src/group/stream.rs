@@ -110,7 +110,7 @@ impl Stream {
             return;
         }
         if has_versions && !self.is_resumed {
-            // The stream may have loaded the snapshot of a new node, which says nothing about this client.
+            // The stream may have loaded the snapshot of a new node, which does not apply to this client.
             (self.is_resumed, self.has_resources, self.loaded) = (true, true, None);
         }
         if url.len() <= MAX_ERROR && self.types.len() < MAX_TYPES {

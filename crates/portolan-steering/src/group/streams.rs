@@ -127,7 +127,7 @@ impl Group {
             || (notices.small.is_some() && !notices.stays_small)
     }
 
-    /// Whether a new model can change more than the cache tells the streams.
+    /// Whether a new model can affect streams that the cache does not wake.
     pub(crate) fn needs_pass(&self) -> bool {
         !self.decisions().is_idle()
             || !self.archive.ledger.pending().is_empty()
