@@ -4,7 +4,7 @@ use std::time::Duration;
 use portolan_core::{Name, Resource, TypeUrl};
 
 use super::providers::{Key, Providers};
-use crate::fixture::Body;
+use crate::fixture::{Body, word};
 
 /// The listener manager: active listeners, and listeners that wait for resources to which they refer.
 #[derive(Debug, Default)]
@@ -39,6 +39,22 @@ impl Listeners {
         if newest.is_none_or(|newest| newest.body != listener.body) {
             self.warming.insert(name.clone(), listener);
         }
+    }
+
+    /// Whether a listener that is not among the `updated` ones has the port of this one.
+    pub(super) fn is_port_taken(&self, resource: &Resource, updated: &[&Resource]) -> bool {
+        let own = Body::parse(&resource.body());
+        let Some(port) = own.value(word::PORT) else {
+            return false;
+        };
+        let active = self
+            .active
+            .iter()
+            .filter(|(name, _)| !self.warming.contains_key(*name));
+        active.chain(&self.warming).any(|(name, other)| {
+            Body::of(&other.body).value(word::PORT) == Some(port)
+                && updated.iter().all(|resource| resource.name() != name)
+        })
     }
 
     /// Removes a listener, whose connections end at `drained`.

@@ -48,7 +48,7 @@ impl EnvoyMux {
 }
 
 /// A client that behaves as Envoy 1.40 does on an aggregated stream, for [fixtures](crate::fixture) of clusters,
-/// endpoints, listeners, routes, scoped routes, secrets and extension configurations.
+/// endpoints, listeners, filter chains, routes, scoped routes, secrets and extension configurations.
 ///
 /// - **Order**: it requests clusters first, then the endpoints of its clusters. When the clusters are warm, it requests
 ///   listeners, then the resources to which the listeners refer. A cluster's secrets follow its endpoints.
@@ -64,7 +64,8 @@ impl EnvoyMux {
 ///   reference through [another one](crate::fixture::Fixture::source) waits until the server sends the resource again,
 ///   and causes no request, or an equal one.
 /// - **Unified mux**: in SotW, a response without a secret or an extension configuration that the previous one held is
-///   rejected.
+///   rejected. A filter chain that a response leaves out is deleted.
+/// - **Ports**: it rejects a listener with the [port](crate::fixture::Fixture::port) of another.
 /// - **Removals**: it keeps endpoints and routes that the server removes while they are in use.
 /// - **Reconnects**: it requests everything again, in delta with the accepted versions, but clusters only when none of
 ///   them warms.
@@ -96,6 +97,7 @@ pub struct EnvoyClient {
     /// When the wait of listeners for the first clusters ends. `None` after that wait.
     clusters_due: Option<Duration>,
     fetch_timeouts: usize,
+    names_errors: bool,
 }
 
 impl EnvoyClient {
@@ -113,6 +115,7 @@ impl EnvoyClient {
             drain_time: Duration::from_secs(600),
             clusters_due: Some(Duration::ZERO),
             fetch_timeouts: 0,
+            names_errors: false,
         }
     }
 
@@ -128,6 +131,14 @@ impl EnvoyClient {
     #[must_use]
     pub fn with_drain_time(mut self, time: Duration) -> Self {
         self.drain_time = time;
+        self
+    }
+
+    /// Whether a NACK of clusters or listeners has Envoy's wording, from which a server learns that Envoy took the other
+    /// resources. Default: `false`, for the text `cannot apply` with the names.
+    #[must_use]
+    pub fn with_named_errors(mut self, on: bool) -> Self {
+        self.names_errors = on;
         self
     }
 
@@ -221,7 +232,11 @@ impl EnvoyClient {
             }
             false => self.start_listeners(),
         }
-        self.answer(response);
+        let invalid = response
+            .resources
+            .iter()
+            .filter(|r| self.validator.rejects(r));
+        self.answer_each(response, &invalid.collect::<Vec<_>>());
         self.finish_warming();
     }
 
@@ -236,15 +251,35 @@ impl EnvoyClient {
         for name in removed_names(self.kind, response, &self.listeners.names()) {
             self.listeners.remove(now + self.drain_time, &name);
         }
-        for resource in response
-            .resources
-            .iter()
-            .filter(|r| !self.validator.rejects(r))
-        {
-            self.listeners.upsert(resource);
+        let all = response.resources.iter();
+        let (mut invalid, valid): (Vec<_>, Vec<_>) = all.partition(|r| self.validator.rejects(r));
+        for resource in &valid {
+            match self.listeners.is_port_taken(resource, &valid) {
+                true => invalid.push(resource),
+                false => self.listeners.upsert(resource),
+            }
         }
         self.refresh(now);
-        self.answer(response);
+        self.answer_each(response, &invalid);
+    }
+
+    /// Answers clusters or listeners, of which Envoy applied all but the `invalid` ones.
+    fn answer_each(&mut self, response: &Response, invalid: &[&Resource]) {
+        let names: Vec<_> = invalid.iter().map(|r| r.name().as_str()).collect();
+        let named = |kind, separator| {
+            let errors: Vec<_> = names
+                .iter()
+                .map(|name| format!("{name}: invalid"))
+                .collect();
+            format!("Error adding/updating {kind}(s) {}", errors.join(separator))
+        };
+        let applied = match (self.names_errors, response.type_url == CLUSTER) {
+            _ if names.is_empty() => Ok(()),
+            (true, true) => Err(named("cluster", ", ")),
+            (true, false) => Err(named("listener", "\n")),
+            (false, _) => Err(format!("cannot apply {}", names.join(", "))),
+        };
+        self.answer_with(response, applied);
     }
 
     fn handle_discovered(&mut self, now: Duration, response: &Response) {

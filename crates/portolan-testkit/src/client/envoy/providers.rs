@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::time::Duration;
 
-use portolan_core::well_known::{EXTENSION_CONFIG, ROUTE, SCOPED_ROUTE, SECRET};
+use portolan_core::well_known::{EXTENSION_CONFIG, FILTER_CHAIN, ROUTE, SCOPED_ROUTE, SECRET};
 use portolan_core::{Name, Resource, TypeUrl};
 use portolan_engine::{Response, Variant};
 
@@ -35,7 +35,7 @@ impl Key {
         }
     }
 
-    /// The providers that a resource uses. Envoy keeps route configurations by name alone.
+    /// The providers that a resource uses. Envoy keeps route configurations and filter chains by name alone.
     pub(super) fn all_in(body: &Body) -> Vec<Self> {
         let source = body.value(word::SOURCE).unwrap_or_default();
         let of = |key, type_url: TypeUrl, source| {
@@ -43,6 +43,7 @@ impl Key {
             names.map(move |name| Self::new(type_url.clone(), name, source))
         };
         of(word::RDS, ROUTE, "")
+            .chain(of(word::FCDS, FILTER_CHAIN, ""))
             .chain(of(word::SDS, SECRET, source))
             .chain(of(word::ECDS, EXTENSION_CONFIG, source))
             .chain(of(word::SCOPES, SCOPED_ROUTE, source))
@@ -94,7 +95,9 @@ impl Provider {
             self.insert(resource);
         } else if kind == EnvoyMux::Unified && self.was_found {
             self.was_found = false;
-            if key.type_url != ROUTE {
+            if key.type_url == FILTER_CHAIN {
+                self.withdraw(key);
+            } else if key.type_url != ROUTE {
                 return Err(format!("Missing {}", key.name));
             }
         } else if response.removed.contains(&key.name) {
@@ -128,15 +131,15 @@ impl Provider {
         self.settled = true;
     }
 
-    /// Delta: the server removed the resource. Route configurations and secrets that are in use stay.
+    /// The server removed the resource. Route configurations and secrets that are in use stay.
     fn withdraw(&mut self, key: &Key) {
-        if key.type_url == EXTENSION_CONFIG {
+        if [EXTENSION_CONFIG, FILTER_CHAIN].contains(&key.type_url) {
             self.resources.clear();
         }
         self.settled |= key.type_url != ROUTE;
     }
 
-    /// The route configurations of the scoped routes.
+    /// The route configurations of the scoped routes, or of the filter chain.
     fn routes(&self) -> impl Iterator<Item = Key> {
         let scopes = self.resources.values();
         scopes.flat_map(|scope| Key::all_in(&Body::of(scope)))
@@ -236,9 +239,10 @@ impl Providers {
             .collect()
     }
 
-    /// These, and the route configurations of the scoped routes among them.
+    /// These, and the route configurations of the scoped routes and filter chains among them.
     fn with_routes(&self, used: &[Key]) -> Vec<Key> {
-        let scopes = used.iter().filter(|key| key.type_url == SCOPED_ROUTE);
+        let has_routes = |key: &&Key| [SCOPED_ROUTE, FILTER_CHAIN].contains(&key.type_url);
+        let scopes = used.iter().filter(has_routes);
         let scopes = scopes.filter_map(|key| self.0.get(key));
         let routes = scopes.flat_map(Provider::routes);
         used.iter().cloned().chain(routes).collect()

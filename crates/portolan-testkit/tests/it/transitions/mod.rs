@@ -6,6 +6,7 @@ mod discovered;
 mod events;
 mod grpc_model;
 mod harness;
+mod judge;
 mod known_versions;
 mod model;
 mod moves;

@@ -1,0 +1,142 @@
+//! Plays a history of publications and reconnects.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use portolan_core::{Resource, Snapshot};
+use portolan_engine::Event;
+use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, Setup, TestSource};
+
+use super::config::{Config, Edit};
+use super::probe::{Bodies, Key, ProbedEnvoy};
+use crate::transitions::harness::{DRAIN, secs};
+
+#[derive(Clone, Debug)]
+pub(super) struct History {
+    pub(super) kind: EnvoyMux,
+    pub(super) latency: Duration,
+    /// The edits before Envoy starts.
+    pub(super) first: Vec<Edit>,
+    pub(super) steps: Vec<Step>,
+}
+
+/// One publication, and the milliseconds that pass after it.
+#[derive(Clone, Debug)]
+pub(super) struct Step(pub(super) How, pub(super) Vec<Edit>, pub(super) u64);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum How {
+    Connected,
+    /// The stream ends before the publication, and Envoy reconnects after it.
+    Reconnect,
+    /// The same with a new process of the server.
+    Restart,
+}
+
+/// A publication.
+#[derive(Debug)]
+pub(super) struct Published {
+    pub(super) at: Duration,
+    pub(super) how: How,
+    pub(super) bodies: Bodies,
+    /// Whether the events showed a delay just before the next publication.
+    pub(super) shows_delay: bool,
+}
+
+/// A history that was played with one kind of transitions.
+pub(super) struct Run {
+    pub(super) pair: Pair<ProbedEnvoy>,
+    pub(super) published: Vec<Published>,
+    /// Whether the client has ACKed everything of the last publication.
+    pub(super) is_settled: bool,
+    source: TestSource,
+    delayed: BTreeSet<Key>,
+}
+
+impl Run {
+    /// Plays the history, repairs the configuration, and lets all time limits pass.
+    pub(super) fn play(history: &History, setup: Setup) -> Self {
+        let envoy = EnvoyClient::new(history.kind).with_drain_time(DRAIN);
+        let (envoy, source) = (envoy.with_named_errors(true), TestSource::new());
+        let setup = setup.with_latency(history.latency);
+        let mut run = Self {
+            pair: Pair::open(ProbedEnvoy::new(envoy), &source, setup),
+            published: Vec::new(),
+            is_settled: false,
+            source,
+            delayed: BTreeSet::new(),
+        };
+        let mut config = Config::new();
+        let first = history.first.iter().copied().chain([Edit::Repair]);
+        let first = Step(How::Connected, first.collect(), 1_000);
+        let settle = (DRAIN * 2 + secs(120)).as_secs() * 1_000;
+        let last = Step(How::Connected, vec![Edit::Repair], settle);
+        for Step(how, edits, millis) in [&first].into_iter().chain(&history.steps).chain([&last]) {
+            edits.iter().for_each(|edit| config.apply(*edit));
+            run.step(*how, config.bodies(), Duration::from_millis(*millis));
+        }
+        let end = run.pair.now() + secs(1);
+        run.pair.client.record(end);
+        run
+    }
+
+    fn step(&mut self, how: How, bodies: Bodies, time: Duration) {
+        if how == How::Restart {
+            self.source = TestSource::new();
+        }
+        let before = self.source.snapshot().unwrap_or_else(Snapshot::empty);
+        let mut builder = Snapshot::builder_from(&before);
+        for ((url, name), body) in &bodies.0 {
+            let resource = Resource::builder(url, name.clone(), body.clone());
+            builder.insert(resource).expect("names differ");
+        }
+        self.pair
+            .note(format_args!("publication {}", self.published.len()));
+        self.source.publish(builder.build());
+        match how {
+            How::Connected => {}
+            How::Reconnect => self.pair.connect(),
+            How::Restart => self.pair.connect_to(&self.source),
+        }
+        if matches!(how, How::Reconnect | How::Restart) {
+            self.delayed.clear();
+        }
+        let at = self.pair.now();
+        self.is_settled = false;
+        self.pair.advance(time);
+        for event in self.pair.take_events() {
+            self.note(event);
+        }
+        self.published.push(Published {
+            at,
+            how,
+            bodies,
+            shows_delay: !self.delayed.is_empty(),
+        });
+    }
+
+    fn note(&mut self, event: Event) {
+        match event {
+            Event::UpdateDelayed { type_url, name, .. } => {
+                self.delayed.insert((type_url, name));
+            }
+            Event::UpdateDelayEnded { type_url, name, .. } => {
+                self.delayed.remove(&(type_url, name));
+            }
+            Event::RemovalDelayed {
+                type_url, names, ..
+            } => {
+                self.delayed
+                    .extend(names.into_iter().map(|name| (type_url.clone(), name)));
+            }
+            Event::RemovalDelayEnded {
+                type_url, names, ..
+            } => {
+                self.delayed
+                    .retain(|(url, name)| *url != type_url || !names.contains(name));
+            }
+            Event::Settled { rejecting, .. } => self.is_settled = !rejecting,
+            _ => {}
+        }
+    }
+}

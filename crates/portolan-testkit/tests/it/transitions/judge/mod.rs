@@ -1,0 +1,109 @@
+//! Safe transitions never do worse than ordered ones.
+//!
+//! Each history runs with both. The simulated Envoy answers probe requests with a backend and the filters that they passed.
+//! These are findings:
+//!
+//! | finding | meaning |
+//! |---|---|
+//! | `invented` | an outcome that neither a publication nor ordered transitions have, for longer than some round trips |
+//! | `late` | an outcome that follows ordered transitions later than the time limits permit |
+//! | `invisible` | a delay without an event |
+//! | `unconverged` | Envoy does not end with the last publication, which is valid |
+
+mod config;
+mod history;
+mod known;
+mod probe;
+mod verdict;
+
+use std::time::Duration;
+
+use portolan_testkit::EnvoyMux;
+use proptest::collection::vec;
+use proptest::option::weighted;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use self::config::{Edit, Front, LISTENERS, Pick, Quality, ROUTES};
+use self::history::{History, How, Step};
+use self::probe::PATHS;
+use self::verdict::judge;
+use crate::transitions::harness::histories;
+
+fn qualities() -> impl Strategy<Value = Quality> {
+    use Quality::{Eds, Invalid, Late, Static};
+    select(vec![Eds, Eds, Static, Late, Late, Invalid])
+}
+
+fn picks() -> impl Strategy<Value = Pick> {
+    prop_oneof![
+        (0..4usize).prop_map(Pick::Old),
+        qualities().prop_map(Pick::New)
+    ]
+}
+
+/// Edits of listeners and of the resources below them.
+fn referrer_edits() -> impl Strategy<Value = Edit> {
+    let maybe = || weighted(0.7, picks());
+    let front = prop_oneof![
+        3 => (0..ROUTES).prop_map(Front::Routes),
+        1 => picks().prop_map(Front::Tcp),
+        2 => select(vec![Front::Scopes, Front::Chain]),
+    ];
+    let chain = prop_oneof![(0..ROUTES).prop_map(Ok), picks().prop_map(Err)];
+    prop_oneof![
+        8 => (0..ROUTES, 0..PATHS, maybe()).prop_map(|(at, path, to)| Edit::Route(at, path, to)),
+        3 => (0..LISTENERS, maybe()).prop_map(|(at, to)| Edit::Filter(at, to)),
+        4 => (0..LISTENERS, front, any::<bool>()).prop_map(|(at, front, on)| Edit::Listener(at, front, on)),
+        1 => (0..LISTENERS).prop_map(Edit::RemoveListener),
+        1 => (0..LISTENERS, 0..LISTENERS).prop_map(|(from, to)| Edit::HandOver(from, to)),
+        1 => maybe().prop_map(Edit::Extension),
+        1 => (chain, maybe()).prop_map(|(front, filter)| Edit::Chain(front, filter)),
+        1 => (0..ROUTES).prop_map(Edit::Scope),
+    ]
+}
+
+fn edits() -> impl Strategy<Value = Edit> {
+    let cluster = || 0..4usize;
+    prop_oneof![
+        24 => referrer_edits(),
+        2 => Just(Edit::Repair),
+        1 => qualities().prop_map(Edit::Spare),
+        2 => cluster().prop_map(Edit::Reuse),
+        1 => cluster().prop_map(Edit::Scale),
+        1 => cluster().prop_map(Edit::Drop),
+        1 => cluster().prop_map(Edit::BreakCluster),
+        1 => (0..LISTENERS).prop_map(Edit::BreakListener),
+        1 => (0..ROUTES).prop_map(Edit::BreakRoutes),
+    ]
+}
+
+fn random_histories() -> impl Strategy<Value = History> {
+    let how = prop_oneof![
+        12 => Just(How::Connected),
+        2 => Just(How::Reconnect),
+        1 => Just(How::Restart),
+    ];
+    let millis = select(vec![5, 25, 300, 3_000, 10_000, 30_000]);
+    let step = (how, vec(edits(), 0..5), millis);
+    let steps = vec(
+        step.prop_map(|(how, edits, millis)| Step(how, edits, millis)),
+        1..7,
+    );
+    let link = (select(EnvoyMux::ALL.to_vec()), select(vec![0, 10]));
+    (link, vec(referrer_edits(), 0..6), steps).prop_map(|((kind, latency), first, steps)| History {
+        kind,
+        latency: Duration::from_millis(latency),
+        first,
+        steps,
+    })
+}
+
+proptest! {
+    #![proptest_config(histories(256))]
+
+    #[test]
+    fn safe_transitions_are_never_worse_than_ordered_ones(history in random_histories()) {
+        judge(&history).map_err(TestCaseError::fail)?;
+    }
+}

@@ -1,0 +1,246 @@
+//! Follows a request through the resources of a publication, or through those of the simulated Envoy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use portolan_core::well_known::{
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE,
+};
+use portolan_core::{Name, TypeUrl};
+use portolan_engine::{Request, Response, Variant};
+use portolan_testkit::{Client, EnvoyClient};
+
+pub(super) const PORTS: usize = 4;
+pub(super) const PATHS: usize = 2;
+/// One request for each path on each port.
+pub(super) const PROBES: usize = PORTS * PATHS;
+
+pub(super) type Key = (TypeUrl, Name);
+
+/// The bodies of resources, in the words of fixtures. In a listener, filter chain or extension configuration, `to` is the
+/// cluster of an authorization filter. Without routes, the last one is the cluster of a TCP proxy instead.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Bodies(pub(super) BTreeMap<Key, String>);
+
+/// The fate of a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Outcome {
+    /// The clusters of the filters that it passed.
+    filters: Vec<String>,
+    /// The backend, or why there is none.
+    end: String,
+}
+
+pub(super) fn values<'a>(body: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
+    let pairs = body.split(' ').filter_map(|word| word.split_once('='));
+    pairs.filter_map(move |(of, value)| (of == key).then_some(value))
+}
+
+pub(super) fn is_bad(body: &str) -> bool {
+    body.ends_with("bad")
+}
+
+impl Bodies {
+    pub(super) fn put(&mut self, url: TypeUrl, name: &str, body: String) {
+        self.0.insert((url, name.into()), body);
+    }
+
+    /// The active resources of an Envoy.
+    pub(super) fn of(envoy: &EnvoyClient) -> Self {
+        let mut all = Self::default();
+        for (name, body) in envoy.clusters() {
+            if let Some(endpoints) = envoy.endpoints(&name) {
+                all.put(ENDPOINT, &name, endpoints.to_owned());
+            }
+            all.0.insert((CLUSTER, name), body);
+        }
+        let listeners = envoy.listeners().into_iter();
+        all.0
+            .extend(listeners.map(|(name, body)| ((LISTENER, name), body)));
+        for url in [EXTENSION_CONFIG, FILTER_CHAIN, SCOPED_ROUTE, ROUTE] {
+            let found = envoy.discovered(&url).into_iter();
+            all.0
+                .extend(found.map(|(name, body)| ((url.clone(), name), body)));
+        }
+        all
+    }
+
+    /// The listener on the port of a probe.
+    pub(super) fn listener(&self, probe: usize) -> Option<&Key> {
+        let has_port = |body| values(body, "port").any(|port| port.parse() == Ok(probe / PATHS));
+        let mut listeners = self.0.iter().filter(|((url, _), _)| *url == LISTENER);
+        listeners.find_map(|(key, body)| has_port(body).then_some(key))
+    }
+
+    /// The outcome of a probe, and the resources that it looked up.
+    pub(super) fn probe(&self, probe: usize) -> (Outcome, Vec<Key>) {
+        let mut walk = Walk {
+            bodies: self,
+            filters: Vec::new(),
+            visited: Vec::new(),
+        };
+        let end = match self.listener(probe) {
+            Some((_, name)) => walk.front(LISTENER, name, probe % PATHS),
+            None => Err("refused".to_owned()),
+        };
+        let outcome = Outcome {
+            filters: walk.filters,
+            end: end.unwrap_or_else(|why| why),
+        };
+        (outcome, walk.visited)
+    }
+
+    pub(super) fn outcomes(&self) -> Vec<Outcome> {
+        (0..PROBES).map(|probe| self.probe(probe).0).collect()
+    }
+}
+
+struct Walk<'a> {
+    bodies: &'a Bodies,
+    filters: Vec<String>,
+    visited: Vec<Key>,
+}
+
+impl<'a> Walk<'a> {
+    fn get(&mut self, url: TypeUrl, name: &str) -> Result<&'a str, String> {
+        let key = (url, Name::from(name));
+        let body = self.bodies.0.get(&key);
+        self.visited.push(key);
+        body.map(String::as_str)
+            .ok_or_else(|| "unavailable".to_owned())
+    }
+
+    /// A listener, filter chain or scope.
+    fn front(&mut self, url: TypeUrl, name: &str, path: usize) -> Result<String, String> {
+        let body = self.get(url, name)?;
+        let mut clusters = Vec::new();
+        for name in values(body, "ecds") {
+            clusters.extend(values(self.get(EXTENSION_CONFIG, name)?, "to"));
+        }
+        clusters.extend(values(body, "to"));
+        let last = body.trim_end_matches(" bad").rsplit(' ').next();
+        let (kind, next) = last.and_then(|word| word.split_once('=')).expect("a front");
+        clusters.truncate(clusters.len() - usize::from(kind == "to"));
+        for cluster in clusters {
+            // A filter denies the request if its service is unavailable.
+            self.backend(cluster)?;
+            self.filters.push(cluster.to_owned());
+        }
+        match kind {
+            "to" => self.backend(next),
+            "fcds" => self.front(FILTER_CHAIN, next, path),
+            "scopes" => self.front(SCOPED_ROUTE, "s", path),
+            _ => {
+                let action = self.get(ROUTE, next)?.split(' ').nth(1 + path);
+                let cluster = action.and_then(|word| word.strip_prefix("to="));
+                self.backend(cluster.ok_or("denied")?)
+            }
+        }
+    }
+
+    /// The first host identifies a backend.
+    fn backend(&mut self, cluster: &str) -> Result<String, String> {
+        let mut body = self.get(CLUSTER, cluster)?;
+        if is_bad(body) {
+            return Err("unavailable".to_owned());
+        }
+        if let Some(name) = values(body, "eds").next() {
+            body = self.get(ENDPOINT, name)?;
+        }
+        Ok(format!(
+            "backend {}",
+            values(body, "host").next().ok_or("unavailable")?
+        ))
+    }
+}
+
+/// The state of an Envoy from some time on.
+#[derive(Debug)]
+pub(super) struct Moment {
+    pub(super) since: Duration,
+    pub(super) bodies: Bodies,
+    pub(super) outcomes: Vec<Outcome>,
+    /// The resources of which the last received version was invalid.
+    pub(super) rejected: BTreeSet<Key>,
+}
+
+/// An Envoy that records each state that lasts for some time.
+#[derive(Debug)]
+pub(super) struct ProbedEnvoy {
+    pub(super) envoy: EnvoyClient,
+    pub(super) moments: Vec<Moment>,
+    rejected: BTreeSet<Key>,
+    /// When the state may have changed that is not recorded yet.
+    changed: Option<Duration>,
+}
+
+impl ProbedEnvoy {
+    pub(super) fn new(envoy: EnvoyClient) -> Self {
+        Self {
+            envoy,
+            moments: Vec::new(),
+            rejected: BTreeSet::new(),
+            changed: Some(Duration::ZERO),
+        }
+    }
+
+    /// Records the state before `now`.
+    pub(super) fn record(&mut self, now: Duration) {
+        let Some(since) = self.changed.replace(now).filter(|since| *since < now) else {
+            return;
+        };
+        let bodies = Bodies::of(&self.envoy);
+        let last = self.moments.last();
+        if last.is_none_or(|last| last.bodies != bodies || last.rejected != self.rejected) {
+            self.moments.push(Moment {
+                since,
+                outcomes: bodies.outcomes(),
+                bodies,
+                rejected: self.rejected.clone(),
+            });
+        }
+    }
+}
+
+impl Client for ProbedEnvoy {
+    fn variant(&self) -> Variant {
+        self.envoy.variant()
+    }
+
+    fn handle_connected(&mut self, now: Duration) {
+        self.envoy.handle_connected(now);
+    }
+
+    fn handle_response(&mut self, now: Duration, response: &Response) {
+        self.record(now);
+        let url = &response.type_url;
+        if self.variant() == Variant::Sotw && [CLUSTER, LISTENER].contains(url) {
+            self.rejected.retain(|(of, _)| of != url);
+        }
+        self.rejected
+            .retain(|(of, name)| of != url || !response.removed.contains(name));
+        for resource in response.resources.iter() {
+            let key = (url.clone(), resource.name().clone());
+            match resource.body().ends_with(b"bad") {
+                true => self.rejected.insert(key),
+                false => self.rejected.remove(&key),
+            };
+        }
+        self.envoy.handle_response(now, response);
+    }
+
+    fn handle_timeout(&mut self, now: Duration) {
+        if self.envoy.poll_timeout().is_some_and(|due| due <= now) {
+            self.record(now);
+            self.envoy.handle_timeout(now);
+        }
+    }
+
+    fn poll_request(&mut self) -> Option<Request> {
+        self.envoy.poll_request()
+    }
+
+    fn poll_timeout(&self) -> Option<Duration> {
+        self.envoy.poll_timeout()
+    }
+}

@@ -1,0 +1,248 @@
+//! Compares the outcomes under safe transitions with the published ones, and with those under ordered transitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use portolan_core::well_known::{CLUSTER, ENDPOINT};
+
+use super::history::{History, How, Published, Run};
+use super::probe::{Bodies, Moment, Outcome, PROBES, is_bad, values};
+use crate::transitions::harness::{ordered, secs, setup, times};
+
+/// The one-way trips that a commit may take, including the search for the invalid resource of a NACKed response.
+const TRIPS: u32 = 12;
+
+/// How long a change can wait for a client that withholds its ACK, with any kind of transitions.
+const PACING: Duration = secs(5);
+
+/// Plays the history with both kinds of transitions. Returns the first finding.
+pub(super) fn judge(history: &History) -> Result<(), String> {
+    let (safe, ordered) = (Run::play(history, setup()), Run::play(history, ordered()));
+    let court = Court {
+        expected: safe
+            .published
+            .iter()
+            .map(|of| of.bodies.outcomes())
+            .collect(),
+        round_trips: history.latency * TRIPS,
+        safe: &safe,
+        ordered: &ordered,
+    };
+    let finding = court.follow().and_then(|()| court.check_end());
+    finding.map_err(|finding| {
+        let published = safe.published.iter().enumerate();
+        let published = published.map(|(at, of)| {
+            let bodies = of
+                .bodies
+                .0
+                .iter()
+                .map(|((_, name), body)| format!("{name}({body})"));
+            format!(
+                "{at} at {:?} {:?}: {}\n",
+                of.at,
+                of.how,
+                Vec::from_iter(bodies).join(" ")
+            )
+        });
+        format!(
+            "{finding}\n{}{}",
+            String::from_iter(published),
+            safe.pair.transcript()
+        )
+    })
+}
+
+struct Court<'a> {
+    safe: &'a Run,
+    ordered: &'a Run,
+    /// The outcomes of each publication.
+    expected: Vec<Vec<Outcome>>,
+    round_trips: Duration,
+}
+
+/// A time in which nothing changes.
+struct Period<'a> {
+    from: Duration,
+    to: Duration,
+    newest: usize,
+    safe: &'a Moment,
+    ordered: &'a Moment,
+}
+
+impl<'a> Court<'a> {
+    fn periods(&self) -> Vec<Period<'a>> {
+        let (safe, ordered) = (
+            &self.safe.pair.client.moments,
+            &self.ordered.pair.client.moments,
+        );
+        let published = &self.safe.published;
+        let changes = safe.iter().chain(ordered).map(|moment| moment.since);
+        let changes = changes.chain(published.iter().map(|of| of.at));
+        // Envoy has started with the second publication.
+        let changes = changes
+            .chain([self.safe.pair.now()])
+            .filter(|at| *at >= published[1].at);
+        let changes = Vec::from_iter(BTreeSet::from_iter(changes));
+        let at = |moments: &'a [Moment], time| {
+            &moments[moments.partition_point(|of| of.since <= time) - 1]
+        };
+        let period = |pair: &[Duration]| Period {
+            from: pair[0],
+            to: pair[1],
+            newest: published.partition_point(|of| of.at <= pair[0]) - 1,
+            safe: at(safe, pair[0]),
+            ordered: at(ordered, pair[0]),
+        };
+        changes.windows(2).map(period).collect()
+    }
+
+    fn follow(&self) -> Result<(), String> {
+        // The oldest publication that the client may still follow.
+        let mut oldest = 0;
+        let (mut invented, mut behind) = ([Duration::ZERO; PROBES], [Duration::ZERO; PROBES]);
+        for period in self.periods() {
+            let (newest, time) = (period.newest, period.to - period.from);
+            let is_followed = |at: &usize| self.expected[*at] == period.safe.outcomes;
+            oldest = (oldest..=newest).find(is_followed).unwrap_or(oldest);
+            if period.from == self.safe.published[newest].at {
+                // The round trips start again.
+                (invented, behind) = Default::default();
+            }
+            for probe in 0..PROBES {
+                let outcome = &period.safe.outcomes[probe];
+                if *outcome == self.expected[newest][probe] || self.is_as_ordered(&period, probe) {
+                    (invented[probe], behind[probe]) = Default::default();
+                    continue;
+                }
+                let finding = |kind: &str| {
+                    let (from, to, ordered) =
+                        (period.from, period.to, &period.ordered.outcomes[probe]);
+                    Err(format!(
+                        "{kind}: probe {probe} from {from:?} to {to:?} has {outcome:?}, ordered {ordered:?}"
+                    ))
+                };
+                if !self.is_published(&period, oldest, probe) {
+                    invented[probe] += time;
+                    if invented[probe] > self.round_trips {
+                        return finding("invented");
+                    }
+                }
+                if period.ordered.outcomes[probe] != self.expected[newest][probe] {
+                    continue;
+                }
+                behind[probe] += time;
+                let slack = PACING + self.round_trips;
+                if behind[probe] > self.limit(newest, probe).saturating_add(slack) {
+                    return finding("late");
+                }
+                let is_sampled = self
+                    .safe
+                    .published
+                    .get(newest + 1)
+                    .is_some_and(|next| next.at == period.to);
+                if is_sampled && behind[probe] > slack && !self.safe.published[newest].shows_delay {
+                    return finding("invisible");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether ordered transitions have the same outcome, or the outcome depends on a resource that Envoy rejects with both.
+    /// In that case it keeps the last valid version that it received, and a delay can skip a version.
+    fn is_as_ordered(&self, period: &Period<'_>, probe: usize) -> bool {
+        let (safe, ordered) = (period.safe, period.ordered);
+        let newest = &self.safe.published[period.newest].bodies;
+        let is_rejected = |key| safe.rejected.contains(key) && ordered.rejected.contains(key);
+        safe.outcomes[probe] == ordered.outcomes[probe]
+            || newest.listener(probe).is_some_and(is_rejected)
+            || (safe.bodies.probe(probe).1.iter()).any(|key| {
+                key.0 != CLUSTER && safe.rejected.contains(key) && ordered.rejected.contains(key)
+            })
+    }
+
+    /// Whether a publication since `oldest` has the outcome.
+    ///
+    /// Endpoints follow the source beside an older configuration. That counts only for endpoints that the older one lacked, and
+    /// after a reconnect, because the server does not know the previous endpoints of a new stream.
+    fn is_published(&self, period: &Period<'_>, oldest: usize, probe: usize) -> bool {
+        let (outcome, published) = (&period.safe.outcomes[probe], &self.safe.published);
+        let with_newer_endpoints = |at: usize| {
+            let later = &published[at + 1..=period.newest];
+            let has_reconnected = later.iter().any(Published::is_on_new_stream);
+            let mut bodies = published[at].bodies.clone();
+            for (key, body) in period
+                .safe
+                .bodies
+                .0
+                .iter()
+                .filter(|(key, _)| key.0 == ENDPOINT)
+            {
+                if has_reconnected || !bodies.0.contains_key(key) {
+                    bodies.0.insert(key.clone(), body.clone());
+                }
+            }
+            bodies.probe(probe).0
+        };
+        (oldest..=period.newest).any(|at| self.expected[at][probe] == *outcome)
+            || (oldest..period.newest).any(|at| with_newer_endpoints(at) == *outcome)
+    }
+
+    /// For how long a publication may be delayed for a probe.
+    fn limit(&self, at: usize, probe: usize) -> Duration {
+        let (before, published) = (&self.safe.published[at - 1], &self.safe.published[at]);
+        let (old, new) = (&before.bodies, &published.bodies);
+        let needs_cluster = new.0.iter().any(|(key, body)| {
+            let former = old.0.get(key).map_or("", String::as_str);
+            let is_new = |to| values(former, "to").all(|had| had != to);
+            body != former
+                && ([CLUSTER, ENDPOINT].contains(&key.0) || values(body, "to").any(is_new))
+        });
+        let changes_outcome = self.expected[at - 1][probe] != self.expected[at][probe];
+        if changes_outcome && !needs_cluster && !published.is_on_new_stream() {
+            // A later change does not inherit a wait.
+            secs(2)
+        } else if uses_invalid_cluster(new) {
+            Duration::MAX
+        } else if self.safe.published[..=at]
+            .iter()
+            .any(Published::is_on_new_stream)
+        {
+            // The limit starts again when a reconnected Envoy requests clusters.
+            times().max_update_delay() * 2
+        } else {
+            times().max_update_delay()
+        }
+    }
+
+    /// In the end Envoy has exactly the last publication, unless ordered transitions do not achieve that either.
+    fn check_end(&self) -> Result<(), String> {
+        let last = self.safe.published.last().expect("a publication");
+        let has_converged =
+            |run: &Run| run.is_settled && Bodies::of(&run.pair.client.envoy) == last.bodies;
+        if last.shows_delay || (has_converged(self.ordered) && !has_converged(self.safe)) {
+            let has = Bodies::of(&self.safe.pair.client.envoy).0.into_iter();
+            let other: BTreeMap<_, _> = has
+                .filter(|(key, body)| last.bodies.0.get(key) != Some(body))
+                .collect();
+            return Err(format!("unconverged: Envoy has {other:?}"));
+        }
+        Ok(())
+    }
+}
+
+impl Published {
+    fn is_on_new_stream(&self) -> bool {
+        matches!(self.how, How::Reconnect | How::Restart)
+    }
+}
+
+fn uses_invalid_cluster(bodies: &Bodies) -> bool {
+    let mut used = bodies.0.values().flat_map(|body| values(body, "to"));
+    used.any(|name| {
+        bodies
+            .0
+            .get(&(CLUSTER, name.into()))
+            .is_some_and(|body| is_bad(body))
+    })
+}
