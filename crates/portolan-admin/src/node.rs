@@ -204,6 +204,19 @@ struct Delay {
     waits_for: String,
     #[serde(with = "crate::time")]
     since: SystemTime,
+    /// Only updates have a unit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unit: Option<Unit>,
+}
+
+/// The resources that are delayed together.
+#[derive(Serialize)]
+struct Unit {
+    name: String,
+    type_url: String,
+    cluster: String,
+    /// When the unit is sent at the latest. `null` without a limit.
+    until: Option<String>,
 }
 
 impl Delay {
@@ -219,6 +232,12 @@ impl Delay {
             name: delayed.name().to_string(),
             kind: "update",
             waits_for: format!("the cluster {}", delayed.awaits()),
+            unit: Some(Unit {
+                name: delayed.unit().to_string(),
+                type_url: delayed.unit_type().to_string(),
+                cluster: delayed.awaits().to_string(),
+                until: delayed.until().map(crate::time::text),
+            }),
             since: delayed.since(),
         }
     }
@@ -234,6 +253,7 @@ impl Delay {
             name: delayed.name().to_string(),
             kind: "removal",
             waits_for: waits_for.to_owned(),
+            unit: None,
             since: delayed.since(),
         }
     }

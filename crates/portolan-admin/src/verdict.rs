@@ -113,7 +113,14 @@ impl Verdict {
         if let Some(delayed) = ty.transition().delayed_updates().first() {
             let (resource, awaits) = (delayed.name(), delayed.awaits());
             let name = resource_type().short_name().to_owned();
-            let reason = format!("{name} {resource} waits for the cluster {awaits}");
+            let mut reason = format!("{name} {resource} waits for the cluster {awaits}");
+            if (delayed.unit_type(), delayed.unit()) != (ty.type_url(), resource) {
+                reason += &format!(", in the unit {}", delayed.unit());
+            }
+            // The time that remains is in the view of the node, so that equal reasons stay equal.
+            if delayed.until().is_none() {
+                reason += ", without a time limit";
+            }
             return Self::behind(delayed.since(), reason);
         }
         let accepted = ty.accepted().map(|accepted| accepted.at());

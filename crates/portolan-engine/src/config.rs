@@ -199,8 +199,11 @@ impl SessionConfig {
         self.nack_retry.as_ref()
     }
 
-    pub(crate) fn max_response(&self) -> usize {
-        self.max_response
+    /// The longest payload of a response of this type within the limit.
+    pub(crate) fn max_payload(&self, url: &TypeUrl) -> usize {
+        /// The longest head of a response besides its type URL: version, nonce, and their keys.
+        const HEAD: usize = 256;
+        self.max_response.saturating_sub(url.as_str().len() + HEAD)
     }
 
     pub(crate) fn ttl(&self) -> TtlPolicy {

@@ -133,7 +133,7 @@ pub enum Event {
         /// The response that the client did not read.
         nonce: Nonce,
     },
-    /// A new or changed resource refers to a cluster that is not active yet. The client keeps the previous version until the
+    /// A new, changed or removed resource belongs to a unit that refers to a cluster which is not active yet. The client keeps the previous version until the
     /// cluster is active or the delay ends. See [`Transitions::Safe`](crate::Transitions::Safe).
     UpdateDelayed {
         /// The type of the resource.
@@ -143,6 +143,23 @@ pub enum Event {
         /// The cluster.
         awaits: Name,
     },
+    /// The details of a delay. The event follows [`UpdateDelayed`](Self::UpdateDelayed), and each change of the details.
+    #[non_exhaustive]
+    UpdateWaits {
+        /// The type of the resource.
+        type_url: TypeUrl,
+        /// The name of the resource.
+        name: Name,
+        /// The type of `unit`.
+        unit_type: TypeUrl,
+        /// The resource that names the unit: its first listener, if it has one. All resources of a unit are sent together.
+        unit: Name,
+        /// The cluster for which the unit may wait longest.
+        awaits: Name,
+        /// The time until the unit is sent in any case. `None` if there is no limit, for example because the client NACKed
+        /// the cluster.
+        remaining: Option<Duration>,
+    },
     /// A delayed resource is sent now.
     UpdateDelayEnded {
         /// The type of the resource.
@@ -151,8 +168,8 @@ pub enum Event {
         name: Name,
         /// How long the resource was delayed.
         waited: Duration,
-        /// Whether its clusters are active, or the client unsubscribed from them. Otherwise the
-        /// [maximum delay](crate::SafeTimes::with_max_update_delay) was reached.
+        /// Whether its clusters are active, or the client unsubscribed from them. Otherwise a
+        /// [time limit](crate::SafeTimes::with_max_update_delay) was reached, or the delay was overridden.
         ready: bool,
     },
     /// The removal of resources is delayed, because the client may still use them.
@@ -220,4 +237,7 @@ pub enum RemovalDelayEnd {
     Restored,
     /// The client unsubscribed from them.
     Unsubscribed,
+    /// They are removed although the client may use them: the publication is urgent or still refers to them, the client NACKed
+    /// them, they exceed the size limit, or [`end_delays`](crate::Session::end_delays) was called.
+    Overridden,
 }

@@ -83,19 +83,25 @@ impl Session {
     /// Restores the [unACKed resources](Self::unacked) of the client's previous stream, so that they are sent again. A
     /// reconnecting client names the versions that it ACKed last, though it may have applied a part of later responses. Call
     /// this before the first request.
+    ///
+    /// The time limits of delays continue as well, if the times of both sessions count from the same moment.
     pub fn restore_unacked(&mut self, unacked: impl IntoIterator<Item = UnackedResources>) {
-        self.client.unacked.extend(unacked);
-        let routes = self.client.unacked.iter().find_map(|of| of.routes.clone());
-        self.planner.restore_routes(routes);
+        let all = &mut self.client.unacked;
+        all.extend(unacked);
+        self.planner
+            .restore_routes(all.iter().find_map(|of| of.routes.clone()));
+        self.planner
+            .restore_clocks(all.iter_mut().find_map(|of| of.clocks.take()));
+        all.retain(UnackedResources::has_names);
     }
 
     /// Returns the resources that the client was sent and has not ACKed, with at most one entry per type. Includes restored ones
-    /// that were not sent again.
+    /// that were not sent again. During a transition, the entry for clusters also has the start of each delay.
     #[must_use]
     pub fn unacked(&self) -> Vec<UnackedResources> {
         let read = self.client.read_progress.read();
         let routes = self.planner.permitted_routes(&self.client.types, read);
-        self.client.unacked(routes.as_ref())
+        self.client.unacked(routes.as_ref(), self.planner.clocks())
     }
 
     /// Handles a request.
@@ -146,6 +152,13 @@ impl Session {
     /// outside of them, such as a port that was in use.
     pub fn resend_nacked(&mut self) {
         self.resend_nacked_of(|_| true);
+    }
+
+    /// Ends all delays of the current transition, as an [urgent](portolan_core::Snapshot::urgent) publication does. The session
+    /// sends the newest publication in the order of types, and requests can fail. Later publications are safe again.
+    pub fn end_delays(&mut self) {
+        self.planner.end_delays();
+        self.client.needs_turn = true;
     }
 
     fn resend_nacked_of(&mut self, mut is_due: impl FnMut(&mut TypeState) -> bool) {

@@ -45,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) drain: Drain,
     pub(crate) unapplied: Unapplied,
     pub(crate) unsettled: UnsettledNodes,
+    /// The start of the clock of all sessions, so that their time limits continue after a reconnect.
+    pub(crate) epoch: tokio::time::Instant,
     pub(crate) unread: Arc<UnreadBudget>,
     pub(crate) long_turns: LongTurns,
     pub(crate) starts: Arc<StartQueue>,
@@ -87,6 +89,7 @@ impl XdsServer {
             drain: Drain::new(),
             unapplied: Unapplied::default(),
             unsettled: UnsettledNodes::default(),
+            epoch: tokio::time::Instant::now(),
             long_turns: LongTurns::default(),
             announcer: Announcer::default(),
             log: ClientLog::default(),
@@ -214,6 +217,27 @@ impl XdsServer {
     /// ```
     pub fn resend_nacked(&self, is_meant: impl Fn(&Node) -> bool) -> usize {
         self.status().resend_nacked(is_meant)
+    }
+
+    /// Ends the delays of [safe transitions](crate::Transitions::Safe) on the streams for which `is_meant` returns `true`.
+    /// Returns the number of streams that had a delay.
+    ///
+    /// The streams send their newest publication in the order of types, and requests can fail. Later publications are safe
+    /// again. To skip the delays of one publication from the start, mark it as [urgent](portolan_core::Snapshot::urgent).
+    ///
+    /// ```
+    /// use portolan_server::XdsServer;
+    ///
+    /// fn release_node(xds: &XdsServer, id: &str) {
+    ///     xds.end_delays(|stream| stream.node().is_some_and(|node| node.id() == id));
+    /// }
+    ///
+    /// fn release_group(xds: &XdsServer, group: &str) {
+    ///     xds.end_delays(|stream| stream.group() == Some(group));
+    /// }
+    /// ```
+    pub fn end_delays(&self, is_meant: impl Fn(&StreamInfo) -> bool) -> usize {
+        self.status().end_delays(is_meant)
     }
 
     /// Closes the streams for which `is_meant` returns `true`, and returns their number. The clients receive `error` as the

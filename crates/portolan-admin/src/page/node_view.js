@@ -148,7 +148,7 @@ function nack({ message, since: start, resources, findings = [] }) {
   );
 }
 
-function delay({ name, kind, waits_for, since: start }) {
+function delay({ name, kind, waits_for, since: start, unit }) {
   return h(
     "p",
     kind === "removal" ? "Removal of " : "Update of ",
@@ -156,8 +156,25 @@ function delay({ name, kind, waits_for, since: start }) {
     " has waited ",
     since(start),
     ` for ${waits_for}`,
+    unit && [
+      ", in the unit ",
+      h("code", unit.name),
+      unit.until
+        ? h("span.remaining", { "data-until": unit.until }, remaining(unit.until))
+        : ". The wait has no time limit",
+    ],
   );
 }
+
+function remaining(until) {
+  return `. At most ${duration(Date.parse(until) - clock.now())} remain`;
+}
+
+setInterval(() => {
+  for (const element of panel.querySelectorAll(".remaining")) {
+    element.textContent = remaining(element.dataset.until);
+  }
+}, 1000);
 
 function endedStreams(streams) {
   return h(

@@ -19,6 +19,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use portolan_core::well_known::CLUSTER;
 use portolan_core::{Resource, ResourceType, Snapshot, TypeUrl, Version};
 
 pub(crate) use self::delivered::Delivered;
@@ -33,6 +34,7 @@ pub(crate) use self::substitutes::NackCause;
 pub(crate) use self::ttl::Ttl;
 pub(crate) use self::type_state::TypeState;
 use crate::response::{Encoding, SourceResends};
+use crate::transition::Clocks;
 use crate::{ClientFeatures, Event, ProtocolError, Scope, SessionConfig, Variant};
 
 /// The client of one stream.
@@ -80,7 +82,11 @@ impl Client {
     }
 
     /// The resources that the client has not ACKed, including those of its previous stream: at most one entry per type.
-    pub(crate) fn unacked(&self, routes: Option<&Version>) -> Vec<UnackedResources> {
+    pub(crate) fn unacked(
+        &self,
+        routes: Option<&Version>,
+        clocks: Clocks,
+    ) -> Vec<UnackedResources> {
         let mut all: Vec<_> = self.types.iter().filter_map(UnackedResources::of).collect();
         for previous in &self.unacked {
             let mut current = all.iter_mut();
@@ -88,6 +94,16 @@ impl Client {
                 Some(current) => current.add(previous),
                 None => all.push(previous.clone()),
             }
+        }
+        if !clocks.is_empty() {
+            let at = all
+                .iter()
+                .position(|of| *of.type_url() == CLUSTER)
+                .unwrap_or_else(|| {
+                    all.push(UnackedResources::none(CLUSTER));
+                    all.len() - 1
+                });
+            all[at].clocks = Some(clocks.into());
         }
         for unacked in &mut all {
             unacked.routes = routes.cloned();

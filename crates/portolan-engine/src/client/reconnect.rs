@@ -1,8 +1,10 @@
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::{Name, ResourceSet, TypeUrl, Version};
 
 use super::{ResponseNames, TypeState};
+use crate::transition::Clocks;
 
 /// Most names that are remembered one by one. If there are more, no version of the type is trusted.
 const MAX_NAMES: usize = 64;
@@ -22,6 +24,8 @@ pub struct UnackedResources {
     /// The version of the route configurations that the client could request. A reconnected client needs those that it did
     /// not receive, even if newer ones are delayed.
     pub(crate) routes: Option<Version>,
+    /// The clocks of the stream's delays, in one of its entries.
+    pub(crate) clocks: Option<Box<Clocks>>,
 }
 
 impl UnackedResources {
@@ -44,7 +48,23 @@ impl UnackedResources {
             names: is_few.then(|| names.iter().map(|n| ((*n).clone(), newest(n))).collect()),
             newest: newest_response.filter(|_| nacked.is_empty()).cloned(),
             routes: None,
+            clocks: None,
         })
+    }
+
+    /// An entry without resources.
+    pub(crate) fn none(type_url: TypeUrl) -> Self {
+        Self {
+            type_url,
+            names: Some(BTreeMap::new()),
+            newest: None,
+            routes: None,
+            clocks: None,
+        }
+    }
+
+    pub(crate) fn has_names(&self) -> bool {
+        self.names.as_ref().is_none_or(|names| !names.is_empty())
     }
 
     /// The type.
@@ -62,7 +82,8 @@ impl UnackedResources {
             let version = version.as_ref().map_or(0, |version| version.as_str().len());
             size_of::<(Name, Option<Version>)>() + name.len() + version
         };
-        size_of::<Self>() + self.type_url.as_str().len() + names.map(len).sum::<usize>()
+        let clocks = self.clocks.as_deref().map_or(0, Clocks::size);
+        size_of::<Self>() + clocks + self.type_url.as_str().len() + names.map(len).sum::<usize>()
     }
 
     /// The part that is still unknown after the client was sent `set`: names whose lookup has not ended.
@@ -77,6 +98,7 @@ impl UnackedResources {
             names: Some(names),
             newest: None,
             routes: None,
+            clocks: None,
         })
     }
 
@@ -126,6 +148,7 @@ mod tests {
             names: Some([("abc".into(), Some("12345".into()))].into()),
             newest: None,
             routes: None,
+            clocks: None,
         };
         let fixed = size_of::<UnackedResources>() + size_of::<(Name, Option<Version>)>();
         assert_eq!(unacked.size(), fixed + 12);

@@ -131,7 +131,9 @@ impl ClientState for TypeState {
     }
 
     fn status(&self, name: &Name, through: Option<Nonce>) -> Status {
-        if self.nacked.contains(name) {
+        // A client that skips invalid resources may have named them, and taken the others.
+        let skips = self.resource_type.on_invalid() == OnInvalid::Skip;
+        if self.nacked.contains(name) && (!skips || self.nacked.unreplaced.contains(name)) {
             Status::Nacked
         } else if !self.delivered.holds_name(name, &self.subscription)
             || self.replies.names().contains_key(name)
@@ -142,6 +144,10 @@ impl ClientState for TypeState {
         } else {
             Status::Acked
         }
+    }
+
+    fn awaits(&self, name: &Name) -> bool {
+        self.in_flight.awaits_name(name, None)
     }
 
     fn newest_response(&self) -> Option<Nonce> {

@@ -1,6 +1,7 @@
 //! Reads ACKs and NACKs. A request with an error is a NACK, whatever the error's code and the request's version are (C-099 to
 //! C-101).
 
+use super::blame::Blame;
 use super::escape::escape;
 use crate::client::{Client, NackCause, ResponseId, ResponseNames, SentResponse, TypeState};
 use crate::{ErrorDetail, Event, Nonce, Variant};
@@ -18,11 +19,12 @@ impl Client {
         let variant = self.stream.variant;
         let state = &mut self.types[at];
         let nonce = Nonce::parse(text);
+        let blame = |error: &ErrorDetail| is_safe.then(|| Blame::read(&error.message));
         let answered = nonce.and_then(|nonce| match (variant, &error) {
             (Variant::Sotw, None) => state.acked_sotw(nonce),
-            (Variant::Sotw, Some(_)) => state.nacked_sotw(nonce, is_safe),
+            (Variant::Sotw, Some(error)) => state.nacked_sotw(nonce, blame(error)),
             (Variant::Delta, None) => state.acked_delta(nonce),
-            (Variant::Delta, Some(_)) => state.nacked_delta(nonce, is_safe),
+            (Variant::Delta, Some(error)) => state.nacked_delta(nonce, blame(error)),
         });
         if let Some(id) = answered {
             return self.report_answer(at, id, error);
@@ -78,7 +80,8 @@ impl TypeState {
         Some(response.id)
     }
 
-    fn nacked_sotw(&mut self, nonce: Nonce, is_safe: bool) -> Option<ResponseId> {
+    /// Only safe transitions need `blame`.
+    fn nacked_sotw(&mut self, nonce: Nonce, blame: Option<Blame>) -> Option<ResponseId> {
         let is_full_state = self.is_full_state();
         let response = match is_full_state {
             true => self.in_flight.nack_through(nonce)?,
@@ -93,9 +96,9 @@ impl TypeState {
                 false => self.ttls.require_bodies(),
             }
         }
-        if is_safe && !(is_full_state && is_overtaken) {
+        if let Some(blame) = blame.filter(|_| !(is_full_state && is_overtaken)) {
             let all = response.names.len();
-            self.note_unreplaced(&response.names, all);
+            self.note_unreplaced(&response.names, all, &blame);
         }
         // The NACK of a response changes nothing if a newer one was sent since (C-111). If that holds everything, its answer
         // decides.
@@ -114,14 +117,22 @@ impl TypeState {
         self.in_flight.ack(nonce)
     }
 
-    fn nacked_delta(&mut self, nonce: Nonce, is_safe: bool) -> Option<ResponseId> {
+    fn nacked_delta(&mut self, nonce: Nonce, blame: Option<Blame>) -> Option<ResponseId> {
         let all = self.in_flight.names(nonce).map_or(0, ResponseNames::len);
         let nacked = self.in_flight.nack(nonce)?;
         if nacked.is_heartbeat() {
             self.ttls.require_bodies();
         }
-        if is_safe {
-            self.note_unreplaced(&nacked.names, all);
+        if let Some(blame) = blame {
+            self.note_unreplaced(&nacked.names, all, &blame);
+            // A later response has replaced the invalid resources. The others count as NACKed until the client ACKs them.
+            let rest = nacked.names.names();
+            if blame.has_names()
+                && rest.len() < all
+                && !rest.iter().any(|name| blame.concerns(name))
+            {
+                rest.into_iter().for_each(|name| self.resend(name));
+            }
         }
         match self.isolates_nacked() {
             true => self.nacked.suspects.nacked(&nacked.names, all),
@@ -132,10 +143,14 @@ impl TypeState {
 
     /// Notes the resources of a NACKed response that had `all` names. If another response in flight has a resource too, the
     /// answer to that response decides about the resource.
-    fn note_unreplaced(&mut self, names: &ResponseNames, all: usize) {
+    fn note_unreplaced(&mut self, names: &ResponseNames, all: usize, blame: &Blame) {
         let is_in_flight = |name: &_| self.in_flight.awaited().any(|other| other.contains(name));
         let names = names.clone().filtered(|name| !is_in_flight(name));
         match names.len() < all {
+            _ if blame.has_names() => self
+                .nacked
+                .unreplaced
+                .add(names.filtered(|name| blame.concerns(name))),
             true => self.nacked.unreplaced.add_rest(names),
             false => self.nacked.unreplaced.add(names),
         }

@@ -9,9 +9,6 @@ use super::{Encoding, Payload, version};
 use crate::client::{Client, ResponseId, ResponseNames, SentResponse, TypeState};
 use crate::{Event, Nonce, Reason, Response, Variant};
 
-/// The longest head of a response besides its type URL: version, nonce, and their keys.
-const HEAD: usize = 256;
-
 /// Most names that are remembered of one response, to prove later that the client has read it. Clients request all new names at
 /// once, so few prove as much as all.
 const INTRODUCED_NAMES: usize = 4;
@@ -19,8 +16,7 @@ const INTRODUCED_NAMES: usize = 4;
 impl Client {
     /// The longest payload of a response that need not be split.
     pub(super) fn max_payload(&self, at: usize) -> usize {
-        let head = self.types[at].url().as_str().len() + HEAD;
-        self.stream.config.max_response().saturating_sub(head)
+        self.stream.config.max_payload(self.types[at].url())
     }
 
     pub(super) fn send(

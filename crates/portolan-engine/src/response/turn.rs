@@ -122,6 +122,7 @@ impl Turn {
         view: &dyn View,
     ) -> Option<Self> {
         let publication = view.load()?;
+        planner.note_publication(&publication);
         Some(Self {
             snapshot: permit(client, planner, publication.snapshot(), view, now),
             publication,

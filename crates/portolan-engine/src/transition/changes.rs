@@ -8,6 +8,7 @@ use portolan_core::{Diff, Name, NewReference, ResourceSet, ResourceType, Snapsho
 
 use super::ClientState;
 use super::context::Context;
+use super::plan::Key;
 
 /// The change of a type from the last permitted resources to the published ones.
 pub(super) struct Change<'a> {
@@ -55,6 +56,17 @@ impl<'a> Change<'a> {
 
     pub(super) fn url(&self) -> &TypeUrl {
         self.resource_type.url()
+    }
+
+    pub(super) fn key(&self, name: &Name) -> Key {
+        (self.url().clone(), name.clone())
+    }
+
+    /// Whether the resource with this name is added, changed or removed.
+    pub(super) fn changes(&self, name: &Name) -> bool {
+        let upserts = self.diff.upserts();
+        upserts.binary_search_by(|of| of.name().cmp(name)).is_ok()
+            || self.diff.removals().binary_search(name).is_ok()
     }
 
     /// Whether the client is subscribed to the published resource with this name.

@@ -15,6 +15,9 @@ pub(crate) trait ClientState {
     /// The status of a resource. With `through`, later responses do not need an ACK.
     fn status(&self, name: &Name, through: Option<Nonce>) -> Status;
 
+    /// Whether the newest response with the resource or its removal has neither an ACK nor a NACK.
+    fn awaits(&self, name: &Name) -> bool;
+
     fn newest_response(&self) -> Option<Nonce>;
 
     /// The oldest response with neither an ACK nor a NACK.
@@ -64,10 +67,9 @@ impl dyn ClientState + '_ {
         self.oldest_in_flight().is_some_and(|old| old <= through)
     }
 
-    /// Whether the client still uses a resource because it NACKed the replacement.
-    pub(super) fn uses_unreplaced(&self) -> bool {
-        let sent = self.delivered().base().cloned().unwrap_or_default();
-        let names = self.unreplaced().names();
-        names.iter().any(|name| self.subscribes(&sent, name))
+    /// Whether the client still uses the previous version of a resource, because it NACKed the replacement.
+    pub(super) fn uses_previous(&self, name: &Name) -> bool {
+        let sent = || self.delivered().base().cloned().unwrap_or_default();
+        self.unreplaced().contains(name) && self.subscribes(&sent(), name)
     }
 }

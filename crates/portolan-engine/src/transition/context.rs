@@ -1,7 +1,10 @@
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Facts, Resource, ResourceType, Snapshot, TypeUrl};
+use portolan_core::{
+    Facts, Name, Reference, Referrer, Resource, ResourceType, Snapshot, Strength, TypeUrl,
+};
 
 use super::{ClientState, SafeTimes};
 use crate::{Nonce, SessionConfig};
@@ -62,6 +65,10 @@ impl<'a> Context<'a> {
         may_refer(resource_type, self.cluster_type)
     }
 
+    pub(super) fn is_unrequested_referrer(&self, url: &TypeUrl) -> bool {
+        self.requested(url).is_none() && self.is_referrer(&self.config.types().get(url))
+    }
+
     /// The newest response of the stream.
     pub(super) fn newest_response(&self) -> Nonce {
         let newest = self.types.iter().filter_map(|of| of.newest_response());
@@ -72,6 +79,24 @@ impl<'a> Context<'a> {
         resource.facts(self.config.references())
     }
 
+    pub(super) fn addresses(&self, resource: &Resource) -> Option<Vec<String>> {
+        self.config
+            .references()
+            .addresses(resource.type_url(), &resource.body())
+    }
+
+    /// The published resources that refer to a name.
+    pub(super) fn referrers_of<'n>(
+        &self,
+        url: &TypeUrl,
+        name: &'n Name,
+    ) -> impl Iterator<Item = Referrer<'n>> + use<'n>
+    where
+        'a: 'n,
+    {
+        self.target.referrers(self.config.references(), url, name)
+    }
+
     /// Whether `time` has passed since `start`.
     pub(super) fn has_passed(&self, start: Duration, time: Duration) -> bool {
         start.saturating_add(time) <= self.now
@@ -80,6 +105,11 @@ impl<'a> Context<'a> {
 
 pub(super) fn is_cluster(resource_type: &ResourceType) -> bool {
     resource_type.resent_child().is_some()
+}
+
+/// Whether requests fail without the referenced resource.
+pub(super) fn is_needed(reference: &Reference) -> bool {
+    reference.strength() == Strength::Hard && !reference.is_mirror()
 }
 
 /// Whether resources of a type may refer to clusters.

@@ -4,14 +4,15 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::Name;
+use portolan_core::{Name, Referrer};
 
-use super::SafeTimes;
+use super::Status;
 use super::changes::Change;
-use super::context::Context;
-use super::draining::Drains;
-use super::plan::Plan;
-use crate::{Nonce, RemovalDelay, RemovalDelayEnd};
+use super::context::{Context, is_needed};
+use super::former_users::{FormerUsers, Usage};
+use super::plan::{Key, Plan};
+use super::waits::RemovalClock;
+use crate::{RemovalDelay, RemovalDelayEnd};
 
 /// The removed clusters and load assignments that the client keeps.
 #[derive(Debug, Default)]
@@ -20,66 +21,47 @@ pub(super) struct DelayedRemovals {
     endpoints: Vec<Name>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Removal {
-    stage: Stage,
-    /// A replaced listener refers to the cluster directly, or may do so.
-    drains: bool,
+    clock: RemovalClock,
+    /// A [holder](Holders) referred to the cluster at the last plan. The grace period starts when there is none.
+    is_held: bool,
+    /// `None` while a holder or a NACK delays the removal.
+    deadline: Option<Duration>,
 }
 
-/// The progress of the changes that remove the last references to a cluster. The maximum removal delay runs from `since`.
-#[derive(Clone, Copy, Debug)]
-enum Stage {
-    /// Because of a delay or a NACK, the client keeps a resource that may refer to the cluster.
-    Referenced,
-    Unsent {
-        since: Duration,
-    },
-    Sent {
-        since: Duration,
-        through: Nonce,
-    },
-    Acked {
-        at: Duration,
-    },
-}
-
-/// The reasons why the client may still use removed clusters.
+/// The resources that the client keeps although the publication changes or removes them.
 #[derive(Debug, Default)]
-pub(super) struct Usage {
-    /// Referrers are changing, delayed, or not ACKed.
-    pub(super) changing: bool,
-    /// The client NACKed a referrer.
-    pub(super) nacked: bool,
-    /// A subscribed referrer is delayed. A listener that waits for its routes does not replace the previous one yet.
-    pub(super) delayed: bool,
-    /// The client keeps a previous referrer with unknown references.
-    pub(super) unknown: bool,
-    /// The clusters of the other previous referrers that the client keeps.
+pub(super) struct Holders {
+    /// The clusters to which they refer.
     pub(super) clusters: BTreeSet<Name>,
+    /// The references of one of them are unknown.
+    pub(super) is_unknown: bool,
+    /// The client reconnects, and may have resources that it has not requested yet.
+    pub(super) resumes: bool,
+    /// Some of them belong to a delayed unit, and not to a draining listener.
+    pub(super) is_changing: bool,
 }
 
-impl Usage {
-    /// Adds a type of referrers, of which the client keeps the previous state of the names in `kept`.
-    pub(super) fn add(
-        &mut self,
-        cx: &Context<'_>,
-        clusters: &Change<'_>,
-        change: &Change<'_>,
-        kept: &[Name],
-    ) {
-        for name in kept {
-            self.unknown |= change.from.is_pending(name);
-            self.clusters
-                .extend(change.previous_clusters(cx, clusters, name));
-        }
-        if let Some(client) = change.client {
-            let is_subscribed = |name| change.was_subscribed(name) || change.is_subscribed(name);
-            self.changing |=
-                !client.has_answered(&change.from) || change.diff.names().any(is_subscribed);
-            self.nacked |= client.uses_unreplaced();
-        }
-    }
+/// Whether a removed cluster must not stay, even if the client uses it.
+///
+/// If the publication still refers to the cluster, the publisher wants it to be unreachable. If the client NACKed the cluster,
+/// it would NACK each further response with it.
+pub(super) fn cannot_stay(cx: &Context<'_>, name: &Name) -> bool {
+    let Some(clusters) = cx.clusters() else {
+        return false;
+    };
+    let is_used = |referrer: Referrer<'_>| {
+        let (url, resource) = (referrer.type_url(), referrer.resource());
+        let is_subscribed = cx
+            .requested(url)
+            .is_some_and(|of| of.subscription().covers(resource));
+        let will_subscribe =
+            || clusters.is_wildcard() && cx.referrers_of(url, resource.name()).next().is_some();
+        is_needed(referrer.reference()) && (is_subscribed || will_subscribe())
+    };
+    clusters.status(name, None) == Status::Nacked
+        || cx.referrers_of(clusters.url(), name).any(is_used)
 }
 
 impl DelayedRemovals {
@@ -87,33 +69,23 @@ impl DelayedRemovals {
         self.clusters.is_empty() && self.endpoints.is_empty()
     }
 
-    pub(super) fn deadline(&self, times: &SafeTimes) -> Option<Duration> {
-        let removals = self.clusters.values();
-        removals.filter_map(|removal| removal.deadline(times)).min()
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.clusters
+            .values()
+            .filter_map(|removal| removal.deadline)
+            .min()
     }
 
-    /// Starts the delays again, because further resources may refer to the clusters.
-    pub(super) fn restart(&mut self, since: Duration) {
-        for removal in self.clusters.values_mut() {
-            removal.stage = Stage::Unsent { since };
-        }
+    pub(super) fn clocks(&self) -> impl Iterator<Item = (&Name, RemovalClock)> {
+        self.clusters
+            .iter()
+            .map(|(name, removal)| (name, removal.clock))
     }
 
     /// Ends the delays of all clusters.
-    pub(super) fn clear(&mut self, cx: &Context<'_>, plan: &mut Plan) {
+    pub(super) fn clear(&mut self, cx: &Context<'_>, why: RemovalDelayEnd, plan: &mut Plan) {
         let names = core::mem::take(&mut self.clusters).into_keys().collect();
-        plan.removal_ended(cx.cluster_type.url(), names, RemovalDelayEnd::Unsubscribed);
-    }
-
-    /// Notes that all changes of referrers were sent.
-    pub(super) fn referrers_sent(&mut self, cx: &Context<'_>) {
-        let through = cx.newest_response();
-        for removal in self.clusters.values_mut() {
-            if let Stage::Unsent { since } = removal.stage {
-                removal.stage = Stage::Sent { since, through };
-            }
-            removal.note_acks(cx);
-        }
+        plan.removal_ended(cx.cluster_type.url(), names, why);
     }
 
     /// Decides which removals of clusters are delayed. New and changed clusters are sent with the first response.
@@ -121,51 +93,68 @@ impl DelayedRemovals {
         &mut self,
         cx: &Context<'_>,
         change: &Change<'_>,
-        usage: &Usage,
-        drains: &Drains,
+        (holders, users): (&Holders, &FormerUsers),
+        restored: &BTreeMap<Key, RemovalClock>,
         plan: &mut Plan,
     ) {
         let (url, removed) = (change.url(), change.diff.removals());
-        // A client that is subscribed to one removed cluster keeps all, so that clients with other names share the set.
-        let is_wildcard = change.client.is_some_and(|client| client.is_wildcard());
-        if !is_wildcard && !removed.iter().any(|name| change.was_subscribed(name)) {
-            return self.clear(cx, plan);
-        }
         let mut previous = core::mem::take(&mut self.clusters);
-        let (mut new, mut unreferenced, mut timed_out) = (Vec::new(), Vec::new(), Vec::new());
-        for name in removed {
-            let is_referenced = usage.unknown || usage.clusters.contains(name);
-            let drains = drains.may_use(name);
-            let mut removal = match previous.remove(name) {
-                Some(removal) => removal,
-                None if usage.changing || usage.nacked || is_referenced || drains => {
-                    new.extend(change.was_subscribed(name).then(|| name.clone()));
-                    let stage = Stage::Referenced;
-                    Removal { stage, drains }
-                }
-                None => continue,
+        let unknown = users.usage(cx, None, Usage::default());
+        let (mut reasons, mut ends) = (BTreeMap::new(), BTreeMap::new());
+        let mut ahead: Vec<_> = removed.iter().map(|name| (name, false)).collect();
+        while let Some((name, is_member)) = ahead.pop() {
+            let restore = || Removal {
+                clock: restored.get(&change.key(name)).copied().unwrap_or_default(),
+                ..Removal::default()
             };
-            removal.drains |= drains;
-            removal.advance(cx, usage, is_referenced);
-            let is_due = removal.deadline(cx.times).is_some_and(|at| at <= cx.now);
-            match (is_due, removal.stage) {
-                (false, _) => drop(self.clusters.insert(name.clone(), removal)),
-                (true, Stage::Acked { .. }) => unreferenced.push(name.clone()),
-                (true, _) => timed_out.push(name.clone()),
+            let mut removal = previous.get(name).copied().unwrap_or_else(restore);
+            let usage = users.usage(cx, Some(change.key(name)), unknown);
+            let is_held = holders.is_unknown || holders.clusters.contains(name);
+            let mut end = removal.advance(cx, usage, is_held, holders.resumes);
+            if is_member {
+                (end, removal.deadline) = (None, None);
+            }
+            let end = match end {
+                _ if !change.was_subscribed(name) => Some(RemovalDelayEnd::Unsubscribed),
+                None if cannot_stay(cx, name) => Some(RemovalDelayEnd::Overridden),
+                end => end,
+            };
+            if let Some(end) = end {
+                ends.insert(name, end);
+            } else if !self.clusters.contains_key(name) {
+                self.clusters.insert(name.clone(), removal);
+                reasons.insert(name, reason(usage, holders));
+                // The members of an aggregate cluster stay as long as it does.
+                let members = change
+                    .from
+                    .get(name)
+                    .into_iter()
+                    .flat_map(|of| cx.facts(of).references_to(url));
+                let members = members.filter(|member| removed.binary_search(member).is_ok());
+                ahead.extend(members.map(|member| (member, true)));
             }
         }
-        let reason = match (usage.nacked, usage.changing) {
-            (true, _) => RemovalDelay::ReferencesNacked,
-            (_, true) => RemovalDelay::ReferencesChanging,
-            _ => RemovalDelay::Subscribed,
-        };
-        let restored = previous.into_keys().collect();
-        plan.removal_delayed(url, new, reason);
-        plan.removal_ended(url, unreferenced, RemovalDelayEnd::Unreferenced);
-        plan.removal_ended(url, timed_out, RemovalDelayEnd::TimedOut);
-        plan.removal_ended(url, restored, RemovalDelayEnd::Restored);
-        let kept: Vec<_> = self.clusters.keys().cloned().collect();
-        plan.permit(url, change.keeping(&kept));
+        reasons.retain(|name, _| previous.remove(*name).is_none());
+        let ended = previous.keys().map(|name| {
+            (
+                name,
+                ends.get(name).copied().unwrap_or(RemovalDelayEnd::Restored),
+            )
+        });
+        for (why, names) in grouped(reasons) {
+            plan.removal_delayed(url, names, why);
+        }
+        for (why, names) in grouped(ended) {
+            plan.removal_ended(url, names, why);
+        }
+        // A client that keeps one removed cluster also keeps those that it did not subscribe to, so that clients with other
+        // names share the set.
+        let is_kept =
+            |name: &&Name| self.clusters.contains_key(*name) || !change.was_subscribed(name);
+        let kept = removed
+            .iter()
+            .filter(|name| !self.clusters.is_empty() && is_kept(name));
+        plan.permit(url, change.keeping(&Vec::from_iter(kept.cloned())));
     }
 
     /// Delays the removal of a load assignment while the client may have a cluster that refers to it. If this cluster is
@@ -205,35 +194,64 @@ impl DelayedRemovals {
 }
 
 impl Removal {
-    fn advance(&mut self, cx: &Context<'_>, usage: &Usage, is_referenced: bool) {
-        let is_acked = matches!(self.stage, Stage::Acked { .. });
-        if is_referenced || (usage.nacked && !is_acked) || (self.drains && usage.delayed) {
-            self.stage = Stage::Referenced;
-        } else if matches!(self.stage, Stage::Referenced) {
-            self.stage = Stage::Unsent { since: cx.now };
+    /// Updates the clocks. Returns why the delay is over, if it is.
+    fn advance(
+        &mut self,
+        cx: &Context<'_>,
+        usage: Usage,
+        is_held: bool,
+        resumes: bool,
+    ) -> Option<RemovalDelayEnd> {
+        let (clock, limit) = (&mut self.clock, cx.times.max_removal_delay());
+        // A reconnect does not start the grace period again.
+        let is_held = is_held || (resumes && clock.due.is_none());
+        if core::mem::replace(&mut self.is_held, is_held) && !is_held {
+            clock.due = clock
+                .due
+                .max(Some(cx.now.saturating_add(cx.times.grace_period())));
         }
-        self.note_acks(cx);
-    }
-
-    fn note_acks(&mut self, cx: &Context<'_>) {
-        if let Stage::Sent { through, .. } = self.stage
-            && !cx.referrers().any(|client| client.is_in_flight(through))
-        {
-            self.stage = Stage::Acked { at: cx.now };
-        }
-    }
-
-    fn deadline(&self, times: &SafeTimes) -> Option<Duration> {
-        let (start, time) = match self.stage {
-            Stage::Referenced => return None,
-            Stage::Unsent { since } | Stage::Sent { since, .. } => {
-                (since, times.max_removal_delay())
-            }
-            Stage::Acked { at } if self.drains => {
-                (at.saturating_add(times.drain_time()), times.grace_period())
-            }
-            Stage::Acked { at } => (at, times.grace_period()),
+        clock.due = clock.due.max(usage.until);
+        let is_late = clock.since.is_some_and(|since| cx.has_passed(since, limit));
+        clock.since = match resumes {
+            true => clock.since.or(usage.unanswered),
+            false if is_held || usage.is_nacked => None,
+            false => usage.unanswered.map(|since| clock.since.unwrap_or(since)),
         };
-        Some(start.saturating_add(time))
+        let unanswered = clock.since.map(|since| since.saturating_add(limit));
+        let due = clock.due.max(unanswered).unwrap_or_default();
+        self.deadline = Some(due).filter(|_| !is_held && !resumes && !usage.is_nacked);
+        self.deadline
+            .filter(|due| *due <= cx.now)
+            .map(|_| match is_late {
+                true => RemovalDelayEnd::TimedOut,
+                false => RemovalDelayEnd::Unreferenced,
+            })
     }
+}
+
+fn reason(usage: Usage, holders: &Holders) -> RemovalDelay {
+    let is_in_grace_period = usage.until.is_some() && !usage.drains;
+    if usage.is_nacked {
+        RemovalDelay::ReferencesNacked
+    } else if usage.unanswered.is_some()
+        || is_in_grace_period
+        || holders.is_changing
+        || holders.resumes
+    {
+        RemovalDelay::ReferencesChanging
+    } else {
+        RemovalDelay::Subscribed
+    }
+}
+
+/// The names with each reason.
+fn grouped<'a, R: PartialEq>(all: impl IntoIterator<Item = (&'a Name, R)>) -> Vec<(R, Vec<Name>)> {
+    let mut groups: Vec<(R, Vec<Name>)> = Vec::new();
+    for (name, reason) in all {
+        match groups.iter_mut().find(|(of, _)| *of == reason) {
+            Some((_, names)) => names.push(name.clone()),
+            None => groups.push((reason, alloc::vec![name.clone()])),
+        }
+    }
+    groups
 }

@@ -1,191 +1,201 @@
-//! Delays routes and listeners with new references to clusters until the clusters are active.
+//! Delays units with new references to clusters until the clusters are active.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Draining, Name, Resource, ResponseSplit, TypeUrl};
+use portolan_core::{Draining, Name};
 
+use super::Status;
 use super::changes::Change;
 use super::context::Context;
-use super::delay_chains::{self, Delay, Delays, Link};
 use super::plan::{Key, Plan};
 use super::times::Limit;
+use super::units::Unit;
+use super::waits::{Due, Wait, Waits};
 use super::warming::Warming;
-use super::{SafeTimes, Status};
 use crate::Event;
 
 /// The delayed resources of all types, requested or not. The client keeps their previous versions, or has none.
 #[derive(Debug, Default)]
 pub(super) struct DelayedUpdates {
-    updates: BTreeMap<Key, Update>,
+    pub(super) waits: Waits,
     pub(super) warming: Warming,
+    /// The resources to which the client was subscribed during their delay. Only such delays are reported.
+    reported: BTreeMap<Key, Report>,
+    deadline: Option<Duration>,
+    /// Whether a unit was sent before its clusters were active. The planner resets it at the end of a reconnect.
+    pub(super) has_given_up: bool,
 }
 
 #[derive(Debug)]
-struct Update {
-    delay: Delay,
+struct Report {
     began: Duration,
-    /// The client was subscribed to the resource during the delay. Only such delays are reported.
-    subscribed: bool,
+    /// The unit, the cluster and the end of the wait in the last event.
+    shown: (Key, Name, Duration),
 }
 
+/// The status and time limit of clusters, by the resource that newly refers to them.
+type Needs = BTreeMap<Key, Vec<(Name, (Status, Limit))>>;
+
 impl DelayedUpdates {
-    pub(super) fn is_empty(&self) -> bool {
-        self.updates.is_empty()
-    }
-
-    pub(super) fn contains(&self, key: &Key) -> bool {
-        self.updates.contains_key(key)
-    }
-
     pub(super) fn any_subscribed(&self) -> bool {
-        self.updates.values().any(|update| update.subscribed)
-    }
-
-    pub(super) fn names<'a>(&'a self, url: &'a TypeUrl) -> impl Iterator<Item = &'a Name> {
-        let keys = self.updates.keys();
-        keys.filter_map(move |(of, name)| (of == url).then_some(name))
-    }
-
-    /// The names that keep their previous state. Some resources take the place of others, such as listeners with the same
-    /// port, and must change in the same response. A delayed new one therefore delays all additions and removals.
-    pub(super) fn kept(&self, change: &Change<'_>) -> Vec<Name> {
-        let mut kept: Vec<_> = self.names(change.url()).cloned().collect();
-        let is_new = |name: &Name| change.from.held(name).is_none();
-        let take_places = change.resource_type.split() != ResponseSplit::RemovalsLast;
-        if take_places && kept.iter().any(is_new) && !change.diff.removals().is_empty() {
-            let upserts = change.diff.upserts().iter().map(Resource::name);
-            kept.extend(upserts.filter(|name| is_new(name)).cloned());
-            kept.extend_from_slice(change.diff.removals());
-        }
-        kept
+        !self.reported.is_empty()
     }
 
     /// Whether a response of this turn may have ended a delay.
     pub(super) fn is_outdated(&self, cx: &Context<'_>) -> bool {
-        !self.is_empty() && self.warming.is_outdated(cx)
+        !self.waits.is_empty() && self.warming.is_outdated(cx)
     }
 
-    pub(super) fn deadline(&self, times: &SafeTimes) -> Option<Duration> {
-        let updates = self.updates.values();
-        updates.filter_map(|update| update.deadline(times)).min()
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.deadline
     }
 
-    /// Starts all time limits again.
-    pub(super) fn restart(&mut self, now: Duration) {
-        for update in self.updates.values_mut() {
-            update.delay.since = now;
+    /// Ends all delays, whether their clusters are active or not.
+    pub(super) fn clear(&mut self, cx: &Context<'_>, is_ready: bool, plan: &mut Plan) {
+        if !is_ready {
+            self.warming.begin(cx);
+            self.warming.assume([]);
+            self.has_given_up = true;
+        }
+        (self.waits, self.deadline) = Default::default();
+        for (key, report) in core::mem::take(&mut self.reported) {
+            plan.events.push(report.ended(key, cx.now, is_ready));
         }
     }
 
-    /// Ends all delays.
-    pub(super) fn clear(&mut self, now: Duration, plan: &mut Plan) {
-        for (key, update) in core::mem::take(&mut self.updates) {
-            plan.events.extend(update.ended(key, now, true));
-        }
-    }
-
-    /// Decides which of the changed referrers are delayed. `resumes` is set while a client reconnects.
+    /// Decides which units are delayed. `resumes` is set while a client reconnects, and `restored` has the clocks of its
+    /// previous stream. `units` is only called if a cluster is not active.
     pub(super) fn plan(
         &mut self,
         cx: &Context<'_>,
         changes: &[Change<'_>],
-        resumes: bool,
+        (resumes, restored): (bool, &Waits),
+        units: impl FnOnce() -> Vec<Unit>,
         plan: &mut Plan,
     ) {
-        self.warming.begin(cx);
-        let mut updates = BTreeMap::new();
-        for (key, delay) in self.delays(cx, changes, resumes) {
-            let previous = self.updates.remove(&key);
-            let is_reported = previous.as_ref().is_some_and(|update| update.subscribed);
-            let is_subscribed = |of: &Change<'_>| *of.url() == key.0 && of.is_subscribed(&key.1);
-            let update = Update {
-                delay,
-                began: previous.map_or(cx.now, |update| update.began),
-                subscribed: is_reported || changes.iter().any(is_subscribed),
-            };
-            if update.deadline(cx.times).is_some_and(|at| at <= cx.now) {
-                let is_active = update.delay.limit == Limit::Nack;
-                self.warming.time_out(update.delay.limit);
-                plan.events.extend(update.ended(key, cx.now, is_active));
-                continue;
+        let Some(mut needs) = self.needs(cx, changes, resumes) else {
+            return self.clear(cx, true, plan);
+        };
+        let (mut last, mut restored) = (core::mem::take(&mut self.waits), restored.clone());
+        last.note_changes(cx);
+        restored.note_changes(cx);
+        self.deadline = None;
+        for unit in units() {
+            let clusters = unit.members.iter().filter_map(|(key, _)| needs.remove(key));
+            let clusters = clusters.flatten().collect();
+            let mut wait = Wait::of(cx, &unit, &last, &restored);
+            let dues = wait.update(cx, &unit, &clusters);
+            match dues.iter().max_by_key(|due| due.at) {
+                None => {}
+                Some(due) if cx.now < due.at && !unit.is_broken => {
+                    self.report(cx, changes, &unit, due, plan);
+                    self.waits.add(cx, unit, wait);
+                }
+                Some(_) => {
+                    let expired = dues.iter().filter(|due| due.at <= cx.now);
+                    self.warming.assume(expired.map(|due| due.limit));
+                    let is_ready = dues.iter().all(|due| due.limit == Limit::Nack);
+                    self.has_given_up |= !is_ready;
+                    for (key, _) in unit.members {
+                        let report = self.reported.remove(&key);
+                        plan.events
+                            .extend(report.map(|of| of.ended(key, cx.now, is_ready)));
+                    }
+                }
             }
-            if update.subscribed && !is_reported {
-                plan.events.push(Event::UpdateDelayed {
-                    type_url: key.0.clone(),
-                    name: key.1.clone(),
-                    awaits: update.delay.awaits.clone(),
-                });
-            }
-            updates.insert(key, update);
         }
-        self.clear(cx.now, plan);
-        self.updates = updates;
+        self.reported.retain(|key, report| {
+            let waits = self.waits.contains(key);
+            plan.events
+                .extend((!waits).then(|| report.ended(key.clone(), cx.now, true)));
+            waits
+        });
     }
 
-    /// The resources that newly refer to a cluster which is not active, directly or through other resources.
-    fn delays(&mut self, cx: &Context<'_>, changes: &[Change<'_>], resumes: bool) -> Delays {
-        let (mut delays, mut links, mut awaited) = (Delays::new(), Vec::new(), BTreeMap::new());
+    /// The clusters to which resources newly refer, or `None` if all of them are active.
+    fn needs(&mut self, cx: &Context<'_>, changes: &[Change<'_>], resumes: bool) -> Option<Needs> {
+        self.warming.begin(cx);
         let clusters = cx.target.set(cx.cluster_type.url());
-        let Some(clusters) = clusters.filter(|_| !subscribes_by_name(cx)) else {
-            return delays;
-        };
+        let clusters = clusters.filter(|_| !subscribes_by_name(cx))?;
+        let (mut needs, mut awaited) = (Needs::new(), BTreeMap::new());
         for change in changes {
             change.new_references(cx, |reference| {
-                let name = reference.name();
-                let referrer = (change.url().clone(), reference.referrer().clone());
-                if reference.target() != cx.cluster_type.url() {
-                    let target = (reference.target().clone(), name.clone());
-                    return links.push(Link { referrer, target });
-                }
+                let (url, name) = (reference.target(), reference.name());
                 // Missing clusters do not delay resources.
-                let Some(cluster) = clusters.get(name) else {
+                let Some(cluster) = clusters.get(name).filter(|_| url == cx.cluster_type.url())
+                else {
                     return;
                 };
                 let status = awaited.entry(name.clone());
                 let status = *status.or_insert_with(|| self.warming.status(cx, cluster, resumes));
-                if status == Status::Acked {
-                    return;
-                }
-                let limit = self.warming.limit(cx, cluster, status);
-                let delay = delays.entry(referrer).or_insert_with_key(|key| Delay {
-                    since: self.since(key, cx.now),
-                    limit,
-                    awaits: name.clone(),
-                    nacked: false,
-                });
-                delay.limit = delay.limit.max(limit);
-                if status == Status::Nacked {
-                    (delay.nacked, delay.awaits) = (true, name.clone());
-                }
+                let need = (
+                    name.clone(),
+                    (status, self.warming.limit(cx, cluster, status)),
+                );
+                needs
+                    .entry(change.key(reference.referrer()))
+                    .or_default()
+                    .push(need);
             });
         }
+        let waits = awaited.values().any(|status| *status != Status::Acked);
         self.warming.end(cx, awaited);
-        delay_chains::follow(&mut delays, &links, |key| self.since(key, cx.now));
-        delays
+        waits.then_some(needs)
     }
 
-    /// The start of a time limit. It does not restart when the resource changes again.
-    fn since(&self, key: &Key, now: Duration) -> Duration {
-        let running = self.updates.get(key).filter(|update| !update.delay.nacked);
-        running.map_or(now, |update| update.delay.since)
+    /// Notes the end of a unit's wait, and reports what is new about it.
+    fn report(
+        &mut self,
+        cx: &Context<'_>,
+        changes: &[Change<'_>],
+        unit: &Unit,
+        due: &Due,
+        plan: &mut Plan,
+    ) {
+        let limit = Some(due.at).filter(|at| *at < Duration::MAX);
+        self.deadline = self.deadline.into_iter().chain(limit).min();
+        let shown = (unit.name.clone(), due.cluster.clone(), due.at);
+        for (key @ (url, name), _) in &unit.members {
+            let is_subscribed = |of: &Change<'_>| {
+                of.url() == url && (of.is_subscribed(name) || of.was_subscribed(name))
+            };
+            let began = match self.reported.get(key) {
+                Some(report) if report.shown == shown => continue,
+                Some(report) => report.began,
+                None if !changes.iter().any(is_subscribed) => continue,
+                None => {
+                    plan.events.push(Event::UpdateDelayed {
+                        type_url: url.clone(),
+                        name: name.clone(),
+                        awaits: due.cluster.clone(),
+                    });
+                    cx.now
+                }
+            };
+            plan.events.push(Event::UpdateWaits {
+                type_url: url.clone(),
+                name: name.clone(),
+                unit_type: unit.name.0.clone(),
+                unit: unit.name.1.clone(),
+                awaits: due.cluster.clone(),
+                remaining: limit.map(|at| at - cx.now),
+            });
+            let shown = shown.clone();
+            self.reported.insert(key.clone(), Report { began, shown });
+        }
     }
 }
 
-impl Update {
-    fn deadline(&self, times: &SafeTimes) -> Option<Duration> {
-        let delay = &self.delay;
-        (!delay.nacked).then(|| delay.since.saturating_add(times.limit(delay.limit)))
-    }
-
-    fn ended(&self, (type_url, name): Key, now: Duration, ready: bool) -> Option<Event> {
-        self.subscribed.then(|| Event::UpdateDelayEnded {
+impl Report {
+    fn ended(&self, (type_url, name): Key, now: Duration, ready: bool) -> Event {
+        Event::UpdateDelayEnded {
             type_url,
             name,
             waited: now.saturating_sub(self.began),
             ready,
-        })
+        }
     }
 }
 

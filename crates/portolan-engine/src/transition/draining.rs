@@ -1,4 +1,4 @@
-//! Tracks the route configurations and clusters that connections of replaced listeners continue to use.
+//! Tracks the route configurations that connections of replaced listeners continue to use.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -8,19 +8,16 @@ use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use super::changes::Change;
 use super::context::Context;
-use super::plan::Plan;
+use super::plan::{Key, Plan};
+use super::waits::RemovalClock;
 use super::{ClientState, SafeTimes, Status};
 use crate::{RemovalDelay, RemovalDelayEnd};
 
-/// The resources of draining listeners.
+/// The route configurations of draining listeners.
 #[derive(Debug, Default)]
 pub(super) struct Drains {
-    /// Route configurations whose removal is delayed, and since when no listener refers to them. No inner map is empty.
-    routes: BTreeMap<TypeUrl, BTreeMap<Name, Duration>>,
-    /// Clusters that a listener refers to directly, and when it was replaced.
-    clusters: BTreeMap<Name, Duration>,
-    /// When a resource with unknown references was replaced. It may be a listener that refers to any cluster.
-    unknown: Option<Duration>,
+    /// Those whose removal is delayed, and since when no listener refers to them. No inner map is empty.
+    routes: BTreeMap<TypeUrl, BTreeMap<Name, Option<Duration>>>,
 }
 
 impl Drains {
@@ -28,68 +25,44 @@ impl Drains {
         !self.routes.is_empty()
     }
 
-    /// Whether a draining listener may refer to the cluster directly.
-    pub(super) fn may_use(&self, cluster: &Name) -> bool {
-        self.unknown.is_some() || self.clusters.contains_key(cluster)
-    }
-
     pub(super) fn deadline(&self, times: &SafeTimes) -> Option<Duration> {
-        let since = self.routes.values().flat_map(BTreeMap::values).min()?;
+        let since = self
+            .routes
+            .values()
+            .flat_map(BTreeMap::values)
+            .flatten()
+            .min()?;
         Some(since.saturating_add(times.route_drain_time()))
     }
 
+    pub(super) fn clocks(&self) -> impl Iterator<Item = (Key, RemovalClock)> {
+        self.routes.iter().flat_map(|(url, routes)| {
+            let clock = |(name, &since): (&Name, _)| {
+                (
+                    (url.clone(), name.clone()),
+                    RemovalClock { since, due: None },
+                )
+            };
+            routes.iter().map(clock)
+        })
+    }
+
     /// Ends all delays.
-    pub(super) fn clear(&mut self, plan: &mut Plan) {
-        for (url, routes) in core::mem::take(self).routes {
-            let names = routes.into_keys().collect();
-            plan.removal_ended(&url, names, RemovalDelayEnd::Unsubscribed);
+    pub(super) fn clear(&mut self, why: RemovalDelayEnd, plan: &mut Plan) {
+        for (url, routes) in core::mem::take(&mut self.routes) {
+            plan.removal_ended(&url, routes.into_keys().collect(), why);
         }
-    }
-
-    /// Notes that a resource with unknown references is replaced.
-    pub(super) fn replace_unknown(&mut self, now: Duration) {
-        self.unknown = Some(now);
-    }
-
-    /// Notes that the changed listeners are replaced, except for the sorted names in `kept`.
-    pub(super) fn replace_listeners(
-        &mut self,
-        cx: &Context<'_>,
-        clusters: &Change<'_>,
-        listeners: &Change<'_>,
-        kept: &[Name],
-    ) {
-        // A client that subscribes to both types by name, such as gRPC, has no connections of replaced listeners.
-        let mut both = listeners.client.iter().chain(&clusters.client);
-        if !both.any(|client| client.is_wildcard()) {
-            return;
-        }
-        let changed = listeners.diff.names();
-        for name in changed.filter(|name| kept.binary_search(name).is_err()) {
-            let used = listeners.previous_clusters(cx, clusters, name).into_iter();
-            self.clusters.extend(used.map(|cluster| (cluster, cx.now)));
-            if listeners.from.is_pending(name) {
-                self.replace_unknown(cx.now);
-            }
-        }
-    }
-
-    /// Forgets listeners that have drained. The server does not store when the client ACKed each replacement, so it also
-    /// allows the maximum time for this ACK.
-    pub(super) fn expire(&mut self, cx: &Context<'_>) {
-        let (drain, ack) = (cx.times.drain_time(), cx.times.max_removal_delay());
-        let drains = |since: &Duration| !cx.has_passed(*since, drain.saturating_add(ack));
-        self.clusters.retain(|_, since| drains(since));
-        self.unknown = self.unknown.filter(drains);
     }
 
     /// Returns the route configurations whose removal is delayed. A client stays subscribed to a route configuration without
-    /// a listener while connections of a replaced listener use it.
+    /// a listener while connections of a replaced listener use it. The sorted names in `held` belong to listeners that
+    /// are not replaced yet.
     pub(super) fn plan_routes(
         &mut self,
         cx: &Context<'_>,
         client: &dyn ClientState,
-        change: &Change<'_>,
+        (change, held): (&Change<'_>, &[Name]),
+        restored: &BTreeMap<Key, RemovalClock>,
         plan: &mut Plan,
     ) -> Vec<Name> {
         let url = change.url();
@@ -101,8 +74,9 @@ impl Drains {
             let is_used = routes.is_some_and(|r| uses(cx, client, r, known.is_some()));
             // If the replacement of a listener that refers to the route configuration is delayed, its connections do not
             // drain yet, and the client may still request the route configuration.
-            let is_active = (is_used || plan.permitted.id() != cx.target.id())
-                && is_referenced(cx, &plan.permitted, url, name);
+            let is_active = held.binary_search(name).is_ok()
+                || (is_used || plan.permitted.id() != cx.target.id())
+                    && is_referenced(cx, &plan.permitted, url, name);
             // Connections do not use a route configuration that the client NACKed.
             let drains = (is_active || is_used)
                 && client.status(name, None) != Status::Nacked
@@ -111,8 +85,9 @@ impl Drains {
                 continue;
             }
             previous.remove(name);
-            let since = known.filter(|_| !is_active).unwrap_or(cx.now);
-            if cx.has_passed(since, cx.times.route_drain_time()) {
+            let earlier = known.unwrap_or_else(|| restored.get(&change.key(name))?.since);
+            let since = (!is_active).then(|| earlier.unwrap_or(cx.now));
+            if since.is_some_and(|since| cx.has_passed(since, cx.times.route_drain_time())) {
                 timed_out.extend(known.map(|_| name.clone()));
             } else {
                 new.extend(known.is_none().then(|| name.clone()));

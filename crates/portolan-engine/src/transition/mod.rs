@@ -5,15 +5,21 @@
 //! intermediate sets such as the union of their clusters.
 //!
 //! A *referrer* is a resource of a type that may refer to clusters, such as a listener or a route configuration.
+//!
+//! Three rules keep a transition from doing worse than sending everything in order:
+//!
+//! - Referrers that decide about a request together are a unit, and wait as a whole (`units`).
+//! - A unit waits only while the client's previous version of it works as it was published (`units`).
+//! - A removal waits only for the previous versions that referred to the removed resource (`former_users`).
 
 mod changes;
 mod client_state;
 mod context;
-mod delay_chains;
 mod delayed_removals;
 mod delayed_updates;
 mod draining;
 mod empty_clusters;
+mod former_users;
 mod other_replica;
 mod plan;
 mod planner;
@@ -23,9 +29,12 @@ mod routes_first;
 #[cfg(test)]
 mod tests;
 mod times;
+mod units;
+mod waits;
 mod warming;
 
 pub(crate) use self::client_state::{ClientState, Status};
 pub(crate) use self::planner::Planner;
 pub(crate) use self::resume::Claim;
 pub use self::times::{SafeTimes, Transitions};
+pub(crate) use self::waits::Clocks;

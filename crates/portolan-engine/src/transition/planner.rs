@@ -1,19 +1,24 @@
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Draining, Name, ResourceSet, Selection, Snapshot, TypeUrl, Version, View};
+use portolan_core::{
+    Draining, Name, Publication, ResourceSet, Selection, Snapshot, SotwMode, TypeUrl, Version, View,
+};
 
 use super::changes::Change;
 use super::context::{Context, is_cluster, may_refer};
-use super::delayed_removals::{DelayedRemovals, Usage};
+use super::delayed_removals::{DelayedRemovals, Holders};
 use super::delayed_updates::DelayedUpdates;
 use super::draining::Drains;
+use super::former_users::FormerUsers;
 use super::plan::Plan;
 use super::resume::Resume;
 use super::routes_first::RoutesFirst;
-use super::{Claim, ClientState, empty_clusters, resumed_resources};
-use crate::{Event, Nonce, Scope, SessionConfig, Variant};
+use super::units::{self, Knowledge, replaced};
+use super::{Claim, ClientState, Clocks, empty_clusters, resumed_resources};
+use crate::{Event, Nonce, RemovalDelayEnd, Scope, SessionConfig, Variant};
 
 /// The progress of one stream from one publication to the next.
 #[derive(Debug, Default)]
@@ -23,9 +28,16 @@ pub(crate) struct Planner {
     permitted: Permitted,
     updates: DelayedUpdates,
     removals: DelayedRemovals,
+    users: FormerUsers,
     drains: Drains,
     resume: Resume,
     routes_first: RoutesFirst,
+    /// The clocks of the previous stream, until the client has requested all its types.
+    restored: Option<Box<Clocks>>,
+    /// The [urgency](Publication::urgency) of the last publication.
+    urgency: Option<u64>,
+    /// The next plan ends all delays. So do the following ones until the client has requested clusters.
+    is_overridden: bool,
     /// The earliest time at which a delay of the last plan may end.
     deadline: Option<Duration>,
 }
@@ -40,6 +52,17 @@ enum Permitted {
     Part(Snapshot),
     /// The whole publication.
     All(Snapshot),
+}
+
+/// What the server may delay for a reconnecting client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Delayable {
+    All,
+    /// The client requested further referrers. They may use clusters that an earlier plan of this stream replaced.
+    IntactUnits,
+    Removals,
+    /// The client's clusters are unknown, so the next response may remove some that it uses.
+    Nothing,
 }
 
 impl Planner {
@@ -67,6 +90,20 @@ impl Planner {
         self.resume.has_new_claim()
     }
 
+    /// Ends all delays if an urgent publication is new to the client.
+    pub(crate) fn note_publication(&mut self, publication: &Publication) {
+        let urgency = publication.urgency();
+        self.is_overridden |= self
+            .urgency
+            .map_or_else(|| publication.is_urgent(), |seen| seen < urgency);
+        self.urgency = self.urgency.max(Some(urgency));
+    }
+
+    /// Makes the next plan permit the whole publication.
+    pub(crate) fn end_delays(&mut self) {
+        self.is_overridden = true;
+    }
+
     /// Decides which part of `target` the server may send now. Returns `None` if there is no transition.
     pub(crate) fn plan(
         &mut self,
@@ -75,22 +112,54 @@ impl Planner {
         view: &dyn View,
         now: Duration,
     ) -> Option<Plan> {
-        if self.config.is_none() || (!self.has_new_type() && self.skip_to(client, target)) {
+        let needs_plan = self.has_new_type() || self.is_overridden;
+        if self.config.is_none() || (!needs_plan && self.skip_to(client, target)) {
             return None;
         }
         let config = self.config.clone()?;
         let cx = &Context::new(&config, client, target, now)?;
-        let has_new_type = self.has_new_type();
-        if has_new_type {
-            self.read_claims(cx, view);
-        }
         let mut plan = Plan::new(target);
-        match self.cluster_change(cx).filter(|_| !self.resume.is_paused()) {
-            Some(clusters) => self.plan_types(cx, &clusters, has_new_type, &mut plan),
-            None => self.clear(cx, &mut plan),
+        if self.is_overridden {
+            (self.resume, self.routes_first) = Default::default();
+            self.is_overridden = cx.clusters().is_none();
+            self.step_aside(cx, &mut plan);
+        } else {
+            self.plan_transition(cx, view, &mut plan);
+        }
+        if cx.clusters().is_some() && !self.resume.is_running(now) && !self.resume.is_paused() {
+            (self.restored, self.updates.has_given_up) = (None, false);
         }
         self.set_deadline(cx);
         Some(plan)
+    }
+
+    fn plan_transition(&mut self, cx: &Context<'_>, view: &dyn View, plan: &mut Plan) {
+        let has_new_type = self.has_new_type();
+        let delayable = match has_new_type {
+            true => self.read_claims(cx, view),
+            false => Delayable::All,
+        };
+        if delayable == Delayable::Nothing {
+            return self.step_aside(cx, plan);
+        }
+        let Some(clusters) = self.cluster_change(cx).filter(|_| !self.resume.is_paused()) else {
+            self.updates.clear(cx, true, plan);
+            self.clear_removals(cx, RemovalDelayEnd::Unsubscribed, plan);
+            self.permitted = Permitted::Unknown;
+            return;
+        };
+        let mut changes = self.referrer_changes(cx, has_new_type);
+        match delayable {
+            Delayable::All | Delayable::IntactUnits => {
+                self.plan_updates(cx, (&clusters, &changes), delayable, plan)
+            }
+            _ => self.updates.clear(cx, false, plan),
+        }
+        changes.retain(|change| !change.client.is_some_and(|of| self.resume.is_unknown(of)));
+        self.plan_removals(cx, &clusters, &changes, plan);
+        if is_oversized(cx, &plan.permitted) {
+            self.step_aside(cx, plan);
+        }
     }
 
     /// Ends a turn that sent `permitted`, completely unless changes are paced. Returns whether another plan is needed.
@@ -101,7 +170,9 @@ impl Planner {
         is_paced: bool,
         now: Duration,
     ) -> bool {
-        if !matches!(self.permitted, Permitted::Part(_)) && !self.routes_first.awaits_acks() {
+        let is_planning =
+            matches!(self.permitted, Permitted::Part(_)) || self.routes_first.awaits_acks();
+        if !is_planning && !self.users.needs_review(now) {
             return false;
         }
         let config = self.config.clone();
@@ -109,13 +180,10 @@ impl Planner {
         let Some(cx) = &config.as_deref().and_then(context) else {
             return false;
         };
-        // A response that was NACKed during the turn is not in flight, but the client still uses the previous resources.
-        let is_nacked = cx.referrers().any(|client| client.uses_unreplaced());
-        if !is_paced && !is_nacked && !self.resume.is_running(now) && !self.removals.is_empty() {
-            self.removals.referrers_sent(cx);
-            self.set_deadline(cx);
-        }
-        self.updates.is_outdated(cx) || self.routes_first.is_outdated(cx)
+        let has_ack = self.users.review(cx, !is_paced);
+        (has_ack && self.is_delaying())
+            || self.updates.is_outdated(cx)
+            || self.routes_first.is_outdated(cx)
     }
 
     /// Whether the whole response for `client[at]` is delayed, because it would remove resources that the client uses.
@@ -136,12 +204,12 @@ impl Planner {
             return cx.is_some_and(|cx| self.routes_first.delays(&cx, state));
         }
         // The server cannot send the previous versions of the delayed resources.
-        self.updates.names(state.url()).next().is_some() && self.resume.is_unknown(state)
+        !self.updates.waits.is_empty() && self.resume.is_unknown(state)
     }
 
     /// Whether the resource is delayed. The server must not report such a resource as missing.
     pub(crate) fn delays(&self, url: &TypeUrl, name: &Name) -> bool {
-        self.updates.contains(&(url.clone(), name.clone()))
+        self.updates.waits.contains(&(url.clone(), name.clone()))
     }
 
     /// Whether subscribed parts of the publication are delayed.
@@ -191,6 +259,26 @@ impl Planner {
         self.resume.routes = version;
     }
 
+    /// The clocks of the running delays, including those of the previous stream that this one has not taken over yet.
+    pub(crate) fn clocks(&self) -> Clocks {
+        let mut clocks = self.restored.as_deref().cloned().unwrap_or_default();
+        if !self.updates.waits.is_empty() {
+            clocks.waits = self.updates.waits.clone();
+        }
+        let mut types = self.config.iter().flat_map(|config| config.types().iter());
+        if let Some(clusters) = types.find(|of| is_cluster(of)) {
+            let own = self.removals.clocks();
+            let own = own.map(|(name, clock)| ((clusters.url().clone(), name.clone()), clock));
+            clocks.removals.extend(own.chain(self.drains.clocks()));
+        }
+        clocks
+    }
+
+    /// Sets the [clocks](Self::clocks) of the client's previous stream.
+    pub(crate) fn restore_clocks(&mut self, clocks: Option<Box<Clocks>>) {
+        self.restored = clocks.filter(|_| self.config.is_some());
+    }
+
     /// The snapshot of the last plan.
     fn permitted(&self) -> Option<&Snapshot> {
         match &self.permitted {
@@ -207,7 +295,11 @@ impl Planner {
 
     /// Returns once for each deadline that it has passed, so that another plan is needed.
     pub(crate) fn expire(&mut self, now: Duration) -> bool {
+        let was_resuming = self.resume.deadline().is_some();
         self.resume.expire(now);
+        if was_resuming && self.resume.deadline().is_none() {
+            (self.restored, self.updates.has_given_up) = (None, false);
+        }
         self.deadline.take_if(|at| *at <= now).is_some() || self.routes_first.expire(now)
     }
 
@@ -236,17 +328,32 @@ impl Planner {
         is_harmless
     }
 
-    /// Continues from the resources that a reconnecting client has.
-    fn read_claims(&mut self, cx: &Context<'_>, view: &dyn View) {
-        for (client, set) in self.resume.read_claims(cx, view) {
+    /// Continues from the resources that a reconnecting client has. Returns what the server may still delay.
+    fn read_claims(&mut self, cx: &Context<'_>, view: &dyn View) -> Delayable {
+        let mut delayable = Delayable::All;
+        let listeners = cx.config.type_with(Draining::KeepsVersion);
+        for (client, has_any, set) in self.resume.read_claims(cx, view) {
             if is_cluster(client.resource_type()) {
-                // Until now, the delayed resources only waited for this request.
-                self.updates.restart(cx.now);
-            } else if cx.is_referrer(client.resource_type()) {
-                self.removals.restart(cx.now);
                 if set.is_none() {
-                    self.drains.replace_unknown(cx.now);
+                    return Delayable::Nothing;
                 }
+                // Until now, the delayed resources only waited for this request.
+                self.updates.waits.restart(cx.now);
+            } else if cx.is_referrer(client.resource_type()) {
+                if set.is_none() {
+                    self.users.add_unknown(cx, client.url());
+                }
+                // Unknown resources are replaced now, and so were those of a unit that did not wait. The new type may have
+                // other parts of their units. A client without any resource of a type has a listener that waits for them.
+                let is_replaced = set.is_none() && !self.resume.is_unknown(client);
+                let is_awaited =
+                    !has_any && client.is_wildcard() && Some(client.url()) != listeners;
+                delayable = delayable.max(
+                    match self.updates.has_given_up || is_replaced || is_awaited {
+                        true => Delayable::Removals,
+                        false => Delayable::IntactUnits,
+                    },
+                );
             }
             let Some(set) = set else { continue };
             let others = self.permitted().cloned().unwrap_or_else(|| {
@@ -257,6 +364,7 @@ impl Planner {
             });
             self.permitted = Permitted::Part(others.with_sets([(client.url().clone(), set)]));
         }
+        delayable
     }
 
     /// The change of the client's clusters, if they are known. It is empty before a reconnecting client requests them.
@@ -289,11 +397,9 @@ impl Planner {
             false => Change::of_referrers(cx, client, self.permitted()),
         };
         let mut changes: Vec<_> = cx.referrers().filter_map(of_requested).collect();
-        let is_unrequested = |url: &TypeUrl| {
-            cx.requested(url).is_none() && cx.is_referrer(&cx.config.types().get(url))
-        };
+        let is_unrequested = |url: &TypeUrl| cx.is_unrequested_referrer(url);
         let is_first = has_new_type || self.permitted().is_none();
-        if self.resume.knows_clusters() || (cx.clusters().is_none() && is_first) {
+        if self.resume.clusters().is_some() || (cx.clusters().is_none() && is_first) {
             for (url, to) in cx.target.sets().filter(|(url, _)| is_unrequested(url)) {
                 let mut from = to.edit();
                 for name in self.resume.with_new_clusters(cx, url) {
@@ -312,31 +418,87 @@ impl Planner {
         changes
     }
 
-    /// Plans the referrers, and then the removals that depend on them.
-    fn plan_types(
+    /// Decides which units wait for their clusters.
+    fn plan_updates(
+        &mut self,
+        cx: &Context<'_>,
+        (clusters, changes): (&Change<'_>, &[Change<'_>]),
+        delayable: Delayable,
+        plan: &mut Plan,
+    ) {
+        let endpoints = self.endpoint_change(cx);
+        let (resume, nothing) = (&self.resume, Clocks::default());
+        let units = || {
+            // The types of a reconnecting client arrive one by one, and each has to see all changes of clusters.
+            let had = resume
+                .clusters()
+                .filter(|_| delayable == Delayable::IntactUnits)
+                .unwrap_or(&clusters.from);
+            let is_missing = |(url, set): (&TypeUrl, &ResourceSet)| {
+                !set.is_empty() && cx.is_unrequested_referrer(url)
+            };
+            let is_arriving = resume.is_running(cx.now) || cx.clusters().is_none();
+            let knowledge = if cx.referrers().any(|of| resume.is_unknown(of)) {
+                Knowledge::UnknownType
+            } else if is_arriving && cx.target.sets().any(is_missing) {
+                Knowledge::Arriving
+            } else {
+                Knowledge::Complete
+            };
+            units::divide(
+                cx,
+                changes,
+                replaced(cx, clusters, had, endpoints),
+                knowledge,
+            )
+        };
+        let restored = &self.restored.as_deref().unwrap_or(&nothing).waits;
+        self.updates.plan(
+            cx,
+            changes,
+            (resume.is_running(cx.now), restored),
+            units,
+            plan,
+        );
+    }
+
+    /// Permits the referrers, and then plans the removals that depend on them.
+    fn plan_removals(
         &mut self,
         cx: &Context<'_>,
         clusters: &Change<'_>,
-        has_new_type: bool,
+        changes: &[Change<'_>],
         plan: &mut Plan,
     ) {
         let resumes = self.resume.is_running(cx.now);
-        let mut changes = self.referrer_changes(cx, has_new_type);
-        self.updates.plan(cx, &changes, resumes, plan);
-        changes.retain(|change| !change.client.is_some_and(|of| self.resume.is_unknown(of)));
-        let mut usage = Usage {
-            changing: resumes,
-            delayed: self.updates.any_subscribed(),
-            ..Usage::default()
+        let restored = self.restored.take();
+        let nothing = Clocks::default();
+        let clocks = restored.as_deref().unwrap_or(&nothing);
+        let mut holders = Holders {
+            resumes,
+            is_changing: !self.updates.waits.is_empty(),
+            ..Holders::default()
         };
-        for change in &changes {
-            let kept = self.plan_referrers(cx, clusters, change, plan);
-            usage.add(cx, clusters, change, &kept);
+        self.users.review(cx, false);
+        let mut is_keeping = false;
+        for change in changes {
+            let kept = self.plan_referrers(cx, clusters, change, clocks, plan);
+            is_keeping |= !kept.is_empty();
+            for name in kept.iter().filter(|_| !clusters.diff.removals().is_empty()) {
+                holders.is_unknown |= change.from.is_pending(name);
+                holders
+                    .clusters
+                    .extend(change.previous_clusters(cx, clusters, name));
+            }
         }
-        self.drains.expire(cx);
         if clusters.client.is_some() {
-            self.removals
-                .plan_clusters(cx, clusters, &usage, &self.drains, plan);
+            self.removals.plan_clusters(
+                cx,
+                clusters,
+                (&holders, &self.users),
+                &clocks.removals,
+                plan,
+            );
             if let Some(endpoints) = self.endpoint_change(cx) {
                 self.removals
                     .plan_endpoints(cx, clusters, &endpoints, resumes, plan);
@@ -350,7 +512,11 @@ impl Planner {
                 resumed_resources::without_removals(client, to),
             );
         }
-        let is_over = clusters.client.is_some() && self.updates.is_empty() && !self.is_delaying();
+        self.restored = restored;
+        let is_over = clusters.client.is_some()
+            && self.updates.waits.is_empty()
+            && !self.is_delaying()
+            && !is_keeping;
         self.permitted = match is_over {
             true => Permitted::All(plan.permitted.clone()),
             false => Permitted::Part(plan.permitted.clone()),
@@ -363,24 +529,35 @@ impl Planner {
         cx: &Context<'_>,
         clusters: &Change<'_>,
         change: &Change<'_>,
+        restored: &Clocks,
         plan: &mut Plan,
     ) -> Vec<Name> {
-        let draining = change.resource_type.draining();
-        let mut kept = self.updates.kept(change);
-        if let (Some(client), Draining::KeepsSubscription) = (change.client, draining) {
-            kept.extend(self.drains.plan_routes(cx, client, change, plan));
+        let mut kept: Vec<_> = self.updates.waits.names(change.url()).cloned().collect();
+        let removed = change.diff.removals().iter();
+        let used = removed.filter(|name| self.users.is_used_after_nack(cx, change.key(name)));
+        let used: Vec<_> = used.cloned().collect();
+        match (change.client, change.resource_type.draining()) {
+            (Some(client), Draining::KeepsSubscription) => {
+                kept.extend(self.drains.plan_routes(
+                    cx,
+                    client,
+                    (change, &used),
+                    &restored.removals,
+                    plan,
+                ));
+            }
+            _ => kept.extend(used),
         }
         kept.sort_unstable();
         kept.dedup();
-        plan.permit(change.url(), change.keeping(&kept));
+        let permitted = change.keeping(&kept);
+        self.users.add(cx, change, &permitted);
+        plan.permit(change.url(), permitted);
         let Some(client) = change.client else {
             return kept;
         };
         plan.events
             .extend(empty_clusters::referenced(cx, change, &kept));
-        if draining == Draining::KeepsVersion {
-            self.drains.replace_listeners(cx, clusters, change, &kept);
-        }
         // The rest of a NACKed response may be valid after a part of it was removed or replaced. Without a new answer, it
         // would delay the removal of clusters until the end of the stream. No other case needs this answer (C-111).
         if !clusters.diff.removals().is_empty() {
@@ -392,21 +569,50 @@ impl Planner {
         kept
     }
 
-    /// Ends all delays, because the client's clusters are unknown.
-    fn clear(&mut self, cx: &Context<'_>, plan: &mut Plan) {
-        core::mem::take(&mut self.removals).clear(cx, plan);
-        self.updates.clear(cx.now, plan);
-        self.drains.clear(plan);
-        self.permitted = Permitted::Unknown;
+    /// Ends all delays, and permits the whole publication as ordered transitions do.
+    fn step_aside(&mut self, cx: &Context<'_>, plan: &mut Plan) {
+        self.updates.clear(cx, false, plan);
+        self.clear_removals(cx, RemovalDelayEnd::Overridden, plan);
+        plan.permitted = cx.target.clone();
+        self.permitted = match cx.clusters() {
+            Some(_) => Permitted::All(cx.target.clone()),
+            None => Permitted::Unknown,
+        };
+    }
+
+    fn clear_removals(&mut self, cx: &Context<'_>, why: RemovalDelayEnd, plan: &mut Plan) {
+        core::mem::take(&mut self.removals).clear(cx, why, plan);
+        self.drains.clear(why, plan);
+        self.users = FormerUsers::default();
     }
 
     fn set_deadline(&mut self, cx: &Context<'_>) {
         let deadlines = [
-            self.updates.deadline(cx.times),
-            self.removals.deadline(cx.times),
+            self.updates.deadline(),
+            self.removals.deadline(),
             self.drains.deadline(cx.times),
             self.resume.deadline(),
         ];
         self.deadline = deadlines.into_iter().flatten().min();
     }
+}
+
+/// Whether a response that cannot be split exceeds the size limit only because of resources that the transition keeps.
+fn is_oversized(cx: &Context<'_>, permitted: &Snapshot) -> bool {
+    !permitted.all_changed_sets(cx.target, |url, published, kept| {
+        let is_whole = |of: &&dyn ClientState| {
+            of.subscription().variant() == Variant::Sotw
+                && of.resource_type().sotw_mode() != SotwMode::Partial
+        };
+        cx.requested(url).filter(is_whole).is_none_or(|client| {
+            let len = |set| {
+                client
+                    .subscription()
+                    .select(set)
+                    .encoded_len(Variant::Sotw.entry_form())
+            };
+            let max = cx.config.max_payload(url);
+            len(kept) <= max || len(published) > max
+        })
+    })
 }

@@ -60,8 +60,9 @@ impl Resume {
         self.until.is_some_and(|until| now < until)
     }
 
-    pub(super) fn knows_clusters(&self) -> bool {
-        self.clusters.is_some()
+    /// The clusters from the earlier stream, while the client reconnects.
+    pub(super) fn clusters(&self) -> Option<&ResourceSet> {
+        self.clusters.as_ref()
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
@@ -103,11 +104,12 @@ impl Resume {
     }
 
     /// Returns the client's resources of the types that were not sent on this stream yet, or `None` where they are unknown.
+    /// The flag is set if the client claims to have any.
     pub(super) fn read_claims<'a>(
         &mut self,
         cx: &Context<'a>,
         view: &dyn View,
-    ) -> Vec<(&'a dyn ClientState, Option<ResourceSet>)> {
+    ) -> Vec<(&'a dyn ClientState, bool, Option<ResourceSet>)> {
         self.has_new_claim = false;
         let paused_until = self.paused_until.take();
         let (is_final, expects_clusters) = (cx.clusters().is_some(), self.expects_clusters(cx));
@@ -119,7 +121,7 @@ impl Resume {
             let (claim, of) = (&self.claims[at].1, client.resource_type());
             let matters = match is_final {
                 true if is_cluster(of) => *claim != Claim::Nothing && client.is_wildcard(),
-                true => self.has_clusters,
+                true => self.has_clusters && (*claim != Claim::Nothing || self.is_running(cx.now)),
                 false => expects_clusters && cx.is_referrer(of),
             };
             if !matters {
@@ -132,17 +134,18 @@ impl Resume {
                 set = self.infer_clusters(cx, view, paused_until);
             }
             match &set {
-                None if is_cluster(of) => continue,
+                None if is_cluster(of) && self.is_paused() => continue,
+                None if is_cluster(of) => {}
                 None => self.claims[at].1 = Claim::Unknown,
                 Some(_) if is_cluster(of) => {
                     (self.has_clusters, self.clusters) = (true, set.clone())
                 }
                 Some(_) => {}
             }
-            if is_final && (is_cluster(of) || cx.is_referrer(of)) {
+            if is_final && (cx.is_referrer(of) || (is_cluster(of) && set.is_some())) {
                 self.until = Some(cx.now.saturating_add(RESUME_TIME));
             }
-            read.push((client, set));
+            read.push((client, self.claims[at].1 != Claim::Nothing, set));
         }
         if is_final && !self.is_paused() {
             self.claims = Vec::new();

@@ -3,6 +3,7 @@
 //! A resource is pending in this set if the server does not know the client's version of it. The client keeps the resource
 //! until the server replaces or removes it, and its references are unknown.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, Version, View};
@@ -49,6 +50,7 @@ pub(super) fn reconstruct(
         }
         for name in new().iter().filter(|name| !client.delivered().claims(name)) {
             had.edit.remove(name);
+            had.new.insert(name.clone());
         }
     }
     match (claim, by_name) {
@@ -95,6 +97,8 @@ struct Reconstruction<'a> {
     edit: ResourceSetEdit,
     /// The set that the server permitted at the end of the previous stream, if it is known.
     permitted: Option<ResourceSet>,
+    /// The resources that refer to clusters which are new to the client.
+    new: BTreeSet<Name>,
 }
 
 impl<'a> Reconstruction<'a> {
@@ -104,6 +108,7 @@ impl<'a> Reconstruction<'a> {
             to,
             edit: to.edit(),
             permitted: None,
+            new: BTreeSet::new(),
         }
     }
 
@@ -126,9 +131,10 @@ impl<'a> Reconstruction<'a> {
         }
         if has_references {
             // A client lists neither removed resources nor the valid ones of a response that it NACKed, but may have them.
-            let names = subscription.names().iter();
+            // More likely it waits for them, so the clusters of other resources must not delay them.
+            let (names, to) = (subscription.names().iter(), self.to);
             for name in names.filter(|name| !delivered.claims(name)) {
-                self.add_uncertain(name, None);
+                self.add_uncertain(name, to.get(name).filter(|_| !self.new.contains(name)));
             }
         }
     }

@@ -6,6 +6,9 @@ const NACK: Duration = Duration::from_millis(500);
 /// How long a resource is delayed if an earlier delay reached its limit and the client has not ACKed clusters since.
 const SHORT: Duration = Duration::from_secs(5);
 
+/// How long a unit still waits for the clusters of earlier publications after a later one has changed it again.
+pub(super) const INHERITED: Duration = Duration::from_secs(2);
+
 /// The order and timing in which the server sends the changes of a publication.
 ///
 /// ```
@@ -24,8 +27,9 @@ pub enum Transitions {
     /// the resources that it refers to were sent, but not until they are active. The server removes clusters together with
     /// other changes of clusters, before it sends the routes that no longer refer to them.
     Ordered,
-    /// The server delays a route with a new reference to a cluster until the cluster is active. It delays the removal of a
-    /// cluster until no resource that the client may have refers to the cluster.
+    /// The server delays a route with a new reference to a cluster until the cluster is active, together with all changes
+    /// of the listeners that use the route. It delays the removal of a cluster until no resource that the client may have
+    /// refers to the cluster. Where a delay would combine old and new resources, the server behaves as with `Ordered`.
     ///
     /// This applies to aggregated streams whose client was already sent clusters. Other streams behave as with
     /// [`Ordered`](Self::Ordered). Routes are not delayed for clients that subscribe to clusters by name, as gRPC does.
@@ -73,13 +77,14 @@ impl Default for SafeTimes {
 }
 
 impl SafeTimes {
-    /// Sets for how long an update is delayed until its clusters are active, together with all resources that newly refer to
-    /// the updated one. Default 20 s: Envoy stops waiting for endpoints after 15 s, and activates the cluster without them.
+    /// Sets for how long an update is delayed until its clusters are active, together with the other changes of its
+    /// listeners. Default 20 s: Envoy stops waiting for endpoints after 15 s, and activates the cluster without them.
     /// `Duration::MAX` sets no limit. [`Event::UpdateDelayEnded`](crate::Event::UpdateDelayEnded) reports updates that
     /// reached it.
     ///
     /// A client whose cluster never becomes active waits this long once. Further updates wait at most 5 s until the client
-    /// ACKs clusters again.
+    /// ACKs clusters again. If a later publication changes a delayed listener or its routes again, they wait at most 2 s more
+    /// for the clusters of earlier publications, whatever this limit is.
     #[must_use]
     pub fn with_max_update_delay(mut self, time: Duration) -> Self {
         self.max_update_delay = time;
@@ -142,6 +147,7 @@ impl SafeTimes {
     pub(super) fn limit(&self, limit: Limit) -> Duration {
         match limit {
             Limit::Nack => self.max_update_delay.min(NACK),
+            Limit::Inherited => self.max_update_delay.min(INHERITED),
             Limit::Short => self.max_update_delay.min(SHORT),
             Limit::Full => self.max_update_delay,
         }
@@ -161,6 +167,8 @@ impl SafeTimes {
 pub(super) enum Limit {
     /// The cluster is active as soon as the client receives it. The delay leaves time for a NACK.
     Nack,
+    /// The cluster is not active, and a later publication has changed the unit again.
+    Inherited,
     /// The cluster is not active, and an earlier delay already reached its limit.
     Short,
     /// The cluster is not active.

@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeMap;
 
-use portolan_core::{Name, ReadyWhen, Resource};
+use portolan_core::{Name, ReadyWhen, Reference, Resource};
 
 use super::context::Context;
 use super::times::Limit;
@@ -43,10 +43,10 @@ impl Warming {
         }
     }
 
-    /// Notes that a delay reached its limit.
-    pub(super) fn time_out(&mut self, limit: Limit) {
+    /// Notes that a unit is sent although a cluster may not be active. These time limits were reached.
+    pub(super) fn assume(&mut self, limits: impl IntoIterator<Item = Limit>) {
         self.assumed = self.planned;
-        if limit != Limit::Nack {
+        if limits.into_iter().any(|limit| limit >= Limit::Short) {
             self.timed_out = self.planned;
         }
     }
@@ -75,14 +75,30 @@ impl Warming {
             None if resumes => Status::Unsent,
             None => Status::Acked,
         };
-        let names = facts.references_to(cx.endpoint_type);
-        let endpoints = names.map(of_endpoints).min().unwrap_or(Status::Acked);
+        // This stream does not show the ACK of endpoints on another one.
+        let is_here = |of: &&Reference| of.target() == cx.endpoint_type && !of.is_on_own_stream();
+        let names = || {
+            facts
+                .references()
+                .iter()
+                .filter(is_here)
+                .map(Reference::name)
+        };
+        let endpoints = names().map(of_endpoints).min().unwrap_or(Status::Acked);
         let endpoints_suffice = client.is_some() && facts.ready_when() == ReadyWhen::ChildAcked;
         match own {
             // While other clusters are warming, the client does not ACK this one, but it can NACK it. A client that
             // reconnects in the meantime requests the endpoints of its clusters, but no clusters.
             None | Some(Status::InFlight) if endpoints_suffice => endpoints,
             None => Status::Unsent,
+            // The NACK may concern another cluster of the response. A client requests only the endpoints of clusters that it took.
+            Some(Status::Nacked)
+                if client.is_some()
+                    && endpoints == Status::Acked
+                    && names().any(|name| has_one_user(cx, name)) =>
+            {
+                Status::Acked
+            }
             Some(own) => own.min(endpoints),
         }
     }
@@ -95,4 +111,18 @@ impl Warming {
             (.., None) => Limit::Full,
         }
     }
+}
+
+/// Whether only one of the client's clusters refers to a load assignment.
+fn has_one_user(cx: &Context<'_>, endpoints: &Name) -> bool {
+    let sent = cx.clusters().and_then(|of| of.delivered().base());
+    let Some((sent, published)) = sent.zip(cx.target.set(cx.cluster_type.url())) else {
+        return false;
+    };
+    let diff = published.diff_from(sent);
+    let removed = diff.removals().iter().filter_map(|name| sent.get(name));
+    let mut of_removed =
+        removed.flat_map(|cluster| cx.facts(cluster).references_to(cx.endpoint_type));
+    cx.referrers_of(cx.endpoint_type, endpoints).count() == 1
+        && of_removed.all(|name| name != endpoints)
 }

@@ -82,6 +82,7 @@ impl<'a> Driver<'a> {
         session.restore_unacked(server.unsettled.take(opened.node.id(), &scope));
         let view = WatchedView::new(opened.view, server.announcer.notices());
         let again = server.config.admission_per_request;
+        let epoch = server.epoch;
         Self {
             stream,
             requests,
@@ -92,7 +93,7 @@ impl<'a> Driver<'a> {
             node: opened.node,
             nodes: opened.nodes,
             inbound: Some(opened.first),
-            epoch: Instant::now(),
+            epoch,
             start: opened.start,
             ending: None,
             answered: false,
@@ -186,6 +187,9 @@ impl<'a> Driver<'a> {
     fn obey(&mut self, commands: Commands) {
         if commands.resend_nacked {
             self.session.resend_nacked();
+        }
+        if commands.end_delays {
+            self.session.end_delays();
         }
         if !commands.inspections.is_empty() {
             let holdings = self.session.holdings(&self.view);
@@ -359,7 +363,10 @@ impl<'a> Driver<'a> {
 
     /// The next time at which the task must run without an input.
     fn deadline(&self) -> Option<Instant> {
-        let session = self.session.poll_timeout().map(|due| self.epoch + due);
+        let session = self
+            .session
+            .poll_timeout()
+            .and_then(|due| self.epoch.checked_add(due));
         let end = match &self.ending {
             Some(ending) => Some(ending.latest),
             None => self

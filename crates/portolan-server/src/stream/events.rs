@@ -217,6 +217,8 @@ fn log_delay(event: &Event, suppressed: u64) {
                 "delayed removal sent"
             );
         }
+        // The status has these details.
+        Event::UpdateWaits { .. } => {}
         other => log_progress(other, suppressed),
     }
 }

@@ -41,3 +41,19 @@ async fn transitions_can_depend_on_the_node() {
     let second: DeltaDiscoveryResponse = client.message().await;
     assert_eq!(second.removed_resources, ["old"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_ends_the_delays_of_one_node() {
+    let source = TestSource::with_clusters(&[("a", b"1")]);
+    let xds = XdsServer::builder(Arc::new(source)).build();
+    let (mut client, first) = reconnect(&xds, "meant").await;
+    let (_other, _) = reconnect(&xds, "other").await;
+    client.send(&delta_answer(&first, None));
+    let started = tokio::time::Instant::now();
+    let ended = xds.end_delays(|stream| stream.node().is_some_and(|node| node.id() == "meant"));
+    assert_eq!(ended, 1);
+    let second: DeltaDiscoveryResponse = client.message().await;
+    assert_eq!(second.removed_resources, ["old"]);
+    assert!(started.elapsed() < Duration::from_secs(1));
+    assert_eq!(xds.end_delays(|_| true), 1, "the other node still waits");
+}

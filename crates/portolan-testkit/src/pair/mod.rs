@@ -153,6 +153,13 @@ impl<C: Client> Pair<C> {
         }
     }
 
+    /// Ends the delays of the current transition, as an operator can request it.
+    pub fn end_delays(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            stream.session.end_delays();
+        }
+    }
+
     /// The session's events since the last call.
     pub fn take_events(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.events)

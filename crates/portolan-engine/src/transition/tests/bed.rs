@@ -109,6 +109,10 @@ impl ClientState for Requested {
         }
     }
 
+    fn awaits(&self, name: &Name) -> bool {
+        self.in_flight.values().any(|names| names.contains(name))
+    }
+
     fn newest_response(&self) -> Option<Nonce> {
         self.newest
     }

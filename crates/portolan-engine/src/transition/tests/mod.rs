@@ -58,12 +58,12 @@ fn a_cluster_that_never_warms_delays_by_the_full_time_once() {
 }
 
 #[test]
-fn a_listener_shares_the_time_limit_of_its_delayed_routes() {
+fn a_listener_that_joins_a_delayed_unit_waits_two_seconds() {
     let mut bed = Bed::serving("l1");
     bed.publish("c1>e1 l1 r3>c1");
     bed.pass(15);
     assert_eq!(bed.publish("c1>e1 l1>r3 r3>c1"), "c1>e1 l1");
-    assert_eq!(bed.wait(5.0), "c1>e1 l1>r3 r3>c1");
+    assert_eq!(bed.wait(2.0), "c1>e1 l1>r3 r3>c1");
 }
 
 #[test]
@@ -74,8 +74,7 @@ fn a_nack_delays_without_a_time_limit() {
     assert_eq!(bed.planner.deadline(), None);
     bed.publish("c3 r1>c3");
     bed.ack("c");
-    bed.nack("r");
-    assert_eq!(bed.wait(5.0), "c1 c3 r1>c3", "no route referred to c2");
+    assert_eq!(bed.nack("r"), "c1 c3 r1>c3", "no route referred to c2");
     assert_eq!(bed.planner.deadline(), None);
 }
 
@@ -103,17 +102,6 @@ fn a_listener_that_was_never_sent_does_not_drain() {
     bed.pace("l");
     bed.publish("c1 l1>c1");
     assert_eq!(bed.publish(""), "");
-}
-
-#[test]
-fn a_listener_does_not_start_to_drain_while_routes_are_delayed() {
-    let mut bed = Bed::serving("c1 l1>c1 r1");
-    bed.publish("c2>e9 l1>r1 r1>c2");
-    bed.publish("c2>e9 l1 r1>c2");
-    bed.ack("l");
-    bed.wait(20.0);
-    bed.ack("r");
-    assert_eq!(bed.wait(605.0), "c2>e9 l1 r1>c2");
 }
 
 #[test]

@@ -16,6 +16,8 @@ pub(crate) type Inspection = oneshot::Sender<Vec<Holdings>>;
 pub(crate) struct Commands {
     /// Re-send the NACKed resources.
     pub(crate) resend_nacked: bool,
+    /// End the delays of the current transition.
+    pub(crate) end_delays: bool,
     pub(crate) inspections: Vec<Inspection>,
 }
 
@@ -29,6 +31,10 @@ pub(super) struct Mailbox {
 impl Mailbox {
     pub(super) fn resend_nacked(&self) {
         self.put(|commands| commands.resend_nacked = true);
+    }
+
+    pub(super) fn end_delays(&self) {
+        self.put(|commands| commands.end_delays = true);
     }
 
     /// Adds an inspection. Drops it if there are too many.

@@ -48,6 +48,12 @@ impl Slot {
         self.task.wake_by_ref();
     }
 
+    /// Makes the stream end its delays.
+    pub(super) fn end_delays(&self) {
+        self.mailbox.end_delays();
+        self.task.wake_by_ref();
+    }
+
     /// Makes the stream report the resources of its client.
     pub(super) fn inspect(&self, inspection: Inspection) {
         self.mailbox.inspect(inspection);

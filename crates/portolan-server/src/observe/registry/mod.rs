@@ -91,6 +91,20 @@ impl StatusRegistry {
         slots.inspect(|slot| slot.resend()).count()
     }
 
+    /// Ends the delays of these streams. Returns the number of those that had one.
+    pub(crate) fn end_delays(&self, is_meant: impl Fn(&StreamInfo) -> bool) -> usize {
+        let slots = self.index.nodes().into_iter().flatten();
+        let had_delays = |slot: &Arc<Slot>| {
+            let had = slot.progress().is_delaying();
+            slot.end_delays();
+            had
+        };
+        slots
+            .filter(|slot| is_meant(&slot.info))
+            .filter(had_delays)
+            .count()
+    }
+
     /// The registered types, with their short names.
     #[must_use]
     pub fn resource_types(&self) -> &ResourceTypes {

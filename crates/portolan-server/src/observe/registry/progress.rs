@@ -35,6 +35,11 @@ impl Progress {
         self.types.iter().any(TypeStatus::is_rejecting)
     }
 
+    pub(super) fn is_delaying(&self) -> bool {
+        let mut transitions = self.types.iter().map(TypeStatus::transition);
+        transitions.any(|of| of.delayed_updates_len() + of.delayed_removals_len() > 0)
+    }
+
     /// Whether no response and no ACK is missing, as far as the stream knows.
     pub(super) fn is_settled(&self) -> bool {
         let settled = self.settlement.map(Settlement::generation);
@@ -113,6 +118,7 @@ impl Progress {
                 }
             }
             Event::UpdateDelayed { type_url, .. }
+            | Event::UpdateWaits { type_url, .. }
             | Event::UpdateDelayEnded { type_url, .. }
             | Event::RemovalDelayed { type_url, .. }
             | Event::RemovalDelayEnded { type_url, .. }

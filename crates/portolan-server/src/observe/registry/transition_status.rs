@@ -1,6 +1,6 @@
 use std::time::SystemTime;
 
-use portolan_core::Name;
+use portolan_core::{Name, TypeUrl};
 use portolan_engine::{Event, RemovalDelay, RemovalDelayEnd};
 
 /// Maximum number of resources in a list.
@@ -22,14 +22,38 @@ pub struct TransitionStatus {
 impl TransitionStatus {
     pub(super) fn event(&mut self, event: &Event) {
         match event {
-            Event::UpdateDelayed { name, awaits, .. } => {
+            Event::UpdateDelayed {
+                type_url,
+                name,
+                awaits,
+            } => {
                 self.delayed_updates_len += 1;
                 if self.delayed_updates.len() < MAX_NAMED {
                     self.delayed_updates.push(DelayedUpdate {
                         name: name.clone(),
                         awaits: awaits.clone(),
                         since: SystemTime::now(),
+                        unit: (type_url.clone(), name.clone()),
+                        until: None,
                     });
+                }
+            }
+            Event::UpdateWaits {
+                name,
+                unit_type,
+                unit,
+                awaits,
+                remaining,
+                ..
+            } => {
+                for delayed in self
+                    .delayed_updates
+                    .iter_mut()
+                    .filter(|of| of.name == *name)
+                {
+                    delayed.awaits = awaits.clone();
+                    delayed.unit = (unit_type.clone(), unit.clone());
+                    delayed.until = remaining.and_then(|time| SystemTime::now().checked_add(time));
                 }
             }
             Event::UpdateDelayEnded { name, ready, .. } => {
@@ -87,7 +111,8 @@ impl TransitionStatus {
         self.delayed_removals_len
     }
 
-    /// The number of delayed updates that were sent before their cluster was active, because the maximum delay was over.
+    /// The number of delayed updates that were sent before their cluster was active, because a time limit was reached or the
+    /// delay was overridden.
     #[must_use]
     pub fn delayed_updates_expired(&self) -> u64 {
         self.delayed_updates_expired
@@ -107,12 +132,14 @@ impl TransitionStatus {
     }
 }
 
-/// A new or changed resource that is delayed until a cluster is active.
+/// A new, changed or removed resource that is delayed with its unit until a cluster is active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DelayedUpdate {
     name: Name,
     awaits: Name,
     since: SystemTime,
+    unit: (TypeUrl, Name),
+    until: Option<SystemTime>,
 }
 
 impl DelayedUpdate {
@@ -122,7 +149,26 @@ impl DelayedUpdate {
         &self.name
     }
 
-    /// The first cluster that was not ready.
+    /// The resource that names the unit: its first listener, if it has one. All resources of a unit are sent together.
+    #[must_use]
+    pub fn unit(&self) -> &Name {
+        &self.unit.1
+    }
+
+    /// The type of the resource that names the [unit](Self::unit).
+    #[must_use]
+    pub fn unit_type(&self) -> &TypeUrl {
+        &self.unit.0
+    }
+
+    /// When the unit is sent at the latest. `None` if there is no limit: the client NACKed the cluster, or the maximum delay is
+    /// `Duration::MAX`.
+    #[must_use]
+    pub fn until(&self) -> Option<SystemTime> {
+        self.until
+    }
+
+    /// The cluster for which the unit may wait longest.
     #[must_use]
     pub fn awaits(&self) -> &Name {
         &self.awaits

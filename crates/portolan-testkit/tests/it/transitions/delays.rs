@@ -144,7 +144,7 @@ fn c249_requested_routes_are_sent_while_others_are_delayed() {
 }
 
 #[test]
-fn c248_only_routes_to_the_new_cluster_are_delayed() {
+fn c248_only_the_unit_with_the_new_cluster_is_delayed() {
     for client in both() {
         let source = source("a");
         source.put([fixture::route("q", ["a"])]);
@@ -163,7 +163,7 @@ fn c248_only_routes_to_the_new_cluster_are_delayed() {
             String::from_utf8(resources[name].body().to_vec()).unwrap()
         };
         assert_eq!(text(&ROUTE, "q"), "to=a rev=2");
-        assert_eq!(text(&LISTENER, "l"), "rds=r rev=2");
+        assert_eq!(text(&LISTENER, "l"), "rds=r");
         assert_eq!(text(&ROUTE, "r"), "to=a");
     }
 }

@@ -257,7 +257,9 @@ fn an_unknown_version_of_listeners_delays_removals_by_the_drain_time() {
     client.subscribe(&CLUSTER, &[]);
     client.subscribe(&ENDPOINT, &["a", "b"]);
     client.subscribe_with_version(&LISTENER, &[], "unknown");
-    client.pair.advance(DRAIN + times().grace_period());
+    client
+        .pair
+        .advance(DRAIN + times().grace_period() - secs(1));
     assert_eq!(
         client.clusters(),
         ["a", "b"],

@@ -17,3 +17,4 @@ mod removal_delays;
 mod removed_routes;
 mod settling;
 mod stuck;
+mod units;

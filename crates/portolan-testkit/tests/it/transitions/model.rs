@@ -1,9 +1,14 @@
 //! Random histories: active and draining listeners of Envoy never route to a cluster that it cannot use.
+//!
+//! The server does not delay a unit whose clusters are replaced or whose previous version was NACKed, so requests can fail in
+//! these cases. Here a cluster changes only by itself, and a NACKed route configuration is corrected before it moves again.
+//! `judge` has the other histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portolan_core::Name;
+use portolan_engine::Event;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{EnvoyMux, Pair, TestSource};
 use proptest::collection::vec;
@@ -32,8 +37,10 @@ struct Config {
     scope: usize,
     /// Clusters without references.
     spare: BTreeSet<usize>,
-    /// Revisions of the clusters. Those with odd numbers need no endpoints.
+    /// Revisions of the endpoints. Clusters with odd numbers need none.
     revisions: Vec<u32>,
+    /// The revision of all clusters.
+    definition: u32,
     /// Clusters whose endpoints follow with the next publication.
     late: BTreeSet<usize>,
     /// A route configuration that Envoy rejects.
@@ -66,14 +73,14 @@ impl Config {
         let mut resources = Vec::new();
         for cluster in self.clusters() {
             let name = format!("c{cluster}");
-            let revision = self.revisions[cluster];
+            let revision = self.definition;
             if cluster % 2 == 1 {
                 resources.push(fixture::static_cluster(name).revision(revision));
                 continue;
             }
             resources.push(fixture::cluster(&*name).revision(revision));
             if !self.late.contains(&cluster) {
-                resources.push(fixture::endpoints(name, revision));
+                resources.push(fixture::endpoints(name, "1").revision(self.revisions[cluster]));
             }
         }
         for (at, listener) in &self.listeners {
@@ -113,26 +120,6 @@ impl Config {
     }
 }
 
-/// The newest published revision of each cluster.
-#[derive(Default)]
-struct Published(BTreeMap<usize, u32>);
-
-impl Published {
-    /// The next publication. A changed cluster comes with its endpoints: otherwise Envoy would replace a cluster with
-    /// endpoints by one without, as published.
-    fn next(&mut self, config: &Config) -> Config {
-        let mut next = config.clone();
-        for cluster in config.clusters() {
-            let revision = config.revisions[cluster];
-            let before = self.0.insert(cluster, revision);
-            if before.is_some_and(|before| before != revision) {
-                next.late.remove(&cluster);
-            }
-        }
-        next
-    }
-}
-
 #[derive(Clone, Debug)]
 enum Op {
     /// Publishes, and then waits for some milliseconds.
@@ -140,6 +127,8 @@ enum Op {
     /// Publishes to a client that for half a second does not read, does not send, or receives only a few responses.
     Stall(Config, bool, bool, usize),
     Pass(u64),
+    /// Changes all clusters, after the transitions so far have ended.
+    Redefine,
     /// Publishes clusters whose endpoints follow after Envoy has stopped waiting for them.
     Late(Config),
     /// Publishes while the client is disconnected for some milliseconds. Its server may be restarted.
@@ -166,6 +155,7 @@ fn configs() -> impl Strategy<Value = Config> {
             scope,
             spare,
             revisions,
+            definition: 0,
             late: late.into_iter().collect(),
             bad,
         },
@@ -180,6 +170,7 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
         2 => (configs(), any::<bool>(), any::<bool>(), 0..3usize)
             .prop_map(|(config, read, send, window)| Op::Stall(config, read, send, window)),
         2 => pass().prop_map(Op::Pass),
+        1 => Just(Op::Redefine),
         2 => configs().prop_map(|config| Op::Late(Config {
             late: (0..CLUSTERS).collect(),
             bad: None,
@@ -202,75 +193,121 @@ fn check(pair: &Pair<CheckedEnvoy>, why: &str) -> Result<(), String> {
     }
 }
 
-fn run(kind: EnvoyMux, latency: u64, first: &Config, ops: &[Op]) -> Result<(), String> {
-    let setup = setup().with_latency(Duration::from_millis(latency));
-    let mut published = Published::default();
-    let mut current = published.next(&first.complete());
-    let (mut source, mut pair) = serving_with(kind, setup, current.resources());
-    check(&pair, "start")?;
-    let mut rejected = false;
-    for op in ops {
+/// A client and its current publication.
+struct Run {
+    source: TestSource,
+    pair: Pair<CheckedEnvoy>,
+    current: Config,
+}
+
+impl Run {
+    fn publish(&mut self, config: &Config) {
+        self.current = Config {
+            definition: self.current.definition,
+            ..config.clone()
+        };
+        self.current.publish(&self.source, &mut self.pair);
+    }
+
+    /// Publishes all endpoints and valid routes, and waits.
+    fn complete(&mut self, time: Duration) {
+        self.publish(&self.current.complete());
+        self.pair.advance(time);
+    }
+
+    fn play(&mut self, op: &Op, can_restart: bool) {
         match op {
             Op::Publish(config, ms) => {
-                rejected |= config.bad.is_some();
-                current = published.next(config);
-                current.publish(&source, &mut pair);
-                pair.advance(Duration::from_millis(*ms));
+                self.publish(config);
+                self.pair.advance(Duration::from_millis(*ms));
             }
             Op::Stall(config, read, send, window) => {
-                rejected |= config.bad.is_some();
-                current = published.next(config);
-                pair.set_reading(*read);
-                pair.set_sending(*send);
-                pair.set_window(*window);
-                current.publish(&source, &mut pair);
-                pair.advance(Duration::from_millis(500));
-                pair.set_reading(true);
-                pair.set_sending(true);
-                pair.set_window(usize::MAX);
-                pair.drive();
+                self.pair.set_reading(*read);
+                self.pair.set_sending(*send);
+                self.pair.set_window(*window);
+                self.publish(config);
+                self.pair.advance(Duration::from_millis(500));
+                self.pair.set_reading(true);
+                self.pair.set_sending(true);
+                self.pair.set_window(usize::MAX);
+                self.pair.drive();
             }
-            Op::Pass(ms) => {
-                // No endpoints are later than the maximum delay of routes.
-                current = current.complete();
-                current.publish(&source, &mut pair);
-                pair.advance(Duration::from_millis(*ms));
+            Op::Pass(ms) => self.complete(Duration::from_millis(*ms)),
+            Op::Redefine => {
+                self.complete(DRAIN * 2);
+                self.current.definition += 1;
+                self.complete(secs(2));
             }
             Op::Late(config) => {
-                current.complete().publish(&source, &mut pair);
-                pair.advance(secs(1));
-                current = published.next(config);
-                current.publish(&source, &mut pair);
-                pair.advance(secs(18));
-                current = current.complete();
-                current.publish(&source, &mut pair);
-                pair.advance(secs(1));
+                self.complete(secs(2));
+                self.publish(config);
+                self.pair.advance(secs(18));
+                self.complete(secs(2));
             }
             Op::Reconnect(config, ms, restarted) => {
-                // After a NACK the client has resources that it does not report when it reconnects, and only the server
-                // that received the NACK knows that.
-                // A restarted server does not know the versions of SotW clients.
-                let restarted = *restarted && !rejected && kind == EnvoyMux::Delta;
-                rejected |= config.bad.is_some();
-                current = published.next(config);
-                pair.disconnect();
-                pair.client.ignore_replaced_listeners();
-                pair.advance(Duration::from_millis(*ms));
+                let restarted = *restarted && can_restart;
+                // A cluster whose removal has no ACK is unknown after a reconnect. If it returns, it counts as replaced.
+                let lines = self.pair.transcript().lines().iter().rev();
+                let mut recent = lines.filter(|line| line.starts_with("< CDS")).take(2);
+                if recent.any(|line| line.contains("-[")) {
+                    self.pair.drive();
+                }
+                self.pair.disconnect();
+                self.pair.client.ignore_replaced_listeners();
+                self.pair.advance(Duration::from_millis(*ms));
                 if restarted {
-                    source = TestSource::new();
-                    pair.client.tolerate_missing();
+                    self.source = TestSource::new();
+                    self.pair.client.tolerate_missing();
                 }
-                current.publish(&source, &mut pair);
+                // Envoy requests no clusters while one is warming. Without its endpoints, that outlasts the time limits.
+                let warming = self.pair.client.envoy.warming_clusters();
+                let mut config = config.clone();
+                for cluster in warming.iter().filter_map(|name| name[1..].parse().ok()) {
+                    config.spare.insert(cluster);
+                    config.late.remove(&cluster);
+                }
+                self.publish(&config);
                 match restarted {
-                    true => pair.connect_to(&source),
-                    false => pair.connect(),
+                    true => self.pair.connect_to(&self.source),
+                    false => self.pair.connect(),
                 }
-                pair.advance(Duration::from_millis(*ms));
+                if !warming.is_empty() {
+                    self.pair.drive();
+                }
+                self.pair.advance(Duration::from_millis(*ms));
             }
         }
-        check(&pair, "on the way")?;
     }
-    finish(&source, &mut pair, &current)
+}
+
+fn run(kind: EnvoyMux, latency: u64, first: &Config, ops: &[Op]) -> Result<(), String> {
+    let setup = setup().with_latency(Duration::from_millis(latency));
+    let current = first.complete();
+    let (source, pair) = serving_with(kind, setup, current.resources());
+    let mut run = Run {
+        source,
+        pair,
+        current,
+    };
+    check(&run.pair, "start")?;
+    // A restarted server does not know the versions of SotW clients.
+    let mut can_restart = kind == EnvoyMux::Delta;
+    let mut settled = run.pair.now();
+    for op in ops {
+        run.play(op, can_restart);
+        // After a NACK the client has resources that it does not report when it reconnects, and only the server that
+        // received the NACK knows that.
+        can_restart &= run.current.bad.is_none();
+        // A unit that changes again waits only 2 s more for its clusters.
+        if run.current.bad.is_some() || run.pair.now() > settled + Duration::from_millis(600) {
+            let was_nacked = run.current.bad.is_some();
+            // Removed route configurations of a NACKed response count as NACKed until they have drained.
+            run.complete(if was_nacked { DRAIN + secs(2) } else { secs(2) });
+            settled = run.pair.now();
+        }
+        check(&run.pair, "on the way")?;
+    }
+    finish(&run.source, &mut run.pair, &run.current)
 }
 
 /// Some time after the last publication the client has exactly its clusters, and no delay has timed out.
@@ -291,7 +328,8 @@ fn finish(source: &TestSource, pair: &mut Pair<CheckedEnvoy>, last: &Config) -> 
             pair.transcript()
         ));
     }
-    match timeouts(&pair.take_events()) {
+    let is_timeout = |event: &Event| matches!(event, Event::UpdateDelayEnded { ready: false, waited, .. } if *waited >= secs(2));
+    match pair.take_events().into_iter().filter(is_timeout).count() {
         0 => Ok(()),
         some => Err(format!("{some} delays timed out\n{}", pair.transcript())),
     }

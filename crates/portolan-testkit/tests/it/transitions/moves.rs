@@ -73,21 +73,22 @@ fn a_route_waits_for_late_endpoints() {
 }
 
 #[test]
-fn c251_c252_a_route_is_sent_with_the_newest_content_after_the_maximum_delay() {
+fn c251_c252_a_route_is_sent_after_the_maximum_delay_whatever_else_is_published() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = serving(kind, routed_to("a"));
         for revision in 0..19 {
             let mut next = routed_to("b");
             next.retain(|fixture| fixture.clone().build().type_url() != &ENDPOINT);
             next.pop();
-            next.push(fixture::route("r", ["b"]).revision(revision));
+            next.push(fixture::route("r", ["b"]));
+            next.push(fixture::route("other", [""; 0]).revision(revision));
             publish(&source, next);
             pair.advance(secs(1));
         }
         assert_eq!(pair.client.envoy.routes()["r"], "to=a", "{kind:?}");
         pair.advance(secs(1));
         let route = pair.client.envoy.routes()["r"].clone();
-        assert_eq!(route, "to=b rev=18", "{kind:?}\n{}", pair.transcript());
+        assert_eq!(route, "to=b", "{kind:?}\n{}", pair.transcript());
         assert_eq!(timeouts(&pair.take_events()), 1);
     }
 }

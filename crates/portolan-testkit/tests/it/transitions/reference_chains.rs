@@ -152,9 +152,9 @@ fn a_listener_waits_for_the_virtual_hosts_of_its_new_route_configuration() {
     assert_eq!(body(&pair, &VIRTUAL_HOST, "q/h"), "to=b");
 }
 
-/// The timeout of a chain starts with its first delay, also for resources that join the chain later.
+/// The cluster comes from an earlier publication.
 #[test]
-fn a_listener_that_refers_to_a_delayed_route_later_has_the_timeout_of_that_route() {
+fn a_listener_that_refers_to_a_delayed_route_later_waits_two_seconds() {
     for client in both() {
         let served = [fixture::listener("l", "r"), fixture::route("r", ["a"])];
         let types: [(&TypeUrl, &[&str]); 2] = [(&LISTENER, &[]), (&ROUTE, &["r"])];
@@ -162,7 +162,7 @@ fn a_listener_that_refers_to_a_delayed_route_later_has_the_timeout_of_that_route
         source.put([fixture::route("q", ["b"]), fixture::cluster("b")]);
         pair.advance(secs(12));
         source.put([fixture::listener("l", "q")]);
-        pair.advance(secs(7));
+        pair.advance(secs(1));
         assert_eq!(body(&pair, &LISTENER, "l"), "rds=r");
         pair.advance(secs(1));
         assert_eq!(body(&pair, &LISTENER, "l"), "rds=q");

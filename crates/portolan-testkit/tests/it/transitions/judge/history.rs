@@ -4,12 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use portolan_core::{Resource, Snapshot};
-use portolan_engine::Event;
-use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, Setup, TestSource};
+use portolan_engine::{Event, Variant};
+use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, Setup, TestSource};
 
 use super::config::{Config, Edit};
-use super::probe::{Bodies, Key, ProbedEnvoy};
+use super::probe::{Bodies, Key, ProbedEnvoy, is_bad};
 use crate::transitions::harness::{DRAIN, secs};
+
+/// Shorter than the time between any two events.
+const MOMENT: Duration = Duration::from_micros(1);
 
 #[derive(Clone, Debug)]
 pub(super) struct History {
@@ -27,6 +30,9 @@ pub(super) struct Step(pub(super) How, pub(super) Vec<Edit>, pub(super) u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum How {
     Connected,
+    Urgent,
+    /// An operator ends the delays right after the publication.
+    Overridden,
     /// The stream ends before the publication, and Envoy reconnects after it.
     Reconnect,
     /// The same with a new process of the server.
@@ -81,6 +87,20 @@ impl Run {
     }
 
     fn step(&mut self, how: How, bodies: Bodies, time: Duration) {
+        // A SotW client reports the version that it ACKed last, although it applied parts of a NACKed one. A new process that
+        // publishes the ACKed version again cannot know that, with any kind of transitions.
+        let has_invalid = |bodies: &Bodies| bodies.0.values().any(|body| is_bad(body));
+        let is_repair = !has_invalid(&bodies)
+            && self
+                .published
+                .last()
+                .is_some_and(|last| has_invalid(&last.bodies));
+        let how = match how {
+            How::Restart if is_repair && self.pair.client.variant() == Variant::Sotw => {
+                How::Reconnect
+            }
+            how => how,
+        };
         if how == How::Restart {
             self.source = TestSource::new();
         }
@@ -92,9 +112,15 @@ impl Run {
         }
         self.pair
             .note(format_args!("publication {}", self.published.len()));
-        self.source.publish(builder.build());
+        let snapshot = builder.build();
+        self.source.publish(if how == How::Urgent {
+            snapshot.urgent()
+        } else {
+            snapshot
+        });
         match how {
-            How::Connected => {}
+            How::Connected | How::Urgent => {}
+            How::Overridden => self.pair.end_delays(),
             How::Reconnect => self.pair.connect(),
             How::Restart => self.pair.connect_to(&self.source),
         }
@@ -103,7 +129,7 @@ impl Run {
         }
         let at = self.pair.now();
         self.is_settled = false;
-        self.pair.advance(time);
+        self.pair.advance(time - MOMENT);
         for event in self.pair.take_events() {
             self.note(event);
         }
@@ -113,6 +139,10 @@ impl Run {
             bodies,
             shows_delay: !self.delayed.is_empty(),
         });
+        self.pair.advance(MOMENT);
+        for event in self.pair.take_events() {
+            self.note(event);
+        }
     }
 
     fn note(&mut self, event: Event) {

@@ -8,6 +8,7 @@
 //! | `invented` | an outcome that neither a publication nor ordered transitions have, for longer than some round trips |
 //! | `late` | an outcome that follows ordered transitions later than the time limits permit |
 //! | `invisible` | a delay without an event |
+//! | `not overridden` | a delay after an urgent publication, or after an operator ended the delays |
 //! | `unconverged` | Envoy does not end with the last publication, which is valid |
 
 mod config;
@@ -83,6 +84,7 @@ fn random_histories() -> impl Strategy<Value = History> {
         12 => Just(How::Connected),
         2 => Just(How::Reconnect),
         1 => Just(How::Restart),
+        1 => select(vec![How::Urgent, How::Overridden]),
     ];
     let millis = select(vec![5, 25, 300, 3_000, 10_000, 30_000]);
     let step = (how, vec(edits(), 0..5), millis);

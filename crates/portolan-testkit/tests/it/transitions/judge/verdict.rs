@@ -6,7 +6,7 @@ use std::time::Duration;
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 
 use super::history::{History, How, Published, Run};
-use super::probe::{Bodies, Moment, Outcome, PROBES, is_bad, values};
+use super::probe::{Bodies, Key, Moment, Outcome, PROBES, is_bad, values};
 use crate::transitions::harness::{ordered, secs, setup, times};
 
 /// The one-way trips that a commit may take, including the search for the invalid resource of a NACKed response.
@@ -110,7 +110,7 @@ impl<'a> Court<'a> {
             }
             for probe in 0..PROBES {
                 let outcome = &period.safe.outcomes[probe];
-                if *outcome == self.expected[newest][probe] || self.is_as_ordered(&period, probe) {
+                if self.is_as_ordered(&period, probe) || self.follows(&period, newest, probe) {
                     (invented[probe], behind[probe]) = Default::default();
                     continue;
                 }
@@ -132,7 +132,7 @@ impl<'a> Court<'a> {
                 }
                 behind[probe] += time;
                 let slack = PACING + self.round_trips;
-                if behind[probe] > self.limit(newest, probe).saturating_add(slack) {
+                if behind[probe] > self.limit(&period, probe).saturating_add(slack) {
                     return finding("late");
                 }
                 let is_sampled = self
@@ -153,43 +153,46 @@ impl<'a> Court<'a> {
     fn is_as_ordered(&self, period: &Period<'_>, probe: usize) -> bool {
         let (safe, ordered) = (period.safe, period.ordered);
         let newest = &self.safe.published[period.newest].bodies;
+        let visited = safe.bodies.probe(probe).1;
         let is_rejected = |key| safe.rejected.contains(key) && ordered.rejected.contains(key);
         safe.outcomes[probe] == ordered.outcomes[probe]
             || newest.listener(probe).is_some_and(is_rejected)
-            || (safe.bodies.probe(probe).1.iter()).any(|key| {
-                key.0 != CLUSTER && safe.rejected.contains(key) && ordered.rejected.contains(key)
-            })
+            || visited
+                .iter()
+                .any(|key| key.0 != CLUSTER && is_rejected(key))
     }
 
     /// Whether a publication since `oldest` has the outcome.
+    fn is_published(&self, period: &Period<'_>, oldest: usize, probe: usize) -> bool {
+        (oldest..=period.newest).any(|at| self.follows(period, at, probe))
+    }
+
+    /// Whether the outcome is that of a publication. In place of an invalid cluster, Envoy keeps the last valid version.
     ///
     /// Endpoints follow the source beside an older configuration. That counts only for endpoints that the older one lacked, and
     /// after a reconnect, because the server does not know the previous endpoints of a new stream.
-    fn is_published(&self, period: &Period<'_>, oldest: usize, probe: usize) -> bool {
+    fn follows(&self, period: &Period<'_>, at: usize, probe: usize) -> bool {
         let (outcome, published) = (&period.safe.outcomes[probe], &self.safe.published);
-        let with_newer_endpoints = |at: usize| {
-            let later = &published[at + 1..=period.newest];
-            let has_reconnected = later.iter().any(Published::is_on_new_stream);
-            let mut bodies = published[at].bodies.clone();
-            for (key, body) in period
-                .safe
-                .bodies
-                .0
-                .iter()
-                .filter(|(key, _)| key.0 == ENDPOINT)
-            {
-                if has_reconnected || !bodies.0.contains_key(key) {
-                    bodies.0.insert(key.clone(), body.clone());
-                }
+        if self.expected[at][probe] == *outcome {
+            return true;
+        }
+        let mut later = published[..=period.newest].iter().skip(at + 1);
+        let has_reconnected = later.any(Published::is_on_new_stream);
+        let mut bodies = published[at].bodies.clone();
+        for (key, body) in &period.safe.bodies.0 {
+            let own = bodies.0.get(key);
+            let is_newer =
+                key.0 == ENDPOINT && at < period.newest && (has_reconnected || own.is_none());
+            if is_newer || (key.0 == CLUSTER && own.is_some_and(|own| is_bad(own))) {
+                bodies.0.insert(key.clone(), body.clone());
             }
-            bodies.probe(probe).0
-        };
-        (oldest..=period.newest).any(|at| self.expected[at][probe] == *outcome)
-            || (oldest..period.newest).any(|at| with_newer_endpoints(at) == *outcome)
+        }
+        bodies.probe(probe).0 == *outcome
     }
 
     /// For how long a publication may be delayed for a probe.
-    fn limit(&self, at: usize, probe: usize) -> Duration {
+    fn limit(&self, period: &Period<'_>, probe: usize) -> Duration {
+        let at = period.newest;
         let (before, published) = (&self.safe.published[at - 1], &self.safe.published[at]);
         let (old, new) = (&before.bodies, &published.bodies);
         let needs_cluster = new.0.iter().any(|(key, body)| {
@@ -198,8 +201,23 @@ impl<'a> Court<'a> {
             body != former
                 && ([CLUSTER, ENDPOINT].contains(&key.0) || values(body, "to").any(is_new))
         });
-        let changes_outcome = self.expected[at - 1][probe] != self.expected[at][probe];
-        if changes_outcome && !needs_cluster && !published.is_on_new_stream() {
+        let is_edited =
+            |key: &Key| ![CLUSTER, ENDPOINT].contains(&key.0) && old.0.get(key) != new.0.get(key);
+        let is_dropped =
+            |key: &Key| key.0 == CLUSTER && old.0.contains_key(key) && !new.0.contains_key(key);
+        let (used, published_path) = (period.safe.bodies.probe(probe).1, new.probe(probe).1);
+        let changes_outcome = old
+            .probe(probe)
+            .1
+            .iter()
+            .chain(&published_path)
+            .any(is_edited)
+            || published_path
+                .iter()
+                .any(|key| is_dropped(key) && used.contains(key));
+        if published.is_overridden() {
+            Duration::ZERO
+        } else if changes_outcome && !needs_cluster && !published.is_on_new_stream() {
             // A later change does not inherit a wait.
             secs(2)
         } else if uses_invalid_cluster(new) {
@@ -217,6 +235,13 @@ impl<'a> Court<'a> {
 
     /// In the end Envoy has exactly the last publication, unless ordered transitions do not achieve that either.
     fn check_end(&self) -> Result<(), String> {
+        let mut overridden = self.safe.published.iter().filter(|of| of.is_overridden());
+        if let Some(published) = overridden.find(|of| of.shows_delay) {
+            return Err(format!(
+                "not overridden: the publication at {:?}",
+                published.at
+            ));
+        }
         let last = self.safe.published.last().expect("a publication");
         let has_converged =
             |run: &Run| run.is_settled && Bodies::of(&run.pair.client.envoy) == last.bodies;
@@ -232,6 +257,10 @@ impl<'a> Court<'a> {
 }
 
 impl Published {
+    fn is_overridden(&self) -> bool {
+        matches!(self.how, How::Urgent | How::Overridden)
+    }
+
     fn is_on_new_stream(&self) -> bool {
         matches!(self.how, How::Reconnect | How::Restart)
     }

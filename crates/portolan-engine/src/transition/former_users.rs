@@ -1,0 +1,168 @@
+//! Tracks the previous versions of referrers that the client may still use, by the resources that only they refer to.
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use portolan_core::{Draining, Name, ResourceSet, TypeUrl};
+
+use super::changes::Change;
+use super::context::Context;
+use super::plan::Key;
+
+/// The references that permitted changes dropped.
+#[derive(Debug, Default)]
+pub(super) struct FormerUsers {
+    /// By the referenced resource and the referrer. A referrer with unknown references has no referenced resource.
+    users: BTreeMap<(Option<Key>, Key), User>,
+    /// When the next entry can change: at any time while the client has not ACKed a change.
+    review_at: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct User {
+    stage: Stage,
+    /// When the stage began. For `Sent`, this is the time at which the change was permitted.
+    since: Duration,
+    /// Connections continue with the previous version after the ACK.
+    drains: bool,
+}
+
+/// The progress of the change that dropped a reference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Unsent,
+    Sent,
+    Nacked,
+    Acked,
+}
+
+/// Why the client may still use one resource.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Usage {
+    /// It NACKed the change of a user.
+    pub(super) is_nacked: bool,
+    /// Since when it has not answered the change of a user.
+    pub(super) unanswered: Option<Duration>,
+    /// The end of the grace period and drain time of the ACKed changes.
+    pub(super) until: Option<Duration>,
+    pub(super) drains: bool,
+}
+
+impl FormerUsers {
+    /// Notes the references that the client's resources lose from the last plan to `permitted`.
+    pub(super) fn add(&mut self, cx: &Context<'_>, change: &Change<'_>, permitted: &ResourceSet) {
+        let Some(client) = change.client else { return };
+        // A client that subscribes to both types by name, such as gRPC, has no connections of replaced listeners.
+        let drains = change.resource_type.draining() == Draining::KeepsVersion
+            && cx
+                .clusters()
+                .into_iter()
+                .chain([client])
+                .any(|of| of.is_wildcard());
+        permitted.for_each_dropped_reference(&change.from, cx.config.references(), |of| {
+            let is_delayable =
+                |url| url == cx.cluster_type.url() || cx.referrers().any(|of| of.url() == url);
+            if is_delayable(of.target()) && change.was_subscribed(of.referrer()) {
+                let target = (of.target().clone(), of.name().clone());
+                self.insert(cx, Some(target), change.key(of.referrer()), drains);
+            }
+        });
+        let unknown = change
+            .from
+            .pending()
+            .filter(|name| !permitted.is_pending(name));
+        for name in unknown.filter(|name| change.was_subscribed(name)) {
+            self.insert(cx, None, change.key(name), drains);
+        }
+    }
+
+    /// Notes that the client's resources of a whole type are unknown, and are replaced.
+    pub(super) fn add_unknown(&mut self, cx: &Context<'_>, url: &TypeUrl) {
+        self.insert(cx, None, (url.clone(), "*".into()), true);
+    }
+
+    fn insert(&mut self, cx: &Context<'_>, target: Option<Key>, referrer: Key, drains: bool) {
+        let (stage, since) = (Stage::Unsent, cx.now);
+        self.users.insert(
+            (target, referrer),
+            User {
+                stage,
+                since,
+                drains,
+            },
+        );
+        self.review_at = Duration::ZERO;
+    }
+
+    pub(super) fn needs_review(&self, now: Duration) -> bool {
+        !self.users.is_empty() && self.review_at <= now
+    }
+
+    /// Follows the client's answers, and forgets users whose time is over. `is_sent` is set if all permitted changes were
+    /// sent. Returns whether a change newly counts as ACKed.
+    pub(super) fn review(&mut self, cx: &Context<'_>, is_sent: bool) -> bool {
+        if !self.needs_review(cx.now) {
+            return false;
+        }
+        let (mut review_at, mut has_ack) = (Duration::MAX, false);
+        self.users.retain(|(_, (url, name)), user| {
+            let Some(client) = cx.requested(url) else {
+                return false;
+            };
+            let stage = match user.stage {
+                Stage::Acked => Stage::Acked,
+                _ if client.uses_previous(name) => Stage::Nacked,
+                Stage::Unsent if !is_sent => Stage::Unsent,
+                _ if client.awaits(name) => Stage::Sent,
+                _ => Stage::Acked,
+            };
+            if stage != user.stage && (user.stage, stage) != (Stage::Unsent, Stage::Sent) {
+                user.since = cx.now;
+                has_ack |= stage == Stage::Acked;
+            }
+            user.stage = stage;
+            let end = user.end(cx);
+            review_at = review_at.min(if stage == Stage::Acked { end } else { cx.now });
+            cx.now < end
+        });
+        self.review_at = review_at;
+        if self.users.is_empty() {
+            // An emptied map keeps its root node, which would be a large part of an idle stream's memory.
+            self.users = BTreeMap::new();
+        }
+        has_ack
+    }
+
+    /// Sums up the users of a resource, or with `None` those with unknown references.
+    pub(super) fn usage(&self, cx: &Context<'_>, target: Option<Key>, mut usage: Usage) -> Usage {
+        let first = (target, (TypeUrl::from_static(""), Name::from("")));
+        let users = self.users.range(&first..);
+        for (_, user) in users.take_while(|((target, _), _)| *target == first.0) {
+            usage.drains |= user.drains;
+            match user.stage {
+                Stage::Nacked => usage.is_nacked = true,
+                Stage::Acked => usage.until = usage.until.max(Some(user.end(cx))),
+                _ => usage.unanswered = usage.unanswered.max(Some(user.since)),
+            }
+        }
+        usage
+    }
+
+    /// Whether the client uses a previous version that refers to the resource, because it NACKed the next one.
+    pub(super) fn is_used_after_nack(&self, cx: &Context<'_>, key: Key) -> bool {
+        self.usage(cx, Some(key), Usage::default()).is_nacked
+    }
+}
+
+impl User {
+    /// When the user no longer delays a removal, unless the client answers.
+    fn end(&self, cx: &Context<'_>) -> Duration {
+        let times = cx.times;
+        self.since.saturating_add(match self.stage {
+            Stage::Nacked => Duration::MAX,
+            Stage::Unsent | Stage::Sent => times.max_removal_delay(),
+            Stage::Acked if self.drains => times.drain_time().saturating_add(times.grace_period()),
+            Stage::Acked => times.grace_period(),
+        })
+    }
+}

@@ -1,0 +1,236 @@
+//! The clocks of delayed units. They continue through later publications, and through a reconnect to the same process.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use portolan_core::{Name, Resource, TypeUrl, Version};
+
+use super::Status;
+use super::context::Context;
+use super::plan::Key;
+use super::times::{INHERITED, Limit};
+use super::units::Unit;
+
+/// The clocks of a stream's delays, for its next stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Clocks {
+    pub(super) waits: Waits,
+    pub(super) removals: BTreeMap<Key, RemovalClock>,
+}
+
+/// The times of one delayed removal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct RemovalClock {
+    /// The start of the time limit for a client that does not answer or unsubscribe.
+    pub(super) since: Option<Duration>,
+    /// The end of the grace period or drain time, once it has started.
+    pub(super) due: Option<Duration>,
+}
+
+/// The delayed units of one plan.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Waits {
+    units: Vec<Wait>,
+    /// The place of each delayed resource's unit, and the published version that waits.
+    members: BTreeMap<Key, (usize, Option<Version>)>,
+    /// The versions of the published sets.
+    sets: Vec<(TypeUrl, Version)>,
+}
+
+/// The clocks of one unit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Wait {
+    since: Duration,
+    /// Whether the wait began on an earlier stream.
+    is_restored: bool,
+    /// The clusters to which the unit newly refers.
+    clusters: BTreeMap<Name, Clock>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Clock {
+    since: Duration,
+    /// When a later publication first changed the unit again.
+    changed: Option<Duration>,
+    /// The client NACKed the cluster at the last plan, so the time limit starts with the next version.
+    is_stopped: bool,
+}
+
+/// The end of a unit's wait for one cluster.
+#[derive(Debug)]
+pub(super) struct Due {
+    /// `Duration::MAX` if there is no limit.
+    pub(super) at: Duration,
+    pub(super) cluster: Name,
+    pub(super) limit: Limit,
+}
+
+impl Clocks {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.waits.is_empty() && self.removals.is_empty()
+    }
+
+    /// The approximate size in memory, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        let keys = self.waits.members.keys().chain(self.removals.keys());
+        let clusters = self
+            .waits
+            .units
+            .iter()
+            .flat_map(|wait| wait.clusters.keys());
+        let names = keys.map(|(_, name)| name).chain(clusters);
+        names
+            .map(|name| name.len() + size_of::<(Key, Clock)>())
+            .sum()
+    }
+}
+
+impl Waits {
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    pub(super) fn contains(&self, key: &Key) -> bool {
+        self.members.contains_key(key)
+    }
+
+    /// The sorted names of the delayed resources of a type.
+    pub(super) fn names<'a>(&'a self, url: &'a TypeUrl) -> impl Iterator<Item = &'a Name> {
+        let keys = self.members.keys();
+        keys.filter_map(move |(of, name)| (of == url).then_some(name))
+    }
+
+    pub(super) fn add(&mut self, cx: &Context<'_>, unit: Unit, wait: Wait) {
+        if self.is_empty() {
+            let sets = cx.target.sets();
+            self.sets = sets
+                .map(|(url, set)| (url.clone(), set.version().clone()))
+                .collect();
+        }
+        let members = unit.members.into_iter();
+        self.members
+            .extend(members.map(|(key, version)| (key, (self.units.len(), version))));
+        self.units.push(wait);
+    }
+
+    /// Starts the time limits again, unless they come from an earlier stream: a client could otherwise extend them by each
+    /// reconnect.
+    pub(super) fn restart(&mut self, now: Duration) {
+        for wait in self.units.iter_mut().filter(|wait| !wait.is_restored) {
+            wait.since = now;
+            wait.clusters
+                .values_mut()
+                .for_each(|clock| clock.since = now);
+        }
+    }
+
+    /// Notes which units the publication changes again.
+    pub(super) fn note_changes(&mut self, cx: &Context<'_>) {
+        let mut changed = BTreeSet::new();
+        for ((url, name), (place, waited)) in &self.members {
+            let published = cx.target.set(url).and_then(|set| set.entry(name));
+            changed.extend((published.map(Resource::version) != waited.as_ref()).then_some(*place));
+        }
+        for clock in self
+            .units
+            .iter_mut()
+            .enumerate()
+            .filter(|(at, _)| changed.contains(at))
+            .flat_map(|(_, wait)| wait.clusters.values_mut())
+        {
+            clock.changed.get_or_insert(cx.now);
+        }
+    }
+
+    /// Whether the publication adds a resource to a unit. After a reconnect, a resource can also join because the client's
+    /// version of it became known.
+    fn is_joined(&self, cx: &Context<'_>, unit: &Unit) -> bool {
+        let mut new = unit.members.iter().filter(|(key, _)| !self.contains(key));
+        new.any(|((url, _), _)| {
+            let before = self.sets.iter().find(|(of, _)| of == url);
+            let now = cx.target.sets().find(|(of, _)| *of == url);
+            before.map(|(_, version)| version) != now.map(|(_, set)| set.version())
+        })
+    }
+}
+
+impl Wait {
+    /// The clocks of a unit continue from the earliest ones of its resources, in the last plan or on the previous stream.
+    pub(super) fn of(cx: &Context<'_>, unit: &Unit, last: &Waits, restored: &Waits) -> Self {
+        let mut wait = Self {
+            since: cx.now,
+            is_restored: false,
+            clusters: BTreeMap::new(),
+        };
+        for (waits, is_restored) in [(last, false), (restored, true)] {
+            let members = unit.members.iter();
+            let places: BTreeSet<_> = members
+                .filter_map(|(key, _)| Some(waits.members.get(key)?.0))
+                .collect();
+            let is_changed = !places.is_empty() && waits.is_joined(cx, unit);
+            let is_first = wait.clusters.is_empty();
+            for earlier in places.into_iter().map(|at| &waits.units[at]) {
+                if is_first {
+                    wait.since = wait.since.min(earlier.since);
+                }
+                wait.is_restored |= is_restored || earlier.is_restored;
+                for (name, clock) in &earlier.clusters {
+                    let own = wait.clusters.entry(name.clone()).or_insert(*clock);
+                    let changes = [own.changed, clock.changed, is_changed.then_some(cx.now)];
+                    own.changed = changes.into_iter().flatten().min();
+                    // The clock of an earlier stream can be ahead if the caller's time starts again.
+                    own.since = own.since.min(cx.now);
+                }
+            }
+        }
+        wait
+    }
+
+    /// Returns until when the unit waits for each of its new clusters that is not active.
+    pub(super) fn update(
+        &mut self,
+        cx: &Context<'_>,
+        unit: &Unit,
+        clusters: &BTreeMap<Name, (Status, Limit)>,
+    ) -> Vec<Due> {
+        self.clusters.retain(|name, _| clusters.contains_key(name));
+        for (name, (status, _)) in clusters {
+            let clock = self.clusters.entry(name.clone()).or_insert(Clock {
+                since: cx.now,
+                changed: None,
+                is_stopped: false,
+            });
+            if clock.is_stopped && clock.changed.is_none_or(|at| !cx.has_passed(at, INHERITED)) {
+                (clock.since, self.since) = (cx.now, cx.now);
+            }
+            // A guessed unit may contain changes that do not need the cluster.
+            clock.is_stopped = *status == Status::Nacked && !unit.is_guessed;
+        }
+        let latest = self.since.saturating_add(cx.times.max_update_delay());
+        let all = clusters.iter().zip(self.clusters.values());
+        let inactive = all.filter(|((_, (status, _)), _)| *status != Status::Acked);
+        let due = |((name, &(_, limit)), clock): ((&Name, &(Status, Limit)), &Clock)| {
+            let own = match clock.is_stopped {
+                true => Duration::MAX,
+                false => clock
+                    .since
+                    .saturating_add(cx.times.limit(limit))
+                    .min(latest),
+            };
+            let inherited = clock
+                .changed
+                .map_or(Duration::MAX, |at| at.saturating_add(INHERITED));
+            Due {
+                at: own.min(inherited),
+                cluster: name.clone(),
+                limit: if inherited < own && limit != Limit::Nack {
+                    Limit::Inherited
+                } else {
+                    limit
+                },
+            }
+        };
+        inactive.map(due).collect()
+    }
+}
