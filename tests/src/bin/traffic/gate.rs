@@ -1,4 +1,4 @@
-//! The short form for CI.
+//! The short form for CI. Its result does not depend on the speed of the machine.
 
 use std::fmt::{self, Display};
 use std::process::ExitCode;
@@ -9,10 +9,7 @@ use crate::mode::Mode;
 use crate::tally::{Pace, Tally};
 use crate::{Bench, edge_gateway, scenarios};
 
-/// The exit code if the machine is too busy for a result.
-const INCONCLUSIVE: u8 = 3;
-
-/// The runs, and whether they must lose requests. The runs that must show that a loss is detected.
+/// The runs, and whether they must lose requests. The run that must lose some shows that a loss is detected.
 const RUNS: [(&str, Mode, Expected); 5] = [
     ("endpoints_late", Mode::Ordered, Expected::Losses),
     ("endpoints_late", Mode::Safe, Expected::Nothing),
@@ -53,8 +50,6 @@ pub(crate) async fn run(bench: &Bench) -> ExitCode {
     ));
     if verdicts.contains(&Verdict::Wrong) {
         ExitCode::FAILURE
-    } else if verdicts.contains(&Verdict::Unsure) {
-        INCONCLUSIVE.into()
     } else {
         ExitCode::SUCCESS
     }
@@ -87,8 +82,6 @@ fn report(
 enum Verdict {
     Right,
     Wrong,
-    /// The load was too low to conclude that nothing was lost.
-    Unsure,
 }
 
 impl Display for Verdict {
@@ -96,18 +89,18 @@ impl Display for Verdict {
         f.pad(match self {
             Self::Right => "right",
             Self::Wrong => "wrong",
-            Self::Unsure => "unsure",
         })
     }
 }
 
 fn judge(tally: &Tally, expected: Expected) -> Verdict {
-    match (expected, tally.failed) {
-        (Expected::Nothing, 1..) => Verdict::Wrong,
-        (Expected::Losses, 1..) => Verdict::Right,
-        (_, 0) if !tally.kept_pace() => Verdict::Unsure,
-        (Expected::Nothing, 0) => Verdict::Right,
-        (Expected::Losses, 0) => Verdict::Wrong,
+    let is_right = match expected {
+        Expected::Nothing => tally.failed + tally.wrong() == 0 && tally.total > tally.unanswered,
+        Expected::Losses => tally.failed > 0,
+    };
+    match is_right {
+        true => Verdict::Right,
+        false => Verdict::Wrong,
     }
 }
 
@@ -121,6 +114,7 @@ mod tests {
         let now = std::time::Instant::now();
         let record = Record {
             kind: Kind::Kept,
+            path: "/".into(),
             started: now,
             ended: now,
             answer: Answer::Response(status, String::new()),
@@ -136,17 +130,25 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_counts_at_any_load_and_no_loss_only_at_full_load() {
+    fn the_verdict_does_not_depend_on_the_load() {
         let cases = [
             (503, 1.0, Verdict::Wrong, Verdict::Right),
             (503, 9.0, Verdict::Wrong, Verdict::Right),
             (200, 1.0, Verdict::Right, Verdict::Wrong),
-            (200, 9.0, Verdict::Unsure, Verdict::Unsure),
+            (200, 9.0, Verdict::Right, Verdict::Wrong),
         ];
         for (status, due, safe, ordered) in cases {
             let tally = tally(status, due);
             assert_eq!(judge(&tally, Expected::Nothing), safe);
             assert_eq!(judge(&tally, Expected::Losses), ordered);
         }
+    }
+
+    #[test]
+    fn a_run_without_answers_or_with_a_wrong_one_fails() {
+        assert_eq!(judge(&Tally::default(), Expected::Nothing), Verdict::Wrong);
+        let mut misrouted = tally(200, 1.0);
+        misrouted.misrouted = 1;
+        assert_eq!(judge(&misrouted, Expected::Nothing), Verdict::Wrong);
     }
 }

@@ -10,9 +10,10 @@ use tokio::time::sleep;
 
 use crate::cluster::{ClusterSpec, Waits};
 use crate::link::Link;
-use crate::load::{Load, Mix, Outcome};
+use crate::load::{Answer, Kind, Load, Mix, Record, request};
 use crate::mode::DRAIN_SECONDS;
 use crate::plane::Plane;
+use crate::tally::{Permitted, Tally};
 use crate::upstream::Upstream;
 use crate::world::{ListenerSpec, TableSpec, World};
 
@@ -44,8 +45,13 @@ pub(crate) struct Lab {
     pub(crate) two: Upstream,
     envoy: Envoy,
     paths: &'static [&'static str],
-    mix: Mix,
+    pub(crate) mix: Mix,
+    /// Whether the control plane sends a route before its cluster is active.
+    pub(crate) is_unsafe: bool,
     loads: Vec<(Load, Counts)>,
+    /// The requests of [`outage`](Self::outage).
+    probes: Vec<Record>,
+    permitted: Permitted,
 }
 
 /// Which requests count as failed.
@@ -80,7 +86,10 @@ impl Lab {
             envoy,
             paths,
             mix,
+            is_unsafe: false,
             loads: Vec::new(),
+            probes: Vec::new(),
+            permitted: Permitted::new(),
         };
         let table = TableSpec::new(paths.iter().map(|path| (String::from(*path), first(path))));
         for path in paths {
@@ -92,6 +101,7 @@ impl Lab {
             address: free_address().await?,
             table: TABLE.to_owned(),
             scoped: false,
+            guard: None,
         };
         lab.world.listeners.insert(INGRESS.to_owned(), ingress);
         Ok(lab)
@@ -109,7 +119,49 @@ impl Lab {
 
     /// Publishes the current resources.
     pub(crate) async fn publish(&mut self) -> Result<(), TestError> {
+        for listener in self
+            .world
+            .listeners
+            .values()
+            .filter(|of| of.guard.is_none())
+        {
+            let served = self.world.served(listener);
+            for path in self.paths {
+                if let Some((_, cluster)) =
+                    served.iter().find(|(prefix, _)| path.starts_with(prefix))
+                {
+                    let name = self.name(cluster);
+                    self.permitted.entry(path).or_default().insert(name);
+                }
+            }
+        }
         self.plane.publish(&self.world).await
+    }
+
+    /// Waits until a request fails, and counts it. A loss then shows on a machine of any speed.
+    pub(crate) async fn outage(&mut self) -> Result<(), TestError> {
+        let ingress = self.world.listeners.get(INGRESS).ok_or("no listener")?;
+        let (server, path) = (ingress.address.into(), self.paths[0]);
+        let deadline = Instant::now() + TIMEOUT;
+        while !self
+            .probes
+            .last()
+            .is_some_and(|last| matches!(last.answer, Answer::Response(500.., _)))
+        {
+            let started = Instant::now();
+            if started > deadline {
+                return Err(format!("no request failed within {TIMEOUT:?}").into());
+            }
+            let answer = request(&server, path).await;
+            self.probes.push(Record {
+                kind: Kind::New,
+                path: path.into(),
+                started,
+                ended: Instant::now(),
+                answer,
+            });
+        }
+        Ok(())
     }
 
     /// Starts the load on a listener.
@@ -170,7 +222,11 @@ impl Lab {
         for listener in self.world.listeners.values() {
             for (path, cluster) in self.world.served(listener) {
                 let reply = get(listener.address, path).await?;
-                if reply.status != 200 || reply.body != self.name(cluster) {
+                let is_right = match listener.guard {
+                    Some(_) => reply.status == 403,
+                    None => reply.status == 200 && reply.body == self.name(cluster),
+                };
+                if !is_right {
                     let text = format!("{path} is answered {} {}", reply.status, reply.body);
                     return Err(text.into());
                 }
@@ -192,13 +248,18 @@ impl Lab {
     }
 
     /// Stops the load, and returns its results.
-    pub(crate) async fn finish(mut self) -> Vec<(Outcome, Counts)> {
+    pub(crate) async fn finish(mut self) -> Tally {
         sleep(STEADY).await;
         let mut outcomes = Vec::new();
         for (load, counts) in self.loads.drain(..) {
             outcomes.push((load.stop().await, counts));
         }
-        outcomes
+        if let Some((first, _)) = outcomes.first_mut() {
+            first.records.append(&mut self.probes);
+        }
+        let mut tally = Tally::of(&outcomes);
+        tally.count_wrong(&outcomes, &self.permitted);
+        tally
     }
 }
 

@@ -1,4 +1,5 @@
-//! Puts load on a real Envoy while its configuration changes, and counts the lost requests.
+//! Puts load on a real Envoy while its configuration changes, and counts the requests that it loses, sends to the wrong
+//! backend, or lets pass a filter that should deny them.
 //!
 //! ```text
 //! cargo xtask traffic                                       # the short form, as in CI
@@ -129,11 +130,12 @@ impl Bench {
     ) -> Result<Tally, TestError> {
         let plane = Plane::start(mode, self.peer.as_deref(), lab::NODE, lab::GROUP).await?;
         let mut lab = Lab::start(&self.envoy, bootstrap, plane, scenario.paths, self.mix).await?;
+        lab.is_unsafe = mode == Mode::Ordered;
         (scenario.run)(&mut lab).await?;
         lab.settles().await?;
         let trace = lab.trace();
-        let tally = Tally::of(&lab.finish().await);
-        if self.trace && tally.failed > 0 {
+        let tally = lab.finish().await;
+        if self.trace && tally.failed + tally.wrong() > 0 {
             println!("{trace}");
         }
         Ok(tally)

@@ -1,6 +1,6 @@
 //! The counts of a run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::time::{Duration, Instant};
 
@@ -17,11 +17,18 @@ const PACE: f64 = 0.8;
 /// not be missed.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The names of the upstreams that may answer each path, by any publication.
+pub(crate) type Permitted = BTreeMap<&'static str, BTreeSet<&'static str>>;
+
 /// Counts of requests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) total: usize,
     pub(crate) failed: usize,
+    /// Requests that a backend answered to which no publication routes their path.
+    pub(crate) misrouted: usize,
+    /// Requests that a backend answered although every publication denies their path, or has no route for it.
+    pub(crate) unauthorized: usize,
     /// Failed requests by kind.
     pub(crate) kinds: BTreeMap<String, usize>,
     /// The time from the first to the last of consecutive failures of paced requests.
@@ -68,10 +75,31 @@ impl Tally {
         self.pause = self.pause.max(pause(outcome));
     }
 
+    /// Counts the requests that succeeded although they should not have.
+    pub(crate) fn count_wrong(&mut self, outcomes: &[(Outcome, Counts)], permitted: &Permitted) {
+        for record in outcomes.iter().flat_map(|(outcome, _)| &outcome.records) {
+            let Answer::Response(200, upstream) = &record.answer else {
+                continue;
+            };
+            match permitted.get(&*record.path) {
+                Some(upstreams) => {
+                    self.misrouted += usize::from(!upstreams.contains(upstream.as_str()))
+                }
+                None => self.unauthorized += 1,
+            }
+        }
+    }
+
+    pub(crate) fn wrong(&self) -> usize {
+        self.misrouted + self.unauthorized
+    }
+
     /// Adds the counts of another run of the scenario.
     pub(crate) fn add(&mut self, other: Self) {
         self.total += other.total;
         self.failed += other.failed;
+        self.misrouted += other.misrouted;
+        self.unauthorized += other.unauthorized;
         self.outage = self.outage.max(other.outage);
         for (kind, count) in other.kinds {
             *self.kinds.entry(kind).or_default() += count;
@@ -90,7 +118,7 @@ impl Tally {
 
     /// Whether there were no losses, but too little load for that to count.
     pub(crate) fn is_inconclusive(&self) -> bool {
-        self.failed == 0 && !self.kept_pace()
+        self.failed + self.wrong() == 0 && !self.kept_pace()
     }
 }
 
@@ -128,6 +156,13 @@ impl Display for Tally {
         if !kinds.is_empty() {
             write!(f, ": {}; {} ms", kinds.join(", "), self.outage.as_millis())?;
         }
+        let wrong = [
+            (self.misrouted, "to the wrong backend"),
+            (self.unauthorized, "unauthorized"),
+        ];
+        for (count, what) in wrong.into_iter().filter(|(count, _)| *count > 0) {
+            write!(f, "; {count} {what}")?;
+        }
         Ok(())
     }
 }
@@ -162,6 +197,7 @@ mod tests {
         let start = Instant::now();
         let records = answers.into_iter().map(|(at, answer)| Record {
             kind: Kind::Kept,
+            path: "/".into(),
             started: start + Duration::from_millis(at),
             ended: start + Duration::from_millis(at),
             answer,
@@ -194,6 +230,27 @@ mod tests {
         assert_eq!(kinds, ["500", "NC", "connect: refused"]);
         let status = Tally::of(&[(outcome(answers, 5.0), Counts::Status)]);
         assert_eq!((status.total, status.failed), (4, 2));
+    }
+
+    #[test]
+    fn answers_of_backends_that_no_publication_permits_are_wrong() {
+        let answers = [
+            (0, answered(200, "one")),
+            (1, answered(200, "two")),
+            (2, answered(403, "")),
+        ];
+        let outcomes = [(outcome(answers, 3.0), Counts::All)];
+        let text = |permitted: Permitted| {
+            let mut tally = Tally::of(&outcomes);
+            tally.count_wrong(&outcomes, &permitted);
+            tally.to_string()
+        };
+        assert_eq!(text([("/", ["one", "two"].into())].into()), "0 of 3");
+        assert_eq!(
+            text([("/", ["one"].into())].into()),
+            "0 of 3; 1 to the wrong backend"
+        );
+        assert_eq!(text(Permitted::new()), "0 of 3; 2 unauthorized");
     }
 
     #[test]

@@ -7,8 +7,9 @@ use portolan::core::SnapshotBuilder;
 use portolan::resources::build::{HttpConnectionManagerExt, RouteExt};
 use portolan::resources::{AddTyped, build};
 use portolan::types::envoy::config::core::v3::data_source::Specifier;
+use portolan::types::envoy::config::core::v3::grpc_service::{EnvoyGrpc, TargetSpecifier};
 use portolan::types::envoy::config::core::v3::substitution_format_string::Format;
-use portolan::types::envoy::config::core::v3::{DataSource, SubstitutionFormatString};
+use portolan::types::envoy::config::core::v3::{DataSource, GrpcService, SubstitutionFormatString};
 use portolan::types::envoy::config::listener::v3::Listener;
 use portolan::types::envoy::config::route::v3::header_matcher::HeaderMatchSpecifier;
 use portolan::types::envoy::config::route::v3::{HeaderMatcher, Route, VirtualHost};
@@ -16,6 +17,8 @@ use portolan::types::envoy::extensions::filters::common::fault::v3::FaultDelay;
 use portolan::types::envoy::extensions::filters::common::fault::v3::fault_delay::{
     FaultDelaySecifier, HeaderDelay,
 };
+use portolan::types::envoy::extensions::filters::http::ext_authz::v3::ExtAuthz;
+use portolan::types::envoy::extensions::filters::http::ext_authz::v3::ext_authz::Services;
 use portolan::types::envoy::extensions::filters::http::fault::v3::HttpFault;
 use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::RouteSpecifier;
 use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::{
@@ -49,6 +52,8 @@ pub(crate) struct ListenerSpec {
     pub(crate) table: String,
     /// Whether a scope refers to the route configuration, instead of the listener.
     pub(crate) scoped: bool,
+    /// The cluster of an authorization filter. Its service never answers, so the filter denies all requests.
+    pub(crate) guard: Option<String>,
 }
 
 /// A route configuration.
@@ -147,11 +152,28 @@ impl ListenerSpec {
             ..build::http_connection_manager(&self.table)
         }
         .with_filter("envoy.filters.http.fault", &fault);
+        if let Some(cluster) = &self.guard {
+            manager = manager.with_filter("envoy.filters.http.ext_authz", &authorization(cluster));
+        }
         if self.scoped {
             let scopes = scoped_routes("host", build::ads());
             manager.route_specifier = Some(RouteSpecifier::ScopedRoutes(scopes));
         }
         build::listener(name, self.address, [build::http_filter_chain(&manager)])
+    }
+}
+
+fn authorization(cluster: &str) -> ExtAuthz {
+    let target = TargetSpecifier::EnvoyGrpc(EnvoyGrpc {
+        cluster_name: cluster.to_owned(),
+        ..EnvoyGrpc::default()
+    });
+    ExtAuthz {
+        services: Some(Services::GrpcService(GrpcService {
+            target_specifier: Some(target),
+            ..GrpcService::default()
+        })),
+        ..ExtAuthz::default()
     }
 }
 

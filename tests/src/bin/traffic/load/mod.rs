@@ -4,6 +4,7 @@ mod client;
 mod record;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
@@ -43,6 +44,15 @@ impl Mix {
         }
     }
 
+    /// Only requests with a new connection. Kept connections would stay with a draining listener and its old filters.
+    pub(crate) fn new_connections(self) -> Self {
+        Self {
+            rate: 0,
+            slow: false,
+            ..self
+        }
+    }
+
     /// The number of clients of each kind, and the time between two requests of a client. Without a time, it sends the
     /// next request as soon as it has a response.
     fn clients(self) -> Vec<(Kind, u32, Option<Duration>)> {
@@ -51,7 +61,7 @@ impl Mix {
             (kind, count, Some(period))
         };
         let mut clients = vec![
-            paced(Kind::Kept, 48, self.rate),
+            paced(Kind::Kept, 48.min(self.rate), self.rate),
             paced(Kind::New, 4, self.new_rate),
         ];
         if self.slow {
@@ -92,12 +102,20 @@ impl Load {
     pub(crate) fn start(server: &Server, paths: &[&str], mix: Mix) -> Self {
         let (stop, stopped) = watch::channel(false);
         let mut clients = JoinSet::new();
+        let names: Vec<_> = paths.iter().map(|path| Arc::from(*path)).collect();
         for (kind, count, period) in mix.clients() {
             for nth in 0..count {
                 let targets = paths.iter().map(|path| kind.target(path)).collect();
                 let client = Client::new(server.clone(), kind, targets);
                 let first = period.unwrap_or(SLOW) * nth / count;
-                clients.spawn(run(client, kind, first, period, stopped.clone()));
+                clients.spawn(run(
+                    client,
+                    kind,
+                    names.clone(),
+                    first,
+                    period,
+                    stopped.clone(),
+                ));
             }
         }
         Self {
@@ -137,6 +155,7 @@ pub(crate) async fn request(server: &Server, path: &str) -> Answer {
 async fn run(
     mut client: Client,
     kind: Kind,
+    paths: Vec<Arc<str>>,
     first: Duration,
     period: Option<Duration>,
     mut stopped: watch::Receiver<bool>,
@@ -156,6 +175,8 @@ async fn run(
         let failed = answer.is_failure();
         records.push(Record {
             kind,
+            // The client requests its paths in turn.
+            path: Arc::clone(&paths[records.len() % paths.len()]),
             started,
             ended: Instant::now(),
             answer,

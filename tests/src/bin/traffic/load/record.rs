@@ -1,3 +1,4 @@
+use std::sync::Arc;
 use std::time::Instant;
 
 use super::{LONG, SLOW};
@@ -53,6 +54,8 @@ impl Kind {
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) kind: Kind,
+    /// The requested path, without its query.
+    pub(crate) path: Arc<str>,
     pub(crate) started: Instant,
     pub(crate) ended: Instant,
     pub(crate) answer: Answer,

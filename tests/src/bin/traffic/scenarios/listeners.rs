@@ -112,6 +112,7 @@ async fn add_other(lab: &mut Lab) -> Result<SocketAddr, TestError> {
         address,
         table: OTHER.to_owned(),
         scoped: false,
+        guard: None,
     };
     lab.world.listeners.insert(OTHER.to_owned(), listener);
     Ok(address)

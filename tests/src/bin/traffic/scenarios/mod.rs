@@ -2,6 +2,7 @@
 
 mod connections;
 mod listeners;
+mod mixtures;
 mod moves;
 mod names;
 mod rejections;
@@ -127,6 +128,16 @@ pub(crate) const ALL: &[Scenario] = &[
         "routes_rejected",
         "a move by a route configuration that is NACKed, and corrected 500 ms later",
         |lab| Box::pin(rejections::routes(lab)),
+    ),
+    scenario(
+        "filter_added",
+        "a path opens behind a new authorization filter, whose cluster gets its endpoints 500 ms later",
+        |lab| Box::pin(mixtures::filter_added(lab)),
+    ),
+    scenario(
+        "name_reused",
+        "a move to a cluster that warms for 500 ms, while the name of the old one gets another backend",
+        |lab| Box::pin(mixtures::name_reused(lab)),
     ),
     scenario(
         "client_away",

@@ -24,6 +24,9 @@ async fn in_two_steps(lab: &mut Lab, waits: Waits) -> Result<(), TestError> {
     lab.begin().await?;
     lab.replace("b", ClusterSpec::waiting_for(lab.two.address, waits));
     lab.publish().await?;
+    if lab.is_unsafe {
+        lab.outage().await?;
+    }
     sleep(LATE).await;
     lab.replace("b", ClusterSpec::new(lab.two.address));
     lab.publish().await
