@@ -32,14 +32,20 @@ impl ConfigId {
     /// The id of the configuration in a snapshot.
     #[must_use]
     pub fn of(snapshot: &Snapshot) -> Self {
+        let chains = snapshot.set(&FILTER_CHAIN);
+        match chains.is_some_and(|set| set.entries_len() > 0) {
+            true => Self::of_types(snapshot, STEERED.iter()),
+            false => Self::without_chains(snapshot),
+        }
+    }
+
+    /// The id in the first release, which did not steer filter chains. Stores still have such ids.
+    fn without_chains(snapshot: &Snapshot) -> Self {
+        Self::of_types(snapshot, STEERED.iter().filter(|url| **url != FILTER_CHAIN))
+    }
+
+    fn of_types<'a>(snapshot: &Snapshot, types: impl Iterator<Item = &'a TypeUrl>) -> Self {
         let version = |url| snapshot.set(url).map_or("", |set| set.version().as_str());
-        // Stores have ids from releases that did not know filter chains.
-        let has_chains = snapshot
-            .set(&FILTER_CHAIN)
-            .is_some_and(|set| set.entries_len() > 0);
-        let types = STEERED
-            .iter()
-            .filter(|url| has_chains || **url != FILTER_CHAIN);
         Self(digest(types.map(version)))
     }
 }
@@ -113,7 +119,9 @@ impl Config {
 
     /// Whether a store left out resources.
     pub(crate) fn has_gaps(&self) -> bool {
-        ConfigId::of(&self.snapshot) != self.id
+        ![ConfigId::of, ConfigId::without_chains]
+            .iter()
+            .any(|id_of| id_of(&self.snapshot) == self.id)
     }
 }
 
@@ -157,4 +165,27 @@ pub(crate) fn digest(fields: impl IntoIterator<Item = impl AsRef<[u8]>>) -> u64 
     }
     let head = hash.finalize().into_iter().take(8);
     head.fold(0, |number, byte| number << 8 | u64::from(byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_configuration_with_filter_chains_from_the_first_release_is_complete() {
+        let with_chain = |body: &'static [u8]| {
+            let mut snapshot = Snapshot::builder();
+            snapshot
+                .insert(Resource::builder(FILTER_CHAIN, "chain", body))
+                .unwrap();
+            snapshot.build()
+        };
+        let stored_as = |id| Config {
+            id,
+            ..Config::new(with_chain(b"a"), SystemTime::UNIX_EPOCH)
+        };
+        assert!(!stored_as(ConfigId::of(&Snapshot::builder().build())).has_gaps());
+        assert!(!stored_as(ConfigId::of(&with_chain(b"a"))).has_gaps());
+        assert!(stored_as(ConfigId::of(&with_chain(b"b"))).has_gaps());
+    }
 }
