@@ -6,7 +6,7 @@ use portolan_core::View;
 
 use crate::client::{Client, ReplyReason, TypeState};
 use crate::response::Turns;
-use crate::transition::Planner;
+use crate::transition::{Claim, Planner};
 use crate::{
     ClientFeatures, Event, Holdings, ProtocolError, Request, Response, Scope, SessionConfig,
     UnackedResources, Variant,
@@ -119,7 +119,20 @@ impl Session {
             self.turns.abort();
         })?;
         if let Some((at, claim)) = new_type {
-            self.planner.add_type(&self.client.types[at], claim);
+            let state = &self.client.types[at];
+            let was_nacked =
+                |of: &UnackedResources| of.type_url() == state.url() && of.may_be_nacked();
+            let is_listed =
+                state.subscription.is_wildcard() && state.resource_type.resent_child().is_none();
+            let was_nacked = is_listed && self.client.unacked.iter().any(was_nacked);
+            if was_nacked {
+                self.planner.note_earlier_nack();
+            }
+            // A SotW client reports the version that it ACKed last, but applies the valid listeners of a NACKed response.
+            // Sending the ACKed version again would delete them.
+            let is_unknown = was_nacked && state.is_full_state();
+            self.planner
+                .add_type(state, if is_unknown { Claim::Unknown } else { claim });
         }
         Ok(())
     }

@@ -63,6 +63,10 @@ impl UnackedResources {
         }
     }
 
+    pub(crate) fn may_be_nacked(&self) -> bool {
+        self.newest.is_none()
+    }
+
     pub(crate) fn has_names(&self) -> bool {
         self.names.as_ref().is_none_or(|names| !names.is_empty())
     }

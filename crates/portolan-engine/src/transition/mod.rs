@@ -26,6 +26,7 @@ mod planner;
 mod resume;
 mod resumed_resources;
 mod routes_first;
+mod size;
 #[cfg(test)]
 mod tests;
 mod times;

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::{
-    Draining, Name, Publication, ResourceSet, Selection, Snapshot, SotwMode, TypeUrl, Version, View,
+    Draining, Name, Publication, ResourceSet, Selection, Snapshot, TypeUrl, Version, View,
 };
 
 use super::changes::Change;
@@ -14,8 +14,9 @@ use super::delayed_updates::DelayedUpdates;
 use super::draining::Drains;
 use super::former_users::FormerUsers;
 use super::plan::Plan;
-use super::resume::Resume;
+use super::resume::{Delayable, Resume};
 use super::routes_first::RoutesFirst;
+use super::size::is_oversized;
 use super::units::{self, Knowledge, replaced};
 use super::{Claim, ClientState, Clocks, empty_clusters, resumed_resources};
 use crate::{Event, Nonce, RemovalDelayEnd, Scope, SessionConfig, Variant};
@@ -54,17 +55,6 @@ enum Permitted {
     All(Snapshot),
 }
 
-/// What the server may delay for a reconnecting client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Delayable {
-    All,
-    /// The client requested further referrers. They may use clusters that an earlier plan of this stream replaced.
-    IntactUnits,
-    Removals,
-    /// The client's clusters are unknown, so the next response may remove some that it uses.
-    Nothing,
-}
-
 impl Planner {
     pub(crate) fn new(config: &Arc<SessionConfig>, scope: &Scope) -> Self {
         let applies = matches!(scope, Scope::Aggregated) && config.transitions().safe().is_some();
@@ -83,6 +73,12 @@ impl Planner {
             self.routes_first = RoutesFirst::Reconnected;
         }
         self.resume.add(client.url(), claim);
+    }
+
+    /// Notes that the client NACKed listeners or scopes on its previous stream. It may combine two configurations, so no unit
+    /// waits while it reconnects.
+    pub(crate) fn note_earlier_nack(&mut self) {
+        self.updates.has_given_up = true;
     }
 
     /// Whether the client requested a type since the last plan. It may have resources that must not be removed yet.
@@ -595,24 +591,4 @@ impl Planner {
         ];
         self.deadline = deadlines.into_iter().flatten().min();
     }
-}
-
-/// Whether a response that cannot be split exceeds the size limit only because of resources that the transition keeps.
-fn is_oversized(cx: &Context<'_>, permitted: &Snapshot) -> bool {
-    !permitted.all_changed_sets(cx.target, |url, published, kept| {
-        let is_whole = |of: &&dyn ClientState| {
-            of.subscription().variant() == Variant::Sotw
-                && of.resource_type().sotw_mode() != SotwMode::Partial
-        };
-        cx.requested(url).filter(is_whole).is_none_or(|client| {
-            let len = |set| {
-                client
-                    .subscription()
-                    .select(set)
-                    .encoded_len(Variant::Sotw.entry_form())
-            };
-            let max = cx.config.max_payload(url);
-            len(kept) <= max || len(published) > max
-        })
-    })
 }

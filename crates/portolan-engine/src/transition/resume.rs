@@ -25,6 +25,17 @@ pub(crate) enum Claim {
     Unknown,
 }
 
+/// What the server may delay for a reconnecting client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Delayable {
+    All,
+    /// The client requested further referrers. They may use clusters that an earlier plan of this stream replaced.
+    IntactUnits,
+    Removals,
+    /// The client's clusters are unknown, so the next response may remove some that it uses.
+    Nothing,
+}
+
 /// The progress of a reconnect.
 #[derive(Debug, Default)]
 pub(super) struct Resume {

@@ -137,3 +137,24 @@ fn a_port_moves_from_one_listener_to_another() {
     ];
     check(&[], &[(&handed_over, 30)]);
 }
+
+#[test]
+fn a_reconnect_does_not_delete_the_valid_listener_of_a_nacked_response() {
+    for kind in EnvoyMux::ALL {
+        let steps = vec![
+            Step(
+                How::Connected,
+                vec![BreakListener(0), Listener(1, Front::Routes(0), false)],
+                1_000,
+            ),
+            Step(How::Reconnect, vec![Route(0, 0, Some(New(Late)))], 10_000),
+        ];
+        let history = History {
+            kind,
+            latency: Duration::ZERO,
+            first: Vec::new(),
+            steps,
+        };
+        judge(&history).unwrap_or_else(|finding| panic!("{kind:?}: {finding}"));
+    }
+}

@@ -79,13 +79,17 @@ fn edits() -> impl Strategy<Value = Edit> {
     ]
 }
 
-fn random_histories() -> impl Strategy<Value = History> {
+fn random_histories(reconnects: bool) -> impl Strategy<Value = History> {
     let how = prop_oneof![
         12 => Just(How::Connected),
         2 => Just(How::Reconnect),
         1 => Just(How::Restart),
         1 => select(vec![How::Urgent, How::Overridden]),
     ];
+    let how = how.prop_map(move |how| match how {
+        How::Reconnect | How::Restart if !reconnects => How::Connected,
+        how => how,
+    });
     let millis = select(vec![5, 25, 300, 3_000, 10_000, 30_000]);
     let step = (how, vec(edits(), 0..5), millis);
     let steps = vec(
@@ -105,7 +109,13 @@ proptest! {
     #![proptest_config(histories(256))]
 
     #[test]
-    fn safe_transitions_are_never_worse_than_ordered_ones(history in random_histories()) {
+    fn safe_transitions_are_no_worse_than_ordered_ones_on_one_stream(history in random_histories(false)) {
+        judge(&history).map_err(TestCaseError::fail)?;
+    }
+
+    /// Long runs have rare findings: see the limitations for reconnecting clients in `docs/operate/transitions.md`.
+    #[test]
+    fn safe_transitions_are_no_worse_than_ordered_ones_with_reconnects(history in random_histories(true)) {
         judge(&history).map_err(TestCaseError::fail)?;
     }
 }
