@@ -8,26 +8,41 @@ import { count, duration, number } from "./text.js";
 const headline = document.getElementById("headline");
 const connection = document.getElementById("connection");
 
+/** The arguments of the last `showHeadline`. */
+let shown = null;
+let hasRollout = false;
+
+/** Tells the headline whether a rollout withholds the newest model from some nodes. */
+export function noteRollout(isInProgress) {
+  if (hasRollout === isInProgress) return;
+  hasRollout = isInProgress;
+  if (shown) showHeadline(...shown);
+}
+
 /**
- * Shows how many nodes are in each state, as one sentence. Its parts are filters. While a problem holds changes back, the
- * sentence starts with it, because the last publication is then not the latest model.
+ * Shows how many nodes are in each state, as one sentence. Its parts are filters. While a problem or a rollout holds changes
+ * back, the sentence starts with it, because the last publication is then not the latest model.
  */
 export function showHeadline(summary, problems) {
+  shown = [summary, problems];
   const nodes = Object.values(summary).reduce((sum, n) => sum + n, 0);
   const late = summary.nacking + summary.behind;
   const problem = problemsHeadline(problems);
+  const rollout = hasRollout ? "A rollout is in progress" : null;
+  const calm = rollout ?? "Fleet: all on the latest";
   document.title =
-    problem ??
-    (late ? `${number(late)} of ${number(nodes)} not on the latest` : "Fleet: all on the latest");
-  if (summary.latest === nodes && !problem) {
+    problem ?? (late ? `${number(late)} of ${number(nodes)} not on the latest` : calm);
+  if (summary.latest === nodes && !problem && !rollout) {
     render(headline, allOnLatest(nodes));
     return;
   }
-  const latest = problem ? "on the last publication" : "on the latest";
+  let latest = problem ? "on the last publication" : "on the latest";
+  if (rollout) latest = "on their assigned version";
   const part = (state, text) =>
     summary[state] > 0 && h(`a.${state}`, { href: address.link({ state }) }, text);
   const parts = [
     problem && h("span.nacking", problem),
+    rollout,
     h(
       "a",
       { href: address.link({ state: "latest" }) },

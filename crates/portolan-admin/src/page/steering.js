@@ -2,6 +2,7 @@
 
 import * as address from "./address.js";
 import { h, render } from "./dom.js";
+import { noteRollout } from "./head.js";
 import { Document } from "./service.js";
 import { count, number, since } from "./text.js";
 
@@ -29,15 +30,21 @@ export function followSteering(changed) {
 function drawBanner() {
   const groups = (overview.data?.groups ?? []).filter((group) => group.rollout);
   const link = (name) => h("a.name", { href: address.link({ view: "group", name }) }, name);
+  const age = (holds) => {
+    const hold = holds.find(({ cause }) => cause === "rollout");
+    return hold && ["; for ", since(hold.since)];
+  };
   banner.hidden = groups.length === 0;
+  noteRollout(groups.length > 0);
   render(
     banner,
-    groups.map(({ name, rollout }) =>
+    groups.map(({ name, rollout, holds }) =>
       h(
         "li",
         link(name),
         h("b", `Rollout in step ${rollout.step} of ${rollout.steps}`),
         `${number(rollout.acked)} ACKed, ${number(rollout.nacked)} NACKed, ${number(rollout.waiting)} waiting`,
+        age(holds),
       ),
     ),
     overview.data?.omitted > 0 && h("li.empty", count(overview.data.omitted, "more steered group")),
