@@ -74,7 +74,7 @@ impl Advice {
         let (title, next_step) = match cause {
             HoldCause::StoreFailed => (
                 "A store fails",
-                "Repair the store before you restart the control plane. The control plane keeps retrying.",
+                "If the reason names a step, take it. Otherwise, repair the store before you restart the control plane, which keeps retrying.",
             ),
             HoldCause::StoreSlow => (
                 "The disk is slow",
@@ -94,7 +94,7 @@ impl Advice {
             ),
             HoldCause::Rollback => (
                 "A rollback is in effect",
-                "Correct the model, or call Steering::release. Endpoints are not rolled back.",
+                "Correct the model. If the rollback lasts until it is released, call Steering::release afterwards. Endpoints are not rolled back.",
             ),
             HoldCause::ReplicasDiffer => (
                 "Replicas have different models",

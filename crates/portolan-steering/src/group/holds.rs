@@ -94,8 +94,13 @@ impl Group {
         let (since, mut holds) = (decisions.since().unwrap_or(model_since), Vec::new());
         if let Some((model, served)) = self.archive.model().zip(self.served()) {
             if self.archive.config(served).is_none() {
+                // During a rollout, new nodes get its target instead.
+                let effect = match decisions.rollout() {
+                    Some(_) => "",
+                    None => ", so new nodes get no configuration",
+                };
                 let text = format!(
-                    "cannot read the stored decisions: their configuration {served} is lost; release the group"
+                    "cannot read the stored decisions: their configuration {served} is lost{effect}; correct the model, and then release the group"
                 );
                 holds.push((HoldCause::StoreFailed, text, since));
             }

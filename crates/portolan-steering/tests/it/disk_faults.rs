@@ -79,6 +79,104 @@ async fn a_damaged_page_is_set_aside_and_neither_stops_endpoints_nor_ends_a_roll
     }
 }
 
+/// The file of a stopped process whose group is rolled back from `b` to `a`.
+async fn rolled_back_file() -> Vec<u8> {
+    let directory = tempdir().unwrap();
+    let (replica, mut fleet) = fleet(on_disk(&directory), 3).await;
+    roll_back(&replica, &mut fleet, Until::Released).await;
+    stop((replica, fleet)).await;
+    fs::read(directory.path().join("db")).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncated_file_is_set_aside_and_keeps_its_readable_rows() {
+    let whole = rolled_back_file().await;
+    let without_last_page = whole.len() - 4096;
+    for length in [without_last_page, whole.len() / 2, 5000, 4096, 200] {
+        let directory = tempdir().unwrap();
+        fs::write(directory.path().join("db"), &whole[..length]).unwrap();
+        let replica = Replica::start(on_disk(&directory));
+        replica.publish(&model("b"));
+        let mut fleet = replica.envoys(0..1);
+        run(&mut fleet, 2).await;
+        let copy = directory.path().join("db.damaged");
+        assert!(fs::read(&copy).unwrap() == whole[..length], "{length}");
+        assert_eq!(replica.holds()[0], HoldCause::StoreDamaged, "{length}");
+        assert_eq!(replica.status().errors, [""; 0], "{length}");
+        assert_ne!(routes(&fleet), "-", "{length}");
+        if length == without_last_page {
+            assert_eq!(routes(&fleet), "a");
+        }
+        assert!(restored(&directory).is_some(), "{length}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncated_file_of_another_format_is_left_alone() {
+    let mut bytes = rolled_back_file().await;
+    bytes.truncate(8192);
+    for (format, expected) in [(0, "malformed"), (2, "format 2 is not supported")] {
+        let directory = tempdir().unwrap();
+        let file = directory.path().join("db");
+        // The last byte of `user_version` in the header.
+        bytes[63] = format;
+        fs::write(&file, &bytes).unwrap();
+        let error = DiskStore::open(&file).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+        assert!(fs::read(&file).unwrap() == bytes);
+    }
+}
+
+#[cfg(unix)]
+#[tokio::test(start_paused = true)]
+async fn a_rollback_acts_but_reports_that_the_file_was_deleted_or_replaced() {
+    for (name, is_replaced) in [("db", false), ("db", true), ("db-wal", false)] {
+        let directory = tempdir().unwrap();
+        let disk = open(directory.path().join("db"));
+        let (replica, mut fleet) = fleet(Steering::builder().with_disk(disk.clone()), 3).await;
+        replica.publish(&model("b"));
+        run(&mut fleet, 10).await;
+        let file = directory.path().join(name);
+        fs::remove_file(&file).unwrap();
+        if is_replaced {
+            fs::write(&file, "").unwrap();
+        }
+        let steering = replica.0.steering();
+        let result = steering.rollback(GROUP, ConfigId::of(&model("a")), Until::Released);
+        let error = result.await.unwrap_err().to_string();
+        assert!(
+            error.contains(&format!("{name} was deleted or replaced")),
+            "{error}"
+        );
+        run(&mut fleet, 10).await;
+        assert_eq!(routes(&fleet), "aaa");
+        assert_eq!(replica.holds()[0], HoldCause::StoreFailed);
+        assert!(disk.backup(directory.path().join("copy")).await.is_err());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_configuration_reports_its_effect_and_the_steps_that_end_it() {
+    let directory = tempdir().unwrap();
+    let file = directory.path().join("db");
+    fs::write(&file, rolled_back_file().await).unwrap();
+    let lose = "DELETE FROM archives; DELETE FROM decisions WHERE key LIKE 'content/%'";
+    Connection::open(&file)
+        .unwrap()
+        .execute_batch(lose)
+        .unwrap();
+    let replica = Replica::start(on_disk(&directory));
+    replica.publish(&model("c"));
+    let mut fleet = replica.envoys(0..1);
+    run(&mut fleet, 2).await;
+    assert_eq!(routes(&fleet), "-");
+    let advice = "new nodes get no configuration; correct the model, and then release the group";
+    assert!(replica.status().errors[0].ends_with(advice));
+    replica.0.steering().release(GROUP).await.unwrap();
+    run(&mut fleet, 2).await;
+    assert_eq!((&*routes(&fleet), replica.holds()), ("c", vec![]));
+}
+
 /// The lock is held until the end, so the test would never finish if a publication waited for it.
 #[tokio::test]
 async fn a_locked_file_stops_no_publication_of_any_group() {

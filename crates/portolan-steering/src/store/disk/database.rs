@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rusqlite::{Connection, ErrorCode, OptionalExtension, TransactionBehavior};
 use tokio::sync::oneshot;
 
+use super::files::Files;
 use super::log::{self, Log};
 use super::schema;
 use crate::store::archives::{Removal, Save};
@@ -16,6 +17,7 @@ pub(super) const HEARTBEAT: Duration = Duration::from_secs(20);
 
 pub(super) struct Database {
     pub(super) connection: Connection,
+    files: Files,
     logs: HashMap<String, Log>,
     /// The checksums of the groups at the start.
     restored: HashMap<String, i64>,
@@ -38,11 +40,12 @@ pub(super) enum Write {
 type Stored = (String, rusqlite::Result<Option<Vec<u8>>>);
 
 impl Database {
-    pub(super) fn new(connection: Connection) -> Self {
+    pub(super) fn new(connection: Connection, files: Files) -> Self {
         let process =
             schema::add_users(&connection).then(|| RandomState::new().hash_one(()).cast_signed());
         Self {
             connection,
+            files,
             logs: HashMap::new(),
             restored: HashMap::new(),
             process,
@@ -70,6 +73,13 @@ impl Database {
         writes: Vec<Write>,
         describe: &dyn Fn(&rusqlite::Error) -> String,
     ) {
+        // After the transaction it would be too late: a retry would read its own write, and take it as stored.
+        if let Err(error) = self.files.check() {
+            for write in writes {
+                write.answer(Err(error.clone()));
+            }
+            return;
+        }
         match self.transact(&writes) {
             Ok(results) => {
                 for (write, result) in writes.into_iter().zip(results) {

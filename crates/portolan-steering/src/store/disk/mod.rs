@@ -1,6 +1,7 @@
 //! The store in an SQLite file.
 
 mod database;
+mod files;
 mod log;
 mod repair;
 mod schema;

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
-use rusqlite::config::DbConfig::SQLITE_DBCONFIG_RESET_DATABASE;
+use rusqlite::config::DbConfig::{SQLITE_DBCONFIG_RESET_DATABASE, SQLITE_DBCONFIG_WRITABLE_SCHEMA};
 use rusqlite::types::Value;
 use rusqlite::{Connection, ErrorCode, params_from_iter};
 
+use super::files::with_suffix;
 use super::log;
 use super::schema;
 
@@ -22,6 +23,27 @@ pub(super) struct Damage {
     /// The copy of the damaged file, unless the repair failed.
     pub(super) copy: Option<PathBuf>,
     pub(super) found: SystemTime,
+}
+
+/// Returns the format of a file, even if it is truncated. [`check`] then reports the damage.
+pub(super) fn format(path: &Path, connection: &Connection) -> rusqlite::Result<i64> {
+    schema::format(connection).or_else(|error| {
+        if error.sqlite_error_code() != Some(ErrorCode::DatabaseCorrupt) {
+            return Err(error);
+        }
+        // A file without a format belongs to another program, and must not be rebuilt.
+        match schema::number(&connect_leniently(path)?, "PRAGMA user_version")? {
+            0 => Err(error),
+            format => Ok(format),
+        }
+    })
+}
+
+/// SQLite only reads a file that is shorter than its header says if the schema is writable.
+fn connect_leniently(path: &Path) -> rusqlite::Result<Connection> {
+    let connection = schema::connect(path)?;
+    connection.set_db_config(SQLITE_DBCONFIG_WRITABLE_SCHEMA, true)?;
+    Ok(connection)
 }
 
 /// Returns a description of the first damage in a file.
@@ -91,7 +113,7 @@ fn set_aside(path: &Path, copy: &Path) -> io::Result<()> {
 
 /// Rebuilds the file in place, because another process may have it open. Returns the numbers of groups and records.
 fn rebuild(path: &Path) -> Result<(usize, i64), Box<dyn Error>> {
-    let connection = schema::connect(path)?;
+    let connection = connect_leniently(path)?;
     let rows = TABLES.map(|table| salvage(&connection, table));
     connection.set_db_config(SQLITE_DBCONFIG_RESET_DATABASE, true)?;
     connection.execute_batch("VACUUM")?;
@@ -154,10 +176,4 @@ fn unreadable_groups(transaction: &Connection) -> rusqlite::Result<Vec<String>> 
     let mut groups = log::groups(transaction)?;
     groups.retain(|group| !matches!(log::read(transaction, group), Ok(Some(_))));
     Ok(groups)
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
 }

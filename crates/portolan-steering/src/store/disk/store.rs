@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
 use super::database::{self, Database, Write};
+use super::files::Files;
 use super::repair::{self, Damage};
 use super::schema::{self, FORMAT};
 use super::writer::Writer;
@@ -27,7 +28,7 @@ const WAITING_SHARE: u32 = 4;
 ///
 /// Each write is in a transaction, and survives the end of the process at any point. A power failure can undo the last
 /// publications, but no decision. Several processes on one machine can use the same file. Network file systems are not
-/// supported.
+/// supported. If the file is deleted or replaced while it is open, all further writes fail.
 ///
 /// Dropping the last clone finishes the writes and moves the write-ahead log into the file, so that a copy of this one file is a
 /// backup. That happens at the latest when the Tokio runtime shuts down.
@@ -47,6 +48,7 @@ pub struct DiskStore {
 
 struct Shared {
     writer: Writer,
+    files: Files,
     damage: Option<Damage>,
     /// The start of the current period, and the time that publishers have waited in it.
     waited: Mutex<(Instant, Duration)>,
@@ -55,7 +57,7 @@ struct Shared {
 impl DiskStore {
     /// Opens or creates a database. On Unix, only its owner can read a new file.
     ///
-    /// The call reads the whole file. If parts of it are damaged, it copies the file to `PATH.damaged`, and continues with the
+    /// The call reads the whole file. If parts of it are damaged or cut off, it copies the file to `PATH.damaged`, and continues with the
     /// readable parts. The log and [`Steering::holds`](crate::Steering::holds) report that.
     ///
     /// # Errors
@@ -69,7 +71,7 @@ impl DiskStore {
             _ => {}
         }
         let mut connection = schema::connect(path).map_err(failed)?;
-        match schema::format(&connection).map_err(failed)? {
+        match repair::format(path, &connection).map_err(failed)? {
             FORMAT => {}
             other => {
                 return Err(error_at(
@@ -86,10 +88,14 @@ impl DiskStore {
             connection = schema::connect(path).map_err(failed)?;
         }
         schema::complete(&connection).map_err(failed)?;
-        let writer = Writer::start(Database::new(connection), path.into())
+        // The first read creates the write-ahead log of a restored backup.
+        schema::number(&connection, "PRAGMA user_version").map_err(failed)?;
+        let files = Files::at(path);
+        let writer = Writer::start(Database::new(connection, files.clone()), path.into())
             .map_err(|error| error_at(path, error))?;
         let shared = Arc::new(Shared {
             writer,
+            files,
             damage,
             waited: Mutex::new((Instant::now(), Duration::ZERO)),
         });
@@ -133,11 +139,13 @@ impl DiskStore {
     /// the store with its `-wal` and `-shm` files, and put the copy in its place.
     ///
     /// # Errors
-    /// The file exists, or cannot be written. An incomplete copy is deleted.
+    /// The file exists or cannot be written, or the store was deleted or replaced. An incomplete copy is deleted.
     pub async fn backup(&self, to: impl AsRef<Path>) -> Result<(), StoreError> {
         let (from, to) = (Arc::clone(&self.path), to.as_ref().to_owned());
+        let files = self.shared.files.clone();
         // A connection of its own does not delay the writes.
         let copy = move || {
+            files.check().map_err(StoreError::new)?;
             let name = to
                 .to_str()
                 .ok_or_else(|| error_at(&to, "the path is not UTF-8"))?;
