@@ -38,7 +38,7 @@
 //!
 //! # Why Portolan
 //!
-//! - **Updates lose no requests.** The server changes a route to a new cluster when Envoy can use the cluster, and
+//! - **Moving a route loses no requests.** The server changes a route to a new cluster when Envoy can use the cluster, and
 //!   removes the old cluster when Envoy no longer uses it.
 //! - **Errors do not reach your proxies.** If building the resources fails, panics or takes too long, the proxies keep
 //!   their last known good configuration. The same applies to an update that would delete most of their resources,
@@ -55,7 +55,7 @@
 //! | Thirty such changes within three seconds | 1,850 of 23,406 | 0 of 28,151 |
 //! | The endpoints of the new cluster follow half a second later | 3,191 of 8,036 | 0 of 13,748 |
 //!
-//! The page `docs/internals/traffic.md` in the repository has all measurements, including two updates in which Portolan loses
+//! The page `docs/internals/traffic.md` in the repository has all measurements, including three updates in which Portolan loses
 //! requests.
 //!
 //! # Supported services
