@@ -22,7 +22,7 @@ use crate::{Names, Proposal, TypeDiff, malformed};
 ///
 /// - the new versions of its secrets;
 /// - the new endpoints of a cluster, if the denied snapshot changes neither this cluster nor a virtual host or filter
-///   chain that refers to it. A missing or emptied assignment is not taken.
+///   chain that refers to it, directly or through routes. A missing or emptied assignment is not taken.
 ///
 /// The result must pass all gates. The loop knows the references of Envoy's own messages, but not those in other
 /// extensions, nor the clusters that a route selects by a header.

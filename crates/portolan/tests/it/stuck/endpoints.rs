@@ -14,6 +14,10 @@ use portolan::types::envoy::config::endpoint::v3::{
     ClusterLoadAssignment, LedsClusterLocalityConfig, LocalityLbEndpoints,
 };
 use portolan::types::envoy::config::listener::v3::Listener;
+use portolan::types::Any;
+use portolan::types::envoy::config::core::v3::{ExtensionConfigSource, TypedExtensionConfig};
+use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::HttpFilter;
+use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::http_filter::ConfigType;
 
 use super::bed::{
     Builder, ByName, Model, address, builder, clusters, denied, host, on_port, served, serves,
@@ -105,6 +109,57 @@ async fn endpoints_wait_if_the_denied_model_changes_their_cluster_or_a_part_that
             others.same_content(&before.rebuild([ENDPOINT]).build()),
             "{change}"
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn endpoints_wait_if_the_denied_model_changes_a_filter_or_a_match_on_the_way_to_their_cluster()
+ {
+    // `s0` has a virtual host, `s1` is behind the wildcard domain, and `s2` behind another listener.
+    let any = || build::virtual_host("any", ["*"], [build::prefix_route("/", "s1")]);
+    let routes = || build::route_configuration("routes", [host("s0", "s0"), any()]);
+    let mut manager = build::http_connection_manager("routes");
+    let discovered = HttpFilter {
+        name: "login".to_owned(),
+        config_type: Some(ConfigType::ConfigDiscovery(ExtensionConfigSource {
+            config_source: Some(build::ads()),
+            ..ExtensionConfigSource::default()
+        })),
+        ..HttpFilter::default()
+    };
+    manager.http_filters.insert(0, discovered);
+    let chain = || build::http_filter_chain(&manager);
+    let ingress = |chains: Vec<_>| build::listener("ingress", address(80), chains);
+    let login = |policies: Vec<(&str, _)>| TypedExtensionConfig {
+        name: "login".to_owned(),
+        typed_config: Some(Any::pack(&build::rbac(policies))),
+    };
+    let base = |port| {
+        let model = Model::services(3, port)
+            .with(&routes())
+            .with(&login(vec![]));
+        model.with(&ingress(vec![chain()])).with(&tcp(&["s2"]))
+    };
+    let protected = build::http_filter_chain(
+        &manager
+            .clone()
+            .with_filter("rbac", &build::rbac([("p", build::rbac_policy([]))])),
+    );
+    let specific = build::http_filter_chain(&build::http_connection_manager("others"))
+        .with_server_names(["a.example"]);
+    #[rustfmt::skip]
+    let table: [(&str, Model, &[&str]); 6] = [
+        ("nothing else", base(NEW), &[]),
+        ("a filter in front of RDS", base(NEW).with(&ingress(vec![protected])), &["s0", "s1"]),
+        ("a filter from ECDS", base(NEW).with(&login(vec![("p", build::rbac_policy([]))])), &["s0", "s1"]),
+        ("the route configuration itself", base(NEW).with(&routes().with_request_header("a", "b")), &["s0", "s1"]),
+        ("a domain beside a wildcard", base(NEW).with_hosts([host("s0", "s0"), any(), host("new", "other")]), &["s1"]),
+        ("a more specific filter chain", base(NEW).with(&ingress(vec![chain(), specific])), &["s0", "s1"]),
+    ];
+    for (change, model, waiting) in table {
+        let plane = start(strict(), base(OLD)).await;
+        denied(&plane, model.with_missing_routes()).await;
+        assert_eq!(on_port(&plane, OLD), waiting, "{change}");
     }
 }
 
