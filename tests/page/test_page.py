@@ -94,6 +94,8 @@ class PageTest(unittest.TestCase):
         expect(self.page.locator("#headline")).to_contain_text("Resources are quarantined")
         self.fleet.publish("edge", "cart", "search")
         expect(notices).to_contain_text("Rollout in step 1 of 1", timeout=60_000)
+        expect(self.page.locator("#headline")).to_contain_text("A rollout is in progress")
+        expect(notices.locator("time")).to_have_count(1)
         self.fleet.publish("edge", "cart", "search", "invalid-2")
         problems = self.page.locator("#problems")
         expect(problems).to_contain_text("failed in step 1: 3 nodes NACKed", timeout=60_000)
