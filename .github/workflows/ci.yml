@@ -15,7 +15,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The gate `api` compares the generated messages with those of the last release.
+          # The gates `api` and `scripts` read released commits.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run

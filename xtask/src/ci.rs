@@ -105,20 +105,12 @@ fn conclude(workspace: &Workspace, tier: &[Gate], arguments: &[&str]) -> Result<
     }
     println!("\n{}", lines.join("\n"));
     let seconds = started.elapsed().as_secs();
-    ensure!(
-        failed.is_empty(),
-        "failed: {} ({seconds} s)",
-        failed.join(", ")
-    );
-    Ok(match skipped.is_empty() {
-        true => format!("all {} gates hold ({seconds} s)", tier.len()),
-        false => format!(
-            "{} of {} gates hold; skipped: {} ({seconds} s)",
-            lines.len(),
-            tier.len(),
-            skipped.join(", ")
-        ),
-    })
+    let end = match skipped.is_empty() {
+        true => format!(" ({seconds} s)"),
+        false => format!("; skipped: {} ({seconds} s)", skipped.join(", ")),
+    };
+    ensure!(failed.is_empty(), "failed: {}{end}", failed.join(", "));
+    Ok(format!("{} of {} gates hold{end}", lines.len(), tier.len()))
 }
 
 pub(crate) fn run_one(workspace: &Workspace, gate: &Gate) -> Result<()> {
@@ -185,7 +177,9 @@ mod tests {
     #[test]
     fn a_gate_that_cannot_run_fails_unless_a_flag_names_it() {
         assert!(closing_line(&[]).starts_with("error: failed: no-tool"));
-        assert!(closing_line(&["--skip", "runs"]).starts_with("error: failed: no-tool"));
+        assert!(
+            closing_line(&["--skip", "runs"]).starts_with("error: failed: no-tool; skipped: runs")
+        );
         let skipped = closing_line(&["--skip", "no-tool"]);
         assert!(skipped.starts_with("1 of 2 gates hold; skipped: no-tool"));
     }

@@ -65,6 +65,10 @@ fn main() -> ExitCode {
 fn dispatch(arguments: &[&str]) -> Result<()> {
     let workspace = Workspace::locate()?;
     match arguments {
+        [] | ["--help" | "help"] => {
+            print!("{}", usage());
+            Ok(())
+        }
         ["ci", rest @ ..] => ci::run(&workspace, ci::CI, rest),
         ["nightly", rest @ ..] => ci::run(&workspace, ci::NIGHTLY, rest),
         ["faults", rest @ ..] => adapters::faults(&workspace, rest),
@@ -89,7 +93,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
             arguments.len(),
         ) {
             (Some(gate), 1) => ci::run_one(&workspace, gate),
-            _ => bail!("unknown command\n\n{}", usage()),
+            _ => bail!("unknown command `{}`\n\n{}", arguments.join(" "), usage()),
         },
     }
 }

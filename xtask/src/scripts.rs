@@ -1,6 +1,6 @@
 //! Gate: scripts pass the usual linter of their language, and a type checker unless they are tests.
 //!
-//! The Python and JavaScript files in `xtask/unchecked-scripts.txt` are older than this gate, and stay as they are.
+//! The Python and JavaScript files of the first release are older than this gate, and stay as they are.
 
 use std::fs;
 use std::process::Command;
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use crate::workspace::{Workspace, capture, succeed};
 use crate::{python, tools};
 
-const UNCHECKED: &str = "xtask/unchecked-scripts.txt";
+const FIRST_RELEASE: &str = "262ee48";
 const PYTHON_TOOLS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
 const NODE_TOOLS: [&str; 5] = [
     "eslint@9.39.5",
@@ -28,7 +28,9 @@ export default [js.configs.recommended, { languageOptions: { globals: { ...globa
 "#;
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
-    let unchecked = fs::read_to_string(workspace.path(UNCHECKED)).context(UNCHECKED)?;
+    let mut git = workspace.command("git");
+    git.args(["ls-tree", "-r", "--name-only", FIRST_RELEASE]);
+    let unchecked = capture(&mut git).context("the gate needs the history of git")?;
     let files = workspace.files()?;
     let select = |is_script: fn(&str) -> bool| -> Vec<&str> {
         let is_new = |path: &&str| !unchecked.lines().any(|line| line == *path);
@@ -38,7 +40,8 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
             .filter(is_new)
             .collect()
     };
-    let shell = select(|path| path.ends_with(".sh") || path.starts_with(".ci/"));
+    let is_shell = |path: &&String| path.ends_with(".sh") || path.starts_with(".ci/");
+    let shell: Vec<_> = files.iter().filter(is_shell).collect();
     let python = select(|path| path.ends_with(".py"));
     let javascript = select(|path| {
         [".js", ".mjs", ".cjs"]
@@ -52,7 +55,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         check_python(workspace, &python)?;
     }
     if !javascript.is_empty() {
-        check_javascript(workspace, &javascript)?;
+        check_javascript(workspace, &javascript, &unchecked)?;
     }
     let counts = [shell.len(), python.len(), javascript.len()];
     Ok(format!(
@@ -90,7 +93,7 @@ fn check_python(workspace: &Workspace, files: &[&str]) -> Result<()> {
     Ok(())
 }
 
-fn check_javascript(workspace: &Workspace, files: &[&str]) -> Result<()> {
+fn check_javascript(workspace: &Workspace, files: &[&str], unchecked: &str) -> Result<()> {
     let directory = workspace.path(NODE_DIRECTORY);
     fs::create_dir_all(&directory)?;
     let mut npm = workspace.command("npm");
@@ -131,8 +134,7 @@ fn check_javascript(workspace: &Workspace, files: &[&str]) -> Result<()> {
         output.status.success() || printed.contains("error TS"),
         "tsc failed: {output:?}"
     );
-    let unchecked = fs::read_to_string(workspace.path(UNCHECKED))?;
-    let errors = type_errors(&printed, &unchecked);
+    let errors = type_errors(&printed, unchecked);
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
     Ok(())
 }
@@ -176,7 +178,7 @@ mod tests {
         let printed =
             "old.js(1,2): error TS1: a\n  detail\nnew.js(1,2): error TS2: b\nerror TS3: c\n";
         assert_eq!(
-            type_errors(printed, "# comment\nold.js\n"),
+            type_errors(printed, "old.js\n"),
             ["new.js(1,2): error TS2: b", "error TS3: c"]
         );
     }

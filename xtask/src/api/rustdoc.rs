@@ -114,7 +114,7 @@ pub(super) fn messages(workspace: &Workspace, commit: &str) -> Result<(Library, 
         let package = metadata.libraries().find(|package| package.name == TYPES);
         read(&reader, target, package.context(TYPES)?)
     };
-    // Cargo cannot tell two checkouts apart in one target directory.
+    // Cargo cannot distinguish two checkouts in one target directory.
     Ok((
         describe(&released, &workspace.path(&released).join("target"))?,
         describe(".", &Metadata::load(workspace)?.target_directory)?,

@@ -25,7 +25,7 @@ pub(crate) enum Claim {
     Unknown,
 }
 
-/// What the server may delay for a reconnecting client.
+/// The changes that the server may delay for a reconnecting client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Delayable {
     All,

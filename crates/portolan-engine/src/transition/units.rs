@@ -85,7 +85,7 @@ pub(super) fn replaced(
     replaced
 }
 
-/// What the server knows about the client's previous resources.
+/// The server's knowledge of the client's previous resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Knowledge {
     Complete,

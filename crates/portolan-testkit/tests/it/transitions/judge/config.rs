@@ -29,7 +29,7 @@ pub(super) enum Pick {
     Old(usize),
 }
 
-/// What a listener or filter chain does with a request.
+/// The action of a listener or filter chain for a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Front<C> {
     Routes(usize),
