@@ -63,8 +63,13 @@ async fn cluster_removed(s: &mut Scenario) -> Result<(), TestError> {
     s.world.routes = vec![("/", "a")];
     s.publish()?;
     s.answers("/b", "two", SOON).await?;
-    eventually("cluster b is removed", SOON, || async {
-        match s.envoy.resources().await?.active.contains("b") {
+    removed(s, "b").await
+}
+
+/// Waits for the end of the delayed removal of a cluster.
+async fn removed(s: &Scenario, cluster: &str) -> Result<(), TestError> {
+    eventually(&format!("cluster {cluster} is removed"), SOON, || async {
+        match s.envoy.resources().await?.active.contains(cluster) {
             true => Err::<(), TestError>("still there".into()),
             false => Ok(()),
         }
@@ -126,6 +131,8 @@ async fn change_while_warming(s: &mut Scenario) -> Result<(), TestError> {
     s.world.routes = vec![("/", "a")];
     s.publish()?;
     s.answers("/c", "two", SOON).await?;
+    // The next step counts responses with clusters, and a NACK does not hold this removal back.
+    removed(s, "c").await?;
     s.settles().await
 }
 
