@@ -85,6 +85,11 @@ impl<K: GroupKey> Group<K> {
         self.state().publications.to_vec()
     }
 
+    /// The last publications that changed the configuration, oldest first.
+    pub(super) fn configurations(&self) -> Vec<PastPublication> {
+        self.state().publications.configurations()
+    }
+
     /// The generation of the newest publication.
     pub(super) fn last(&self) -> Generation {
         self.state().ledger.last()
@@ -111,7 +116,7 @@ impl<K: GroupKey> Group<K> {
         } = &mut *state;
         let dropped = match ledger.publication() {
             Some(next) => (publications.add(next), None),
-            None => (None, Some(publications.cleared())),
+            None => ([None, None], Some(publications.cleared())),
         };
         let enqueue = !state.queued && state.has_outdated();
         state.queued |= enqueue;

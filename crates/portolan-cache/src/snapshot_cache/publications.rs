@@ -3,7 +3,21 @@ use std::mem;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::{Generation, Publication, Snapshot};
+use portolan_core::well_known::{
+    CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
+};
+use portolan_core::{Generation, Publication, Snapshot, TypeUrl};
+
+/// The types of a configuration, as in `portolan-steering`.
+static CONFIGURATION: [TypeUrl; 7] = [
+    CLUSTER,
+    EXTENSION_CONFIG,
+    FILTER_CHAIN,
+    LISTENER,
+    ROUTE,
+    SCOPED_ROUTE,
+    VIRTUAL_HOST,
+];
 
 /// A publication of a group with its time, see [`SnapshotCacheWriter::publications`](super::SnapshotCacheWriter::publications).
 #[derive(Clone, Debug)]
@@ -36,6 +50,8 @@ impl PastPublication {
 #[derive(Debug, Default)]
 pub(super) struct Publications {
     last: VecDeque<PastPublication>,
+    /// The publications that changed the configuration. Changes of endpoints push them out of `last`, but not out of this list.
+    configurations: VecDeque<PastPublication>,
     kept: Kept,
 }
 
@@ -49,35 +65,67 @@ pub(super) struct Kept {
 
 impl Publications {
     pub(super) fn bounded(kept: Kept) -> Self {
-        let last = VecDeque::new();
-        Self { last, kept }
+        Self {
+            kept,
+            ..Self::default()
+        }
     }
 
-    /// Adds a publication. Returns one that is no longer stored, so that the caller can drop it without a lock.
-    pub(super) fn add(&mut self, publication: &Arc<Publication>) -> Option<PastPublication> {
+    /// Adds a publication. Returns those that are no longer stored, so that the caller can drop them without a lock.
+    pub(super) fn add(&mut self, publication: &Arc<Publication>) -> [Option<PastPublication>; 2] {
         let newest = self.last.back_mut();
         if let Some(newest) = newest.filter(|n| n.generation() == publication.generation()) {
             // Only its labels changed.
             newest.publication = Arc::clone(publication);
-            return None;
+            return [None, None];
         }
-        let is_full = self.last.len() >= self.kept.max.max(1);
-        let oldest = is_full.then(|| self.last.pop_front()).flatten();
-        self.last.push_back(PastPublication {
+        let next = PastPublication {
             publication: Arc::clone(publication),
             published: self.kept.clock.map(|now| now()),
-        });
-        oldest
+        };
+        let max = self.kept.max;
+        let is_same = |last: &PastPublication| same_configuration(last.snapshot(), next.snapshot());
+        // By default, a group must not keep any replaced resource.
+        let is_new = max > 1 && !self.configurations.back().is_some_and(is_same);
+        let configuration = is_new.then(|| push(&mut self.configurations, next.clone(), max));
+        [push(&mut self.last, next, max), configuration.flatten()]
     }
 
     /// Removes all publications, and returns them so that the caller can drop them without a lock.
-    pub(super) fn cleared(&mut self) -> VecDeque<PastPublication> {
-        mem::take(&mut self.last)
+    pub(super) fn cleared(&mut self) -> [VecDeque<PastPublication>; 2] {
+        [&mut self.last, &mut self.configurations].map(mem::take)
     }
 
     pub(super) fn to_vec(&self) -> Vec<PastPublication> {
         self.last.iter().cloned().collect()
     }
+
+    pub(super) fn configurations(&self) -> Vec<PastPublication> {
+        match self.configurations.is_empty() {
+            true => self.to_vec(),
+            false => self.configurations.iter().cloned().collect(),
+        }
+    }
+}
+
+/// Returns the oldest publication if the list was full.
+fn push(
+    list: &mut VecDeque<PastPublication>,
+    next: PastPublication,
+    max: usize,
+) -> Option<PastPublication> {
+    let oldest = (list.len() >= max).then(|| list.pop_front()).flatten();
+    list.push_back(next);
+    oldest
+}
+
+fn same_configuration(old: &Snapshot, new: &Snapshot) -> bool {
+    CONFIGURATION
+        .iter()
+        .all(|url| match (old.set(url), new.set(url)) {
+            (Some(old), Some(new)) => old.same_content(new),
+            (old, new) => old.is_none() && new.is_none(),
+        })
 }
 
 #[cfg(test)]
@@ -93,11 +141,11 @@ mod tests {
             max: 2,
             clock: None,
         });
-        assert!(publications.add(&first).is_none());
-        assert!(publications.add(&second).is_none());
-        assert!(publications.add(&second).is_none());
-        let dropped = publications.add(&third).unwrap();
-        assert_eq!(dropped.generation(), first.generation());
+        for publication in [&first, &second, &second] {
+            assert!(matches!(publications.add(publication), [None, None]));
+        }
+        let [dropped, _] = publications.add(&third);
+        assert_eq!(dropped.unwrap().generation(), first.generation());
         let stored = publications.to_vec();
         let stored: Vec<_> = stored.iter().map(PastPublication::generation).collect();
         assert_eq!(stored, [second.generation(), third.generation()]);

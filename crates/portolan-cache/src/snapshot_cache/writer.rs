@@ -116,6 +116,15 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
         group.map_or_else(Vec::new, |group| group.publications())
     }
 
+    /// The last publications that changed the clusters, listeners, routes or extensions of the group, oldest first. For the
+    /// history on the fleet page.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn configurations(&self, group: &K) -> Vec<PastPublication> {
+        let group = self.store.groups().get(group);
+        group.map_or_else(Vec::new, |group| group.configurations())
+    }
+
     /// Deletes the snapshot of the group. Its streams stay open, and clients keep their resources. The server sends
     /// nothing until the next publication, whose generation continues. A group without streams is freed.
     pub fn clear(&self, group: &K) {
