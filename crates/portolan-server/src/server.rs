@@ -99,6 +99,26 @@ impl XdsServer {
     }
 
     /// The aggregated discovery service (ADS), which serves all types on one stream.
+    ///
+    /// To serve it beside services of your own, use [`serve`](Self::serve) and [`Serve::with_service`].
+    ///
+    /// **Do not add it to a plain `Server::builder()`.** Such a server never completes its graceful shutdown, because discovery
+    /// streams do not end by themselves. It also has no keepalive, so a frozen proxy counts as connected. If you need a tonic
+    /// server of your own, for example for its layers, start from [`transport`](Self::transport), and shut it down with
+    /// [`drain_after`](Self::drain_after):
+    ///
+    /// ```no_run
+    /// use portolan_server::XdsServer;
+    /// use portolan_server::transport::shutdown_signal;
+    ///
+    /// # async fn example(xds: XdsServer) -> Result<(), Box<dyn std::error::Error>> {
+    /// xds.transport()
+    ///     .add_service(xds.ads())
+    ///     .serve_with_shutdown("[::1]:18000".parse()?, xds.drain_after(shutdown_signal()))
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn ads(&self) -> DiscoveryService<Ads> {
         self.service()

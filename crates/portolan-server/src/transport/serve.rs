@@ -1,9 +1,13 @@
+use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::sleep;
+use tonic::body::Body;
+use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic::transport::{Error, Server};
+use tower_service::Service;
 
 #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
 use super::Tls;
@@ -54,6 +58,21 @@ impl Serve {
     pub fn with_routes(mut self, routes: Routes) -> Self {
         self.routes = Some(routes);
         self
+    }
+
+    /// Adds a gRPC service to the [routes](Self::with_routes), for example one of your own or the health service. It shares
+    /// the port, the TLS settings and the graceful shutdown of the discovery services.
+    ///
+    /// # Panics
+    /// Panics if the routes already have a service with this name.
+    pub fn with_service<S>(mut self, service: S) -> Self
+    where
+        S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+        S: NamedService + Clone + Send + Sync + 'static,
+        S::Future: Send + 'static,
+    {
+        let routes = self.routes.take().unwrap_or_else(|| self.xds.routes());
+        self.with_routes(routes.add_service(service))
     }
 
     /// Sets the HTTP/2 and TLS settings. Default: [`XdsServer::transport`], which you can extend.
