@@ -279,7 +279,7 @@ pub use repair::{Repair, Repairs};
 pub use report::{Extent, Outcome, PublishObserver, PublishReport, Reports, Stage, StageTimes};
 pub use revision::Revision;
 pub use rollout::{GroupRollout, Publishing, Rollout, WaitError};
-pub use source::{Feed, Follower, ModelSource, SourceState, SourceStatus};
+pub use source::{Feed, Follower, ModelSource, Polled, SourceState, SourceStatus};
 pub use status::{Cause, Problem, PublishStatus};
 pub use tracker::{DeliveryTracker, NodeOutcome, Rejection, WaitScope};
 pub use translator::{BoxError, IncrementalTranslator, Translator};

@@ -2,6 +2,7 @@
 
 mod feed;
 mod follower;
+mod polled;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ use std::convert::Infallible;
 pub use self::feed::Feed;
 pub use self::follower::Follower;
 pub(crate) use self::follower::ShownSource;
+pub use self::polled::Polled;
 pub use self::status::{SourceState, SourceStatus};
 use crate::BoxError;
 
@@ -18,7 +20,7 @@ use crate::BoxError;
 ///
 /// A source implements one attempt to read the model and its changes. [`Publisher::follow`](crate::Publisher::follow)
 /// repeats failed attempts, keeps the last valid model, and reports the lag. The crates `portolan-directory`,
-/// `portolan-etcd` and `portolan-kubernetes` contain sources.
+/// `portolan-etcd` and `portolan-kubernetes` contain sources. To call a function at an interval, use [`Polled`].
 ///
 /// ```no_run
 /// use std::convert::Infallible;
