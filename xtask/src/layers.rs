@@ -36,6 +36,15 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("portolan-directory", &["portolan-translator"]),
     (
+        "portolan-envoy-gate",
+        &[
+            "portolan-core",
+            "portolan-resources",
+            "portolan-translator",
+            "portolan-types",
+        ],
+    ),
+    (
         "portolan-replicas",
         &[
             "portolan-core",
@@ -80,6 +89,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-cache",
             "portolan-core",
             "portolan-engine",
+            "portolan-envoy-gate",
             "portolan-resources",
             "portolan-server",
             "portolan-types",
@@ -93,6 +103,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-consistency",
             "portolan-core",
             "portolan-engine",
+            "portolan-envoy-gate",
             "portolan-resources",
             "portolan-server",
             "portolan-steering",

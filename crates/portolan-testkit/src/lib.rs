@@ -43,18 +43,19 @@
 //! The [conformance cases](conformance) test the rules of the protocol with any source or server.
 //!
 //! # Limitations
-//! The simulation uses neither protobuf nor gRPC, so it tests neither encoding nor transport. Two features add tools
-//! that do: `testbed` adds a control plane for external conformance harnesses, as a module and a binary, and
-//! `envoy-gate` adds a module that validates snapshots with a real Envoy.
+//! The simulation uses neither protobuf nor gRPC, so it tests neither encoding nor transport. The feature `testbed` adds a
+//! control plane for external conformance harnesses, as a module and a binary. The crate `portolan-envoy-gate` validates snapshots
+//! with a real Envoy.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod client;
-#[cfg(feature = "envoy-gate")]
-mod compat;
 pub mod conformance;
+/// The former path of the crate `portolan-envoy-gate`.
 #[cfg(feature = "envoy-gate")]
-pub mod envoy_gate;
+pub mod envoy_gate {
+    pub use portolan_envoy_gate::{EnvoyGate, EnvoyGateError, Rejection, Verdict};
+}
 pub mod fixture;
 mod pair;
 mod test_source;

@@ -186,6 +186,7 @@
 //! | `metrics` | metrics through the `metrics` facade, for any recorder that you install |
 //! | `consistency` (default) | the module `consistency`, and checks that report inconsistent resources; with `ControlPlaneBuilder::with_checks` they can deny them |
 //! | `schema` | `consistency`, and `consistency::schema`, which validates fields with the rules of the API's schema |
+//! | `envoy-gate` | the module `envoy_gate`: a gate that validates each snapshot with a real Envoy |
 //! | `clusters`, `extensions`, `http-filters`, `load-balancing`, `network-filters`, `services`, `telemetry`, `transport-sockets` | more messages of the xDS APIs, see [`types`]; by default only the common ones |
 //! | `full-types` | all of these messages |
 //! | `envoy-types` | messages of the crate `envoy-types` as [resources] |
@@ -212,6 +213,8 @@ pub use portolan_cache as cache;
 pub use portolan_consistency as consistency;
 pub use portolan_core as core;
 pub use portolan_engine as engine;
+#[cfg(feature = "envoy-gate")]
+pub use portolan_envoy_gate as envoy_gate;
 pub use portolan_resources as resources;
 pub use portolan_server as server;
 #[cfg(feature = "steering")]

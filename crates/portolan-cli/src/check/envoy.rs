@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use portolan::consistency::Severity;
 use portolan::core::well_known::CLUSTER;
+use portolan::envoy_gate::{EnvoyGate, EnvoyGateError, Verdict};
 use portolan_files::Merged;
-use portolan_testkit::envoy_gate::{EnvoyGate, EnvoyGateError, Verdict};
 
 use crate::files::External;
 use crate::print::{Counts, say, short};

@@ -21,11 +21,10 @@ use clap::Parser;
 use portolan::core::node_hash::NodeLocality;
 use portolan::core::well_known::{ROUTE, SECRET};
 use portolan::core::{Locality, TypeUrl};
+use portolan::envoy_gate::EnvoyGate;
 use portolan::prelude::*;
-use portolan::translator::{Gate, GateError, Proposal};
 use portolan::types::envoy::config::core::v3 as wire;
 use portolan_examples::{DemoClient, node};
-use portolan_testkit::envoy_gate::{EnvoyGate, Verdict};
 
 use crate::services::{Certificate, DOMAIN, Gateway, ZONES};
 use crate::translate::translate;
@@ -37,19 +36,6 @@ struct Args {
     /// Validate each configuration with this Envoy binary before it is published.
     #[arg(long, value_name = "PATH")]
     envoy: Option<PathBuf>,
-}
-
-/// Denies configurations that Envoy would reject.
-#[derive(Debug)]
-struct Validation(EnvoyGate);
-
-impl Gate<Locality> for Validation {
-    fn check(&self, proposal: &Proposal<'_, Locality>) -> Result<(), GateError> {
-        match self.0.validate(proposal.next()).map_err(GateError::new)? {
-            Verdict::Rejected(rejection) => Err(GateError::new(rejection.message())),
-            _ => Ok(()),
-        }
-    }
 }
 
 #[tokio::main]
@@ -67,7 +53,7 @@ async fn run(args: Args) -> Result<(), Box<dyn Error>> {
     let builder = ControlPlane::builder(NodeLocality::zone(), translate);
     let plane = match args.envoy {
         Some(envoy) => builder
-            .with_gate(Validation(EnvoyGate::new(envoy)))
+            .with_gate(EnvoyGate::new(envoy))
             // Envoy starts once for each zone, which takes seconds on a busy machine.
             .with_publish_loop(|publish_loop| publish_loop.with_deadline(Duration::from_secs(60)))
             .start(),

@@ -1,5 +1,9 @@
 //! Validates snapshots with a real Envoy before clients receive them, by `envoy --mode validate`.
 //!
+//! [`EnvoyGate`] is a [`Gate`](portolan_translator::Gate): pass it to `with_gate` of a control plane or a publish loop. Envoy needs
+//! a few hundred milliseconds for a start, and several starts to find an invalid resource, so raise the
+//! [deadline of the loop](portolan_translator::PublishLoopBuilder::with_deadline) above [that of the gate](EnvoyGate::with_deadline).
+//!
 //! Envoy validates a bootstrap, in which all resources are static. [`EnvoyGate`] makes one of a snapshot: it puts endpoints
 //! into their clusters, route configurations and virtual hosts into their listeners, and extension configurations into
 //! their filters, at any depth. Envoy validates these like discovered resources, and it also checks that the clusters of
@@ -8,8 +12,8 @@
 //!
 //! ```no_run
 //! use portolan_core::Snapshot;
+//! use portolan_envoy_gate::{EnvoyGate, Verdict};
 //! use portolan_resources::{AddTyped, build};
-//! use portolan_testkit::envoy_gate::{EnvoyGate, Verdict};
 //!
 //! let mut snapshot = Snapshot::builder();
 //! let routes = [build::prefix_route("/", "nowhere")];
@@ -30,8 +34,10 @@
 //! content; the gate leaves them out.
 
 mod blame;
+mod compat;
 mod error;
 mod fold;
+mod gate;
 mod inline;
 mod process;
 
@@ -43,6 +49,7 @@ use prost::Message as _;
 
 pub use self::error::EnvoyGateError;
 use self::fold::{Fold, Key, Part};
+use self::gate::Accepted;
 use self::process::Run;
 
 /// A gate that validates snapshots with Envoy.
@@ -51,6 +58,7 @@ pub struct EnvoyGate {
     binary: PathBuf,
     deadline: Duration,
     clusters: Vec<String>,
+    accepted: Accepted,
 }
 
 /// Envoy's verdict on a snapshot.
@@ -77,6 +85,7 @@ impl EnvoyGate {
             binary: binary.into(),
             deadline: Duration::from_secs(30),
             clusters: Vec::new(),
+            accepted: Accepted::default(),
         }
     }
 
@@ -106,6 +115,8 @@ impl EnvoyGate {
     #[must_use]
     pub fn with_cluster(mut self, name: impl Into<String>) -> Self {
         self.clusters.push(name.into());
+        // Clones without this cluster must not share its verdicts.
+        self.accepted = Accepted::default();
         self
     }
 

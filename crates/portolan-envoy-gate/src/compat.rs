@@ -2,7 +2,7 @@
 
 use portolan_core::Snapshot;
 
-use crate::envoy_gate::{EnvoyGate, EnvoyGateError, Verdict};
+use crate::{EnvoyGate, EnvoyGateError, Verdict};
 
 impl EnvoyGate {
     #[doc(hidden)]

@@ -1,0 +1,111 @@
+//! The validation as a gate of the publish loop.
+
+use std::collections::VecDeque;
+use std::error::Error;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use portolan_core::{Snapshot, TypeUrl, Version};
+use portolan_translator::{Gate, GateError, Proposal};
+
+use crate::{EnvoyGate, Rejection, Verdict};
+
+/// The number of accepted snapshots that a gate remembers.
+const MAX_ACCEPTED: usize = 64;
+/// A verdict also depends on the machine, for example on certificate files, so it expires.
+const MAX_AGE: Duration = Duration::from_secs(60);
+
+/// Denies a snapshot that Envoy rejects, with a [`Rejection`] as the reason. It also denies the snapshot if there is no
+/// verdict, with an [`EnvoyGateError`](crate::EnvoyGateError).
+///
+/// Groups often have equal snapshots. For a minute, the gate does not start Envoy again for content that Envoy has accepted.
+impl<G> Gate<G> for EnvoyGate {
+    fn check(&self, proposal: &Proposal<'_, G>) -> Result<(), GateError> {
+        let content = content(proposal.next());
+        if self.accepted.contains(&content) {
+            return Ok(());
+        }
+        match self.validate(proposal.next()).map_err(GateError::new)? {
+            Verdict::Accepted => {
+                self.accepted.add(content);
+                Ok(())
+            }
+            Verdict::Rejected(rejection) => Err(GateError::new(rejection)),
+        }
+    }
+}
+
+type Content = Vec<(TypeUrl, Version)>;
+
+fn content(snapshot: &Snapshot) -> Content {
+    let sets = snapshot.sets();
+    sets.map(|(url, set)| (url.clone(), set.version().clone()))
+        .collect()
+}
+
+/// The snapshots that Envoy accepted last, newest first.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Accepted(Arc<Mutex<VecDeque<(Instant, Content)>>>);
+
+impl Accepted {
+    fn contains(&self, content: &Content) -> bool {
+        let mut last = self.last();
+        last.retain(|(at, _)| at.elapsed() < MAX_AGE);
+        last.iter().any(|(_, known)| known == content)
+    }
+
+    fn add(&self, content: Content) {
+        let mut last = self.last();
+        last.truncate(MAX_ACCEPTED - 1);
+        last.push_front((Instant::now(), content));
+    }
+
+    fn last(&self) -> MutexGuard<'_, VecDeque<(Instant, Content)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.invalid {
+            Some((url, name)) => {
+                let kind = url.message_name().rsplit('.').next().unwrap_or_default();
+                write!(f, "Envoy rejects {kind} {name:?}: {}", self.message)
+            }
+            None => write!(f, "Envoy rejects the snapshot: {}", self.message),
+        }
+    }
+}
+
+impl Error for Rejection {}
+
+#[cfg(test)]
+#[cfg(unix)]
+mod tests {
+    use portolan_resources::{AddTyped as _, build};
+
+    use super::*;
+    use crate::EnvoyGateError;
+
+    fn check(gate: &EnvoyGate, cluster: &str) -> Result<(), GateError> {
+        let mut snapshot = Snapshot::builder();
+        snapshot.add(&build::eds_cluster(cluster)).unwrap();
+        gate.check(&Proposal::new(&(), None, &snapshot.build()))
+    }
+
+    #[test]
+    fn only_accepted_content_passes_without_a_run_of_envoy() {
+        let mut gate = EnvoyGate::new("true");
+        check(&gate, "web").unwrap();
+        gate.binary = "not/there".into();
+        check(&gate, "web").unwrap();
+        assert!(
+            check(&gate, "api")
+                .unwrap_err()
+                .reason()
+                .is::<EnvoyGateError>()
+        );
+        assert!(check(&gate.with_cluster("other"), "web").is_err());
+    }
+}
