@@ -9,7 +9,8 @@ use portolan::envoy_gate::{EnvoyGate, EnvoyGateError, Verdict};
 use portolan_files::Merged;
 
 use crate::files::External;
-use crate::print::{Counts, say, short};
+use crate::findings::Counts;
+use crate::print::{say, short};
 
 /// Prints the error of Envoy, if any.
 pub(crate) fn validate(

@@ -10,8 +10,8 @@ use portolan::consistency::Severity;
 use portolan_files::{Content, Reader, merge};
 
 use crate::files::{self, FileOptions};
-use crate::findings;
-use crate::print::{Counts, say, short};
+use crate::findings::{self, Counts};
+use crate::print::{say, short};
 
 /// Checks files of xDS resources. All files together are one snapshot, as one node would receive it.
 ///

@@ -1,15 +1,91 @@
 //! Reads a directory of resources. Files of the directory itself are for all nodes, those of a folder for one group.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use portolan::consistency::Severity;
 use portolan::core::{ResourceError, Snapshot, SnapshotBuilder};
-use portolan_directory::Files;
+use portolan::translator::{Change, Follower, Publisher};
+use portolan_directory::{DirectorySource, Files};
 use portolan_files::{Content, Reader, merge};
 
-use crate::files::{External, collect};
+use crate::files::{External, FileOptions, collect};
 use crate::findings::{Found, find};
+use crate::print::{complain, say};
+
+/// The directory of `portolan serve`, and how it is read.
+#[derive(Debug, clap::Args)]
+pub(super) struct DirectoryArgs {
+    /// The directory.
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Also publish changes that delete the last listener or cluster, or most resources of a type.
+    #[arg(long)]
+    allow_mass_deletion: bool,
+    #[command(flatten)]
+    options: FileOptions,
+}
+
+impl DirectoryArgs {
+    pub(super) fn path(&self) -> &Path {
+        &self.directory
+    }
+}
+
+/// Follows the directory until it is dropped.
+#[derive(Debug)]
+pub(super) struct Following {
+    follower: Follower,
+}
+
+impl Following {
+    pub(super) fn follower(&self) -> &Follower {
+        &self.follower
+    }
+}
+
+/// Publishes the directory and each valid change. Fails only for invalid options.
+pub(super) async fn follow(
+    args: DirectoryArgs,
+    publisher: &Publisher<Resources, String>,
+) -> Result<Following, String> {
+    let directory = Directory {
+        path: args.directory.clone(),
+        reader: args.options.reader()?,
+        external: args.options.external,
+    };
+    let change = match args.allow_mass_deletion {
+        true => Change::config().allow_mass_deletion(),
+        false => Change::config(),
+    };
+    let source = DirectorySource::new(args.directory, ["json", "yaml", "yml"], move |files| {
+        read(&directory, files)
+    });
+    let sink = publisher.clone();
+    let follower = Follower::spawn("directory", source, move |resources| {
+        if let Err(error) = sink.update_with(resources, change.clone()) {
+            complain(format_args!("error: {error}"));
+        }
+    });
+    publisher.show_source(&follower);
+    Ok(Following { follower })
+}
+
+/// Parses the files, and prints their errors, their warnings and the number of resources.
+fn read(directory: &Directory, files: &Files) -> Result<Resources, &'static str> {
+    let (resources, warnings) = directory.read(files).map_err(|errors| {
+        errors.iter().for_each(complain);
+        "the files have errors, so clients keep the previous resources"
+    })?;
+    warnings.iter().for_each(|warning| complain(&warning.text));
+    let path = directory.path.display();
+    let (common, groups) = resources.counts();
+    say(format_args!("{path}: {common} resources"));
+    for (group, count) in groups {
+        say(format_args!("{path}/{group}: {count} resources"));
+    }
+    Ok(resources)
+}
 
 /// The directory and how to read it.
 #[derive(Clone, Debug)]

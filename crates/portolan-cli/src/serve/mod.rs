@@ -10,12 +10,10 @@ use std::process::ExitCode;
 use portolan::core::{Node, NodeHash, Peer, StreamError};
 use portolan::prelude::*;
 use portolan::server::transport::TlsFiles;
-use portolan::translator::{Change, Follower, SourceState};
-use portolan_directory::{DirectorySource, Files};
+use portolan::translator::SourceState;
 use tokio::net::TcpListener;
 
-use self::directory::{Directory, Resources};
-use crate::files::FileOptions;
+use self::directory::{DirectoryArgs, Resources};
 use crate::print::say;
 
 /// Serves the resources in a directory to Envoy proxies and gRPC clients, and follows changes of its files.
@@ -26,9 +24,6 @@ use crate::print::say;
 /// The files are checked as by `portolan check`. After an invalid change, clients keep the previous resources.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The directory.
-    #[arg(value_name = "DIR")]
-    directory: PathBuf,
     /// The address to serve xDS on. Port 0 chooses a free port.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:18000")]
     listen: SocketAddr,
@@ -50,11 +45,8 @@ pub(crate) struct Args {
     /// Also serve the REST variant of the protocol, and accept HTTP/1.1.
     #[arg(long)]
     rest: bool,
-    /// Also publish changes that delete the last listener or cluster, or most resources of a type.
-    #[arg(long)]
-    allow_mass_deletion: bool,
     #[command(flatten)]
-    options: FileOptions,
+    directory: DirectoryArgs,
 }
 
 /// The field of a node that names its group.
@@ -97,11 +89,6 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
-    let directory = Directory {
-        path: args.directory,
-        reader: args.options.reader()?,
-        external: args.options.external,
-    };
     let tls = args.tls_cert.zip(args.tls_key).map(|(cert, key)| {
         let files = TlsFiles::new(cert, key);
         match args.client_ca {
@@ -112,11 +99,13 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     });
     let tls = tls.transpose()?;
     let plane = ControlPlane::builder(args.group_by, Resources::translate).start();
-    let change = match args.allow_mass_deletion {
-        true => Change::config().allow_mass_deletion(),
-        false => Change::config(),
-    };
-    let _follower = follow(directory, &plane, change).await?;
+    let path = args.directory.path().to_owned();
+    let following = directory::follow(args.directory, plane.publisher()).await?;
+    let follower = following.follower();
+    let first = follower.wait_for(|status| *status.state() != SourceState::Loading);
+    if !first.await.has_model() {
+        return Err(format!("cannot serve {}", path.display()).into());
+    }
 
     let incoming = Incoming::bind(args.listen)?;
     let address = incoming.local_addr()?;
@@ -144,46 +133,4 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         serve = serve.with_tls(tls);
     }
     Ok(serve.until(shutdown_signal()).await?)
-}
-
-/// Publishes the directory and each valid change. Fails if the directory is not valid at the start.
-async fn follow(
-    directory: Directory,
-    plane: &ControlPlane<Resources, String>,
-    change: Change<String>,
-) -> Result<Follower, String> {
-    let path = directory.path.clone();
-    let source = DirectorySource::new(&path, ["json", "yaml", "yml"], move |files| {
-        read(&directory, files)
-    });
-    let publisher = plane.publisher().clone();
-    let follower = Follower::spawn("directory", source, move |resources| {
-        if let Err(error) = publisher.update_with(resources, change.clone()) {
-            eprintln!("error: {error}");
-        }
-    });
-    plane.publisher().show_source(&follower);
-    let first = follower.wait_for(|status| *status.state() != SourceState::Loading);
-    match first.await.has_model() {
-        true => Ok(follower),
-        false => Err(format!("cannot serve {}", path.display())),
-    }
-}
-
-/// Parses the files, and prints their errors, their warnings and the number of resources.
-fn read(directory: &Directory, files: &Files) -> Result<Resources, &'static str> {
-    let (resources, warnings) = directory.read(files).map_err(|errors| {
-        errors.iter().for_each(|error| eprintln!("{error}"));
-        "the files have errors, so clients keep the previous resources"
-    })?;
-    warnings
-        .iter()
-        .for_each(|warning| eprintln!("{}", warning.text));
-    let path = directory.path.display();
-    let (common, groups) = resources.counts();
-    say(format_args!("{path}: {common} resources"));
-    for (group, count) in groups {
-        say(format_args!("{path}/{group}: {count} resources"));
-    }
-    Ok(resources)
 }

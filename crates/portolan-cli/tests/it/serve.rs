@@ -20,22 +20,22 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::Endpoint;
 
-const TOO_LONG: Duration = Duration::from_secs(60);
-const CLUSTER: &str = "type.googleapis.com/envoy.config.cluster.v3.Cluster";
+pub(crate) const TOO_LONG: Duration = Duration::from_secs(60);
+pub(crate) const CLUSTER: &str = "type.googleapis.com/envoy.config.cluster.v3.Cluster";
 
 /// A running `portolan serve`.
-struct Server {
-    process: Child,
-    lines: Receiver<String>,
-    address: String,
+pub(crate) struct Server {
+    pub(crate) process: Child,
+    pub(crate) lines: Receiver<String>,
+    pub(crate) address: String,
 }
 
 impl Server {
-    fn start(directory: &Path) -> Self {
+    pub(crate) fn start(directory: &Path) -> Self {
         Self::start_with(directory, &[])
     }
 
-    fn start_with(directory: &Path, options: &[&str]) -> Self {
+    pub(crate) fn start_with(directory: &Path, options: &[&str]) -> Self {
         let mut process = Command::new(env!("CARGO_BIN_EXE_portolan"))
             .args(["serve", "--listen", "127.0.0.1:0"])
             .args(options)
@@ -61,7 +61,7 @@ impl Server {
     }
 
     /// Waits for a line that contains `text`.
-    fn expect(&self, text: &str) -> String {
+    pub(crate) fn expect(&self, text: &str) -> String {
         loop {
             let line = self.lines.recv_timeout(TOO_LONG).unwrap();
             if line.contains(text) {
@@ -85,13 +85,13 @@ fn forward(output: impl BufRead, lines: &std::sync::mpsc::Sender<String>) {
 }
 
 /// A client that ACKs each response.
-struct Client {
-    requests: mpsc::Sender<DeltaDiscoveryRequest>,
-    responses: Streaming<DeltaDiscoveryResponse>,
+pub(crate) struct Client {
+    pub(crate) requests: mpsc::Sender<DeltaDiscoveryRequest>,
+    pub(crate) responses: Streaming<DeltaDiscoveryResponse>,
 }
 
 impl Client {
-    async fn connect(server: &Server, cluster: &str) -> Self {
+    pub(crate) async fn connect(server: &Server, cluster: &str) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
         let mut service = AggregatedDiscoveryServiceClient::new(endpoint.connect_lazy());
         let (requests, outbound) = mpsc::channel(4);
@@ -114,7 +114,7 @@ impl Client {
     }
 
     /// The names of added or changed clusters in the next response, sorted.
-    async fn next(&mut self) -> Vec<String> {
+    pub(crate) async fn next(&mut self) -> Vec<String> {
         let response = timeout(TOO_LONG, self.responses.message()).await.unwrap();
         let response = response.unwrap().unwrap();
         let ack = DeltaDiscoveryRequest {
@@ -130,7 +130,7 @@ impl Client {
     }
 }
 
-fn write(directory: &Path, file: &str, clusters: &[&str]) {
+pub(crate) fn write(directory: &Path, file: &str, clusters: &[&str]) {
     let resource =
         |name: &&str| format!("- \"@type\": {CLUSTER}\n  name: {name}\n  type: STATIC\n");
     let text: String = clusters.iter().map(resource).collect();
