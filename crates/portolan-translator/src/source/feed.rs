@@ -34,6 +34,17 @@ impl<M: Send + 'static> Feed<M> {
         &mut self,
         build: impl FnOnce() -> Result<M, E> + Send + 'static,
     ) {
+        self.deliver(build).await;
+        self.confirm();
+    }
+
+    /// Like [`update`](Self::update), but leaves the status to the next confirmation. A model from a watch proves nothing
+    /// about later changes.
+    #[doc(hidden)]
+    pub async fn deliver<E: Into<BoxError>>(
+        &mut self,
+        build: impl FnOnce() -> Result<M, E> + Send + 'static,
+    ) {
         let built = spawn_blocking(|| build().map_err(Into::into)).await;
         self.content = match built.unwrap_or_else(|panic| Err(panic.into())) {
             Ok(model) => {
@@ -42,12 +53,24 @@ impl<M: Send + 'static> Feed<M> {
             }
             Err(error) => SourceState::Invalid(with_causes(&*error)),
         };
-        self.confirm();
     }
 
     /// Records that the source is reachable and has not changed since the last update.
     pub fn confirm(&self) {
-        self.reporter.set(self.content.clone());
+        self.confirm_until(Instant::now());
+    }
+
+    /// Records that the last model has each change before this time.
+    #[doc(hidden)]
+    pub fn confirm_until(&self, time: Instant) {
+        self.reporter.set(self.content.clone(), time);
+    }
+
+    /// Records an error of a source that recovers without a new attempt. It applies until the next confirmation.
+    #[doc(hidden)]
+    pub fn report_unavailable(&self, error: &str) {
+        let state = SourceState::Unavailable(error.into());
+        self.reporter.set(state, Instant::now());
     }
 }
 
@@ -79,10 +102,10 @@ impl Reporter {
     }
 
     pub(super) fn unavailable(&self, error: &(dyn Error + 'static)) {
-        self.set(SourceState::Unavailable(with_causes(error)));
+        self.set(SourceState::Unavailable(with_causes(error)), Instant::now());
     }
 
-    fn set(&self, state: SourceState) {
+    fn set(&self, state: SourceState, time: Instant) {
         let mut status = self.status.borrow().clone();
         match (&status.state, &state) {
             (before, after) if before == after => {}
@@ -93,8 +116,8 @@ impl Reporter {
         }
         if state == SourceState::Current {
             status.has_model = true;
-            status.confirmed = Instant::now();
-            status.confirmed_at = SystemTime::now();
+            status.confirmed = time;
+            status.confirmed_at = SystemTime::now() - time.elapsed();
         }
         status.state = state;
         self.status.send_replace(status);
