@@ -1,11 +1,11 @@
-use etcd_client::{Compare, CompareOp, GetOptions, KeyValue, Txn, TxnOp};
+use etcd_client::{Compare, CompareOp, Event, GetOptions, KeyValue, Txn, TxnOp};
 use futures_util::TryFutureExt;
 use portolan_steering::{DecisionStore, StoreError, StoreFuture};
 use portolan_translator::BoxError;
 use tokio::time::timeout;
 
 use crate::Etcd;
-use crate::etcd::{Member, PROBE_AFTER, next, within};
+use crate::member::{Compacted, Member, PROBE_AFTER, next};
 
 /// Stores rollbacks, rollouts and quarantines in etcd, so that all replicas obey them.
 ///
@@ -51,7 +51,10 @@ impl EtcdDecisions {
 impl DecisionStore for EtcdDecisions {
     fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Option<(u64, Vec<u8>)>> {
         self.run(move |mut member| async move {
-            let response = within(member.timeout, member.client.get(self.key(key), None)).await?;
+            let response = member
+                .link
+                .request(member.client.get(self.key(key), None))
+                .await?;
             let pair = response.kvs().first();
             Ok(pair.map(|pair| (pair.mod_revision().cast_unsigned(), pair.value().to_vec())))
         })
@@ -86,17 +89,26 @@ impl DecisionStore for EtcdDecisions {
         };
         let swap = Txn::new().when([unchanged]).and_then([write]);
         self.run(|mut member| async move {
-            let response = within(member.timeout, member.client.txn(swap)).await?;
+            let response = member.link.request(member.client.txn(swap)).await?;
             Ok(response.succeeded())
         })
     }
 
     fn changed(&self, after: u64) -> StoreFuture<'_, ()> {
         self.run(move |mut member| async move {
-            let mut watch = member.watch(&self.prefix, after.cast_signed()).await?;
+            let after = after.cast_signed();
+            let is_new = |event: &Event| event.kv().is_some_and(|pair| pair.mod_revision() > after);
+            // A watch does not renew an expired token, but this request does.
+            if member.revision(&self.prefix).await? < after {
+                // etcd was restored from a backup.
+                return Ok(());
+            }
+            let mut watch = member.watch(&self.prefix, after).await?;
             loop {
                 match timeout(PROBE_AFTER, next(&mut watch)).await {
-                    Ok(Ok(response)) if response.events().is_empty() => {}
+                    Ok(Ok(response)) if !response.events().iter().any(is_new) => {}
+                    // The caller reads the keys again, so a compaction is no fault of the store.
+                    Ok(Err(error)) if error.is::<Compacted>() => return Ok(()),
                     Ok(result) => return result.map(drop),
                     Err(_) => member.revision(&self.prefix).await.map(drop)?,
                 }

@@ -2,22 +2,18 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use etcd_client::{
-    Client, ConnectOptions, GetOptions, KeyValue, WatchOptions, WatchResponse, WatchStream,
-};
+use etcd_client::{Client, ConnectOptions};
 use portolan_translator::BoxError;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-/// The silence of a watch after which a request checks the connection.
-pub(crate) const PROBE_AFTER: Duration = Duration::from_secs(1);
-/// The number of keys in one response.
-const PAGE: i64 = 500;
-/// The limit for a response in bytes: a page of values with etcd's default maximum of 1.5 MiB.
-const MAX_RESPONSE: usize = 1 << 30;
+use crate::member::Member;
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A connection to an etcd cluster. Clones share the connection.
 ///
-/// It connects to one member on demand. After an error, a timeout or the loss of the leader, it uses the next member.
+/// It connects to one member on demand. After an error, a timeout or the loss of the leader, it uses the next member. It
+/// also does so if callers with a shorter time limit have waited 3 s in total without any response.
 #[derive(Clone)]
 pub struct Etcd {
     endpoints: Arc<[String]>,
@@ -31,6 +27,8 @@ struct Current {
     /// Selects the member. Concurrent errors of one connection count once.
     failures: usize,
     client: Option<Box<Client>>,
+    /// How long the requests had waited that were dropped since the last response.
+    abandoned: Duration,
 }
 
 impl Etcd {
@@ -39,12 +37,12 @@ impl Etcd {
         Self {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
             options: Arc::default(),
-            timeout: Duration::from_secs(3),
+            timeout: DEFAULT_TIMEOUT,
             current: Arc::default(),
         }
     }
 
-    /// Sets credentials and TLS. Default: none.
+    /// Sets credentials and TLS. Default: none. The connection always requires a leader, and renews an expired token.
     #[must_use]
     pub fn with_options(mut self, options: ConnectOptions) -> Self {
         self.options = Arc::new(options);
@@ -52,7 +50,7 @@ impl Etcd {
         self
     }
 
-    /// Sets the time limit of each request. Default: 3 s.
+    /// Sets the time limit of each request. It must suffice to transfer the largest value. Default: 3 s.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -65,43 +63,40 @@ impl Etcd {
         operation: impl FnOnce(Member) -> F,
     ) -> Result<T, BoxError> {
         let (failures, client) = {
-            let current = self.current();
+            let current = lock(&self.current);
             (current.failures, current.client.clone())
         };
         let index = failures.checked_rem(self.endpoints.len());
         let endpoint = &self.endpoints[index.ok_or("no endpoints of etcd are configured")?];
+        let link = Link {
+            current: Arc::clone(&self.current),
+            failures,
+            timeout: self.timeout,
+        };
         let result = Box::pin(async {
             let client = match client {
                 Some(client) => client,
-                None => self.connect(endpoint, failures).await?,
+                None => self.connect(endpoint, &link).await?,
             };
-            let timeout = self.timeout;
-            operation(Member { client, timeout }).await
+            let link = link.clone();
+            operation(Member { client, link }).await
         });
         result.await.map_err(|error| {
-            let mut current = self.current();
-            if current.failures == failures {
-                current.failures = failures.wrapping_add(1);
-                current.client = None;
-            }
+            link.change(Current::fail);
             format!("etcd at {endpoint}: {error}").into()
         })
     }
 
-    async fn connect(&self, endpoint: &str, failures: usize) -> Result<Box<Client>, BoxError> {
-        // Otherwise a member without a quorum keeps its watches open, although they miss changes.
-        let options = ConnectOptions::clone(&self.options).with_require_leader(true);
+    async fn connect(&self, endpoint: &str, link: &Link) -> Result<Box<Client>, BoxError> {
+        let options = ConnectOptions::clone(&self.options)
+            // Otherwise a member without a quorum keeps its watches open, although they miss changes.
+            .with_require_leader(true)
+            .with_auto_token_refresh(true);
         let connect = Box::pin(Client::connect([endpoint], Some(options)));
-        let client = Box::new(within(self.timeout, connect).await?);
-        let mut current = self.current();
-        if current.failures == failures {
-            current.client = Some(client.clone());
-        }
+        // Without credentials, connecting sends no request.
+        let client = Box::new(link.queue(connect).await?);
+        link.change(|current| current.client = Some(client.clone()));
         Ok(client)
-    }
-
-    fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -114,83 +109,87 @@ impl fmt::Debug for Etcd {
     }
 }
 
-/// One member of the cluster.
-pub(crate) struct Member {
-    pub(crate) client: Box<Client>,
-    pub(crate) timeout: Duration,
+impl Current {
+    fn fail(&mut self) {
+        *self = Self {
+            failures: self.failures.wrapping_add(1),
+            ..Self::default()
+        };
+    }
 }
 
-impl Member {
-    /// The revision of the cluster, confirmed by a quorum. `key` is any key that the user may read.
-    pub(crate) async fn revision(&mut self, key: &str) -> Result<i64, BoxError> {
-        let options = GetOptions::new().with_count_only();
-        let get = self.client.get(format!("{key}\0"), Some(options));
-        let response = within(self.timeout, get).await?;
-        Ok(response
-            .header()
-            .ok_or("a response has no header")?
-            .revision())
+/// Limits the time of the requests to one member, and notices if this member is silent.
+#[derive(Clone)]
+pub(crate) struct Link {
+    current: Arc<Mutex<Current>>,
+    failures: usize,
+    timeout: Duration,
+}
+
+impl Link {
+    /// Waits for a response.
+    pub(crate) async fn request<T>(
+        &self,
+        request: impl Future<Output = Result<T, etcd_client::Error>>,
+    ) -> Result<T, BoxError> {
+        let response = self.queue(request).await?;
+        self.change(|current| current.abandoned = Duration::ZERO);
+        Ok(response)
     }
 
-    /// Reads all keys with a prefix at one revision, and returns this revision as well.
-    pub(crate) async fn list(
-        &mut self,
-        prefix: &str,
-        options: GetOptions,
-    ) -> Result<(i64, Vec<KeyValue>), BoxError> {
-        let revision = self.revision(prefix).await?;
-        let (mut start, mut end) = (prefix.as_bytes().to_vec(), prefix.as_bytes().to_vec());
-        match end.last_mut() {
-            // UTF-8 has no byte 255.
-            Some(last) => *last += 1,
-            None => (start, end) = (vec![0], vec![0]),
+    /// Waits for a call whose success does not show that the member responds.
+    pub(crate) async fn queue<T>(
+        &self,
+        call: impl Future<Output = Result<T, etcd_client::Error>>,
+    ) -> Result<T, BoxError> {
+        let mut waiting = Waiting {
+            link: self,
+            since: Some(Instant::now()),
+        };
+        let result = timeout(self.timeout, call).await;
+        waiting.since = None;
+        Ok(result.map_err(|_| NoResponse(self.timeout))??)
+    }
+
+    /// Changes the shared state, unless it already belongs to another member.
+    fn change(&self, change: impl FnOnce(&mut Current)) {
+        let mut current = lock(&self.current);
+        if current.failures == self.failures {
+            change(&mut current);
         }
-        let options = options
-            .with_range(end)
-            .with_revision(revision)
-            .with_limit(PAGE);
-        let mut client = self
-            .client
-            .kv_client()
-            .max_decoding_message_size(MAX_RESPONSE);
-        let mut all = Vec::new();
-        loop {
-            let mut page = within(self.timeout, client.get(start, Some(options.clone()))).await?;
-            all.extend(page.take_kvs());
-            match all.last().filter(|_| page.more()) {
-                Some(last) => start = [last.key(), &[0]].concat(),
-                None => return Ok((revision, all)),
+    }
+}
+
+/// A request without a result. A caller that always drops it before the timeout would otherwise never leave a silent member.
+struct Waiting<'a> {
+    link: &'a Link,
+    since: Option<Instant>,
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        let Some(since) = self.since else { return };
+        self.link.change(|current| {
+            current.abandoned += since.elapsed();
+            if current.abandoned >= self.link.timeout.min(DEFAULT_TIMEOUT) {
+                current.fail();
             }
-        }
-    }
-
-    /// Watches the keys with a prefix for changes after a revision.
-    pub(crate) async fn watch(&self, prefix: &str, after: i64) -> Result<WatchStream, BoxError> {
-        let options = WatchOptions::new()
-            .with_prefix()
-            .with_start_revision(after.saturating_add(1));
-        let mut client = self
-            .client
-            .watch_client()
-            .max_decoding_message_size(MAX_RESPONSE);
-        within(self.timeout, client.watch(prefix, Some(options))).await
+        });
     }
 }
 
-/// The next response of a watch. The end of the watch is an error.
-pub(crate) async fn next(watch: &mut WatchStream) -> Result<WatchResponse, BoxError> {
-    let response = watch.message().await?.ok_or("the watch has ended")?;
-    match (response.canceled(), response.compact_revision()) {
-        (false, 0) => Ok(response),
-        (true, 0) => Err(format!("the watch was canceled: {}", response.cancel_reason()).into()),
-        (_, revision) => Err(format!("changes before revision {revision} were compacted").into()),
+/// A request has reached this time limit.
+#[derive(Debug)]
+pub(crate) struct NoResponse(Duration);
+
+impl fmt::Display for NoResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "no response within {:?}", self.0)
     }
 }
 
-pub(crate) async fn within<T>(
-    limit: Duration,
-    request: impl Future<Output = Result<T, etcd_client::Error>>,
-) -> Result<T, BoxError> {
-    let response = timeout(limit, request).await;
-    Ok(response.map_err(|_| format!("no response within {limit:?}"))??)
+impl std::error::Error for NoResponse {}
+
+fn lock(current: &Mutex<Current>) -> MutexGuard<'_, Current> {
+    current.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -25,6 +25,8 @@
 #[cfg(feature = "decisions")]
 mod decisions;
 mod etcd;
+mod key_watch;
+mod member;
 #[cfg(feature = "replicas")]
 mod membership;
 mod source;

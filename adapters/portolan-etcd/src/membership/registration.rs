@@ -11,7 +11,7 @@ use portolan_translator::BoxError;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::etcd::{Member, within};
+use crate::member::Member;
 use crate::{Entries, Etcd};
 
 const LEASE_SECONDS: i64 = 10;
@@ -69,7 +69,7 @@ impl Registration {
             .ok()
     }
 
-    /// Writes the key, and writes it again after each error.
+    /// Writes the key, and writes it again after each error, or if it was deleted or changed.
     pub(super) async fn maintain(&self, etcd: &Etcd, prefix: &str) -> Infallible {
         let mut failures = 0;
         loop {
@@ -89,27 +89,32 @@ impl Registration {
         prefix: &str,
         failures: &mut u64,
     ) -> Result<Infallible, BoxError> {
-        let Member {
-            mut client,
-            timeout,
-        } = member;
-        let lease = within(timeout, client.lease_grant(LEASE_SECONDS, None))
-            .await?
-            .id();
-        let (key, value) = (
-            format!("{prefix}{}", self.name()),
-            serde_json::to_vec(self)?,
-        );
-        let options = PutOptions::new().with_lease(lease);
-        within(timeout, client.put(key, value, Some(options))).await?;
+        let Member { mut client, link } = member;
+        let lease = link.request(client.lease_grant(LEASE_SECONDS, None));
+        let lease = lease.await?.id();
+        let key = format!("{prefix}{}", self.name());
+        let value = serde_json::to_vec(self)?;
+        let options = Some(PutOptions::new().with_lease(lease));
+        link.request(client.put(&*key, &*value, options.clone()))
+            .await?;
         *failures = 0;
-        let (mut keeper, mut responses) = within(timeout, client.lease_keep_alive(lease)).await?;
+        let (mut keeper, mut responses) = link.request(client.lease_keep_alive(lease)).await?;
         loop {
             sleep(RENEW_EVERY).await;
-            within(timeout, keeper.keep_alive()).await?;
-            let renewed = within(timeout, responses.message()).await?;
+            link.queue(keeper.keep_alive()).await?;
+            let renewed = link.request(responses.message()).await?;
             if renewed.is_none_or(|renewed| renewed.ttl() <= 0) {
                 return Err("the lease has expired".into());
+            }
+            // A lease outlives the deletion of its key.
+            let stored = link.request(client.get(&*key, None)).await?;
+            if stored
+                .kvs()
+                .first()
+                .is_none_or(|pair| pair.value() != value)
+            {
+                link.request(client.put(&*key, &*value, options.clone()))
+                    .await?;
             }
         }
     }
