@@ -35,11 +35,12 @@ pub fn source(client: &Client, config: &Config) -> KubernetesSource<Gateway> {
     let routes = watches.add_with(routes, config.clone(), kind);
     let slices = watches.add(Api::namespaced(client.clone(), NAMESPACE), config.clone());
     KubernetesSource::new(watches, move || {
-        let routes = routes.state().into_iter().map(|route| {
+        let routes = routes.state().into_iter().filter_map(|route| {
             Route::deserialize(&route.data["spec"])
-                .map_err(|error| format!("Route {}: {error}", route.name_any()))
+                .inspect_err(|error| tracing::warn!(route = route.name_any(), "skipped: {error}"))
+                .ok()
         });
-        let mut routes = routes.collect::<Result<Vec<_>, _>>()?;
+        let mut routes: Vec<_> = routes.collect();
         // Envoy uses the first match, so `/a/b` must precede `/a`.
         routes.sort_by_cached_key(|route| Reverse(route.clone()));
         let endpoints = Endpoints::new(slices.state());
@@ -56,12 +57,11 @@ pub fn translate(
     let routes = model.routes.iter();
     for service in BTreeSet::from_iter(routes.clone().map(|route| &route.service)) {
         out.add(&build::eds_cluster(service))?;
-        if let Some(assignment) = model
-            .endpoints
-            .assignment(service, NAMESPACE, service, "http")
-        {
-            out.add(&assignment)?;
-        }
+        out.add(
+            &model
+                .endpoints
+                .load_assignment(service, NAMESPACE, service, "http"),
+        )?;
     }
     let routes = routes.map(|route| build::prefix_route(&route.prefix, &route.service));
     let all = build::virtual_host("all", ["*"], routes);

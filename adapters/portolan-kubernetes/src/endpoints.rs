@@ -6,6 +6,8 @@ use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use kube::ResourceExt;
 use portolan_resources::build;
 use portolan_types::envoy::config::endpoint::v3::ClusterLoadAssignment;
+use portolan_types::envoy::config::endpoint::v3::endpoint::AdditionalAddress;
+use portolan_types::envoy::config::endpoint::v3::lb_endpoint::HostIdentifier;
 
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
@@ -29,11 +31,28 @@ impl Endpoints {
     /// The endpoints of a service for `cluster`, with a locality for each zone. `port` is the name of the service's port,
     /// or empty if the port has no name. The result does not depend on the order of slices or endpoints.
     ///
-    /// It contains the ready endpoints with an IP address, of both families. If none is ready, it contains those that still
-    /// serve while they terminate, as kube-proxy does.
+    /// It contains the ready endpoints with an IP address. If none is ready, it contains those that still serve while they
+    /// terminate, as kube-proxy does. A pod with addresses of both families is one endpoint: it has the IPv4 address, and
+    /// the IPv6 address as an additional one, which clients try next.
     ///
-    /// Returns `None` if the service has no slice. Publish no assignment then, so that new routes wait for the endpoints.
+    /// The result is empty for a service without slices. Publish it nevertheless: a client keeps the endpoints of a removed
+    /// assignment, and other pods reuse these addresses.
     #[must_use]
+    pub fn load_assignment(
+        &self,
+        cluster: &str,
+        namespace: &str,
+        service: &str,
+        port: &str,
+    ) -> ClusterLoadAssignment {
+        let slices = self.0.get(&(namespace.to_owned(), service.to_owned()));
+        let slices = slices.into_iter().flatten().map(Arc::as_ref);
+        load_assignment(cluster, slices, port)
+    }
+
+    /// Like [`load_assignment`](Self::load_assignment), but returns `None` if the service has no slice.
+    #[must_use]
+    #[deprecated = "use `load_assignment`: without an assignment, clients keep the endpoints of a deleted service"]
     pub fn assignment(
         &self,
         cluster: &str,
@@ -42,25 +61,68 @@ impl Endpoints {
         port: &str,
     ) -> Option<ClusterLoadAssignment> {
         let slices = self.0.get(&(namespace.to_owned(), service.to_owned()))?;
-        let (mut ready, mut serving) = (BTreeSet::new(), BTreeSet::new());
-        for (address, endpoint) in slices.iter().flat_map(|slice| addresses(slice, port)) {
-            let conditions = endpoint.conditions.clone().unwrap_or_default();
-            let zone = endpoint.zone.as_deref().unwrap_or_default();
-            if conditions.ready != Some(false) {
-                ready.insert((address, zone));
-            } else if conditions.terminating == Some(true) && conditions.serving != Some(false) {
-                serving.insert((address, zone));
+        Some(load_assignment(
+            cluster,
+            slices.iter().map(Arc::as_ref),
+            port,
+        ))
+    }
+}
+
+/// The properties of an address.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Place<'a> {
+    zone: &'a str,
+    /// The name and the uid of its pod.
+    pod: Option<(&'a str, Option<&'a str>)>,
+}
+
+fn load_assignment<'a>(
+    cluster: &str,
+    slices: impl IntoIterator<Item = &'a EndpointSlice>,
+    port: &str,
+) -> ClusterLoadAssignment {
+    let (mut ready, mut serving) = (BTreeSet::new(), BTreeSet::new());
+    for (address, endpoint) in slices.into_iter().flat_map(|slice| addresses(slice, port)) {
+        let conditions = endpoint.conditions.clone().unwrap_or_default();
+        let target = endpoint.target_ref.as_ref();
+        let place = Place {
+            zone: endpoint.zone.as_deref().unwrap_or_default(),
+            pod: target.and_then(|pod| Some((pod.name.as_deref()?, pod.uid.as_deref()))),
+        };
+        if conditions.ready != Some(false) {
+            ready.insert((address, place));
+        } else if conditions.terminating == Some(true) && conditions.serving != Some(false) {
+            serving.insert((address, place));
+        }
+    }
+    // An address can be in two slices for a moment, and gRPC NACKs duplicates.
+    let unique = BTreeMap::from_iter(if ready.is_empty() { serving } else { ready });
+    let mut zones = BTreeMap::<_, Vec<_>>::new();
+    let (mut ipv4_of_pods, mut ipv6_of) = (BTreeMap::new(), BTreeMap::new());
+    // IPv4 addresses sort first.
+    for (address, Place { zone, pod }) in unique {
+        if address.is_ipv4() {
+            ipv4_of_pods.extend(pod.map(|pod| (pod, address)));
+        } else if let Some(ipv4) = pod.and_then(|pod| ipv4_of_pods.remove(&pod)) {
+            ipv6_of.insert(ipv4, address);
+            continue;
+        }
+        zones.entry(zone).or_default().push(address);
+    }
+    let zones = zones.into_iter().map(|(zone, all)| {
+        let mut locality = build::zone(zone, all.iter().copied());
+        for (entry, address) in locality.lb_endpoints.iter_mut().zip(&all) {
+            if let Some(ipv6) = ipv6_of.get(address)
+                && let Some(HostIdentifier::Endpoint(endpoint)) = &mut entry.host_identifier
+            {
+                let address = Some(build::socket_address(*ipv6));
+                endpoint.additional_addresses = vec![AdditionalAddress { address }];
             }
         }
-        // An address can be in two slices for a moment, and gRPC NACKs duplicates.
-        let unique = BTreeMap::from_iter(if ready.is_empty() { serving } else { ready });
-        let mut zones = BTreeMap::<_, Vec<_>>::new();
-        for (address, zone) in unique {
-            zones.entry(zone).or_default().push(address);
-        }
-        let zones = zones.into_iter().map(|(zone, all)| build::zone(zone, all));
-        Some(build::zoned_assignment(cluster, zones))
-    }
+        locality
+    });
+    build::zoned_assignment(cluster, zones)
 }
 
 fn addresses<'a>(
@@ -103,10 +165,38 @@ mod tests {
             .map(|(zone, hosts)| build::zone(*zone, hosts.iter().map(address)));
         let expected = build::zoned_assignment("c", zones);
         assert_eq!(
-            endpoints.assignment("c", "shop", "web", "http"),
-            Some(expected)
+            endpoints.load_assignment("c", "shop", "web", "http"),
+            expected
         );
-        assert_eq!(endpoints.assignment("c", "other", "web", "http"), None);
+    }
+
+    #[test]
+    #[expect(deprecated, reason = "a released function")]
+    fn a_service_without_slices_has_an_empty_assignment() {
+        let endpoints = Endpoints::new([slice(json!([{"addresses": ["10.0.0.1"]}]))]);
+        let of = |namespace| endpoints.load_assignment("c", namespace, "web", "http");
+        assert_eq!(of("other"), build::assignment("c", []));
+        let released = |namespace| endpoints.assignment("c", namespace, "web", "http");
+        assert_eq!(
+            (released("shop"), released("other")),
+            (Some(of("shop")), None)
+        );
+    }
+
+    #[test]
+    fn a_pod_with_both_families_is_one_endpoint() {
+        let of = |pod: &str, ip: &str| json!({"addresses": [ip], "targetRef": {"name": pod, "uid": pod}});
+        let ipv4 = slice(json!([of("both", "10.0.0.1"), of("old", "10.0.0.2")]));
+        let ipv6 = slice(json!([of("both", "fd00::1"), of("new", "fd00::3")]));
+        let at = |text: &str| text.parse().unwrap();
+        let mut zone = build::zone("", ["10.0.0.1:80", "10.0.0.2:80", "[fd00::3]:80"].map(at));
+        let Some(HostIdentifier::Endpoint(both)) = &mut zone.lb_endpoints[0].host_identifier else {
+            panic!("{zone:?}");
+        };
+        let address = Some(build::socket_address(at("[fd00::1]:80")));
+        both.additional_addresses = vec![AdditionalAddress { address }];
+        let found = Endpoints::new([ipv6, ipv4]).load_assignment("c", "shop", "web", "http");
+        assert_eq!(found, build::zoned_assignment("c", [zone]));
     }
 
     #[test]

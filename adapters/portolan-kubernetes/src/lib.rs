@@ -20,7 +20,11 @@
 //! the verbs `list` and `watch`.
 
 mod endpoints;
+mod kinds;
+mod list_watch;
 mod source;
+#[cfg(test)]
+mod tests;
 mod watches;
 
 pub use endpoints::Endpoints;

@@ -1,4 +1,5 @@
 use std::fs;
+use std::net::IpAddr;
 
 use kube::api::{Patch, PatchParams};
 use kube::core::Request;
@@ -17,6 +18,8 @@ pub struct ApiServer {
     pub process: Option<Child>,
     /// Its port.
     pub port: u16,
+    /// An address of this machine, for endpoints. Kubernetes refuses loopback addresses there.
+    pub host: IpAddr,
     /// Its storage.
     pub etcd: EtcdCluster,
     token: String,
@@ -29,6 +32,7 @@ impl ApiServer {
         let mut server = Self {
             process: None,
             port: free_ports(),
+            host: own_address()?,
             etcd: EtcdCluster::start(1).await?,
             token: fastrand::u128(..).to_string(),
             directory: TempDir::with_prefix("portolan-kubernetes-")?,
@@ -60,10 +64,10 @@ impl ApiServer {
         if let Some(process) = &mut self.process {
             process.kill().await?;
         }
-        let (etcd, port) = (self.etcd.urls().join(","), self.port);
+        let (etcd, port, host) = (self.etcd.urls().join(","), self.port, self.host);
         let arguments = format!(
             "--etcd-servers {etcd} --bind-address 127.0.0.1 --secure-port {port} --cert-dir . \
-             --advertise-address 192.0.2.1 --endpoint-reconciler-type none --token-auth-file tokens \
+             --advertise-address {host} --endpoint-reconciler-type none --token-auth-file tokens \
              --service-account-key-file key --service-account-signing-key-file key \
              --service-account-issuer portolan {options}"
         );
@@ -87,7 +91,7 @@ impl ApiServer {
         self.apply("namespaces/default/routes", name, route).await
     }
 
-    /// Gives a service one endpoint with this port.
+    /// Gives a service one endpoint on this machine, with this port.
     pub async fn put_endpoint(&self, service: &str, port: u16) -> Result<(), BoxError> {
         let slice = json!({
             "apiVersion": "discovery.k8s.io/v1",
@@ -95,7 +99,7 @@ impl ApiServer {
             "metadata": {"labels": {"kubernetes.io/service-name": service}},
             "addressType": "IPv4",
             "ports": [{"name": "http", "port": port}],
-            "endpoints": [{"addresses": ["192.0.2.10"]}],
+            "endpoints": [{"addresses": [self.host]}],
         });
         self.apply("namespaces/default/endpointslices", service, slice)
             .await
@@ -114,4 +118,14 @@ impl ApiServer {
         })
         .await
     }
+}
+
+fn own_address() -> Result<IpAddr, BoxError> {
+    let interfaces = if_addrs::get_if_addrs()?.into_iter();
+    let mut usable = interfaces.filter(|one| !one.is_loopback() && !one.is_link_local());
+    let address = usable.find_map(|one| Some(one.ip()).filter(IpAddr::is_ipv4));
+    Ok(
+        address
+            .ok_or("this machine has no IPv4 address that Kubernetes accepts for an endpoint")?,
+    )
 }

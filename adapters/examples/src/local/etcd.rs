@@ -18,16 +18,23 @@ pub struct EtcdCluster {
     pub ports: Vec<u16>,
     clients: Vec<Client>,
     processes: Vec<Mutex<Option<Child>>>,
+    options: String,
     directory: TempDir,
 }
 
 impl EtcdCluster {
     /// Starts the members, and waits for a leader.
     pub async fn start(members: usize) -> Result<Self, BoxError> {
+        Self::start_with(members, "").await
+    }
+
+    /// Like [`start`](Self::start), with further options for each member. In them, `{client}` is its client URL.
+    pub async fn start_with(members: usize, options: &str) -> Result<Self, BoxError> {
         let mut cluster = Self {
             ports: (0..members).map(|_| free_ports()).collect(),
             clients: Vec::new(),
             processes: (0..members).map(|_| Mutex::default()).collect(),
+            options: options.to_owned(),
             directory: TempDir::with_prefix("portolan-etcd-")?,
         };
         for (member, url) in cluster.urls().into_iter().enumerate() {
@@ -47,16 +54,27 @@ impl EtcdCluster {
         let all = all.collect::<Vec<_>>().join(",");
         let port = self.ports[member];
         let (client, peer) = (url(port), url(port + 1));
+        let options = self.options.replace("{client}", &client);
         let arguments = format!(
             "--name {port} --initial-cluster {all} --unsafe-no-fsync --pre-vote \
              --listen-client-urls {client} --advertise-client-urls {client} \
-             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer}"
+             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} {options}"
         );
         self.replace(
             member,
             Some(spawn("etcd", &arguments, self.directory.path())?),
         );
         Ok(())
+    }
+
+    /// Starts `etcd grpc-proxy` for the first member. Returns the process and its URL.
+    pub fn start_proxy(&self) -> Result<(Child, String), BoxError> {
+        let (member, port) = (self.ports[0], free_ports());
+        let arguments = format!(
+            "grpc-proxy start --endpoints 127.0.0.1:{member} \
+             --listen-addr 127.0.0.1:{port} --advertise-client-url 127.0.0.1:{port}"
+        );
+        Ok((spawn("etcd", &arguments, self.directory.path())?, url(port)))
     }
 
     /// Ends a member with `SIGKILL`.

@@ -1,16 +1,15 @@
 use std::time::Duration;
 
+use etcd_client::CompactionOptions;
 use portolan::steering::{DecisionStore, GroupStatus, RolloutPlan, Steering, Step, Until};
 use portolan_adapter_examples::local::{EtcdCluster, until};
 use portolan_adapter_examples::services::Service;
-use portolan_adapter_tests::eventually;
+use portolan_adapter_tests::{Network, eventually};
 use portolan_etcd::{Etcd, EtcdDecisions};
 use tokio::time::timeout;
 
-use crate::TestResult;
 use crate::replicas::{Running, pair, route};
-
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::{PATIENCE, TestResult};
 
 fn steering(replica: &Running) -> &Steering {
     replica.instance.plane.steering().unwrap()
@@ -38,6 +37,33 @@ async fn a_swap_needs_the_current_revision_and_is_a_change() -> TestResult {
     timeout(PATIENCE, changed).await??;
     assert_eq!(store.get("a/1").await?, None);
     Ok(())
+}
+
+#[tokio::test]
+async fn a_caller_that_drops_its_requests_leaves_a_silent_member() -> TestResult {
+    let etcd = EtcdCluster::start(1).await?;
+    let network = Network::to(&etcd.ports).await?;
+    let members = Etcd::new([network.urls(), etcd.urls()].concat());
+    let store = EtcdDecisions::new(&members.with_timeout(Duration::MAX), "/d/");
+    store.get("a").await?;
+    network.cut();
+    let get = || timeout(Duration::from_secs(1), store.get("a"));
+    eventually("the second member", PATIENCE, get).await??;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_compacted_deletion_is_a_change() -> TestResult {
+    let etcd = EtcdCluster::start(1).await?;
+    let store = EtcdDecisions::new(&Etcd::new(etcd.urls()).with_timeout(PATIENCE), "/d/");
+    assert!(store.swap("a", 0, Some(vec![1])).await?);
+    let (written, _) = store.list("").await?;
+    assert!(store.swap("a", written, None).await?);
+    let physical = CompactionOptions::new().with_physical();
+    etcd.client()
+        .compact(written.cast_signed() + 1, Some(physical))
+        .await?;
+    Ok(timeout(PATIENCE, store.changed(written)).await??)
 }
 
 #[tokio::test]

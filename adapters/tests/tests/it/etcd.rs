@@ -1,19 +1,24 @@
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use etcd_client::{Txn, TxnOp};
-use portolan::translator::Follower;
+use etcd_client::{CompactionOptions, Txn, TxnOp};
+use portolan::translator::{Follower, SourceState};
 use portolan_adapter_examples::local::{EtcdCluster, until};
 use portolan_adapter_examples::services::{self, PREFIX};
 use portolan_adapter_tests::{Network, TestError};
 use portolan_etcd::{Entries, Etcd, EtcdSource};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use crate::{TestResult, reports};
+use crate::{PATIENCE, TestResult, confirms, reports};
 
 /// Follows the prefix. The function returns the number of keys in each model so far.
 fn count_keys(urls: Vec<String>) -> (Follower, impl Fn() -> Vec<usize>) {
+    count_keys_in(&Etcd::new(urls))
+}
+
+pub(crate) fn count_keys_in(etcd: &Etcd) -> (Follower, impl Fn() -> Vec<usize> + use<>) {
     let count = |entries: &Entries| Ok::<_, TestError>(entries.len());
-    let source = EtcdSource::new(&Etcd::new(urls), PREFIX, count);
+    let source = EtcdSource::new(etcd, PREFIX, count);
     let counts = Arc::new(Mutex::new(Vec::new()));
     let shared = Arc::clone(&counts);
     let sink = move |count| shared.lock().unwrap().push(count);
@@ -28,7 +33,7 @@ async fn each_model_has_all_pages_and_whole_transactions() -> TestResult {
     let mut client = etcd.client().kv_client();
     let keys = |hundred| (0..100).map(move |number| format!("{PREFIX}{hundred}/{number}"));
     for hundred in 0..11 {
-        // One page exceeds the default size limit of gRPC.
+        // The values need several pages.
         let puts = keys(hundred).map(|key| TxnOp::put(key, vec![0; 9000], None));
         client
             .txn(Txn::new().and_then(Vec::from_iter(puts)))
@@ -99,4 +104,95 @@ async fn an_invalid_value_is_reported_with_its_key() -> TestResult {
     assert!(!source.status().has_model());
     etcd.put("edge", &[]).await?;
     reports(&source, "current").await.map(drop)
+}
+
+#[tokio::test]
+async fn large_values_load_on_a_slow_network() -> TestResult {
+    let etcd = EtcdCluster::start(1).await?;
+    let mut client = etcd.client().kv_client();
+    // The small values come first, so that the pages have grown when they reach the large ones.
+    for (group, size) in [("a", 1), ("b", 1), ("c", 30_000)] {
+        for number in 0..100 {
+            client
+                .put(format!("{PREFIX}{group}{number}"), vec![0; size], None)
+                .await?;
+        }
+    }
+    let network = Network::to(&etcd.ports).await?;
+    network.limit(700_000);
+    let (_source, counts) = count_keys(network.urls());
+    until("all keys", || counts().contains(&300))
+        .await
+        .map(drop)
+}
+
+#[tokio::test]
+async fn a_deletion_that_is_compacted_before_the_watch_reaches_the_model() -> TestResult {
+    let etcd = EtcdCluster::start(1).await?;
+    etcd.put("kept", &[]).await?;
+    etcd.put("deleted", &[]).await?;
+    let network = Network::to(&etcd.ports).await?;
+    let list = network.hold("services/deleted");
+    let (source, counts) = count_keys_in(&Etcd::new(network.urls()).with_timeout(PATIENCE));
+    list.await;
+    let mut client = etcd.client().kv_client();
+    let deleted = client.delete(format!("{PREFIX}deleted"), None).await?;
+    let physical = CompactionOptions::new().with_physical();
+    client
+        .compact(deleted.header().unwrap().revision(), Some(physical))
+        .await?;
+    network.release();
+    confirms(&source).await?;
+    assert_eq!(counts().last(), Some(&1));
+    Ok(())
+}
+
+#[tokio::test]
+async fn behind_a_grpc_proxy_other_keys_cause_no_outage() -> TestResult {
+    let etcd = EtcdCluster::start(1).await?;
+    etcd.put("a", &[]).await?;
+    let (_proxy, url) = etcd.start_proxy()?;
+    let (source, counts) = count_keys_in(&Etcd::new([url]).with_timeout(PATIENCE));
+    reports(&source, "current").await?;
+    etcd.client().kv_client().put("/other", "", None).await?;
+    confirms(&source).await?;
+    etcd.put("b", &[]).await?;
+    confirms(&source).await?;
+    // An outage would repeat a model.
+    assert_eq!(counts(), [1, 2]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_current_source_has_each_change_up_to_its_lag() -> TestResult {
+    let etcd = EtcdCluster::start(1).await?;
+    let network = Network::to(&etcd.ports).await?;
+    let (source, counts) = count_keys(network.urls());
+    reports(&source, "current").await?;
+    // The writes are faster than the network, so events keep arriving while the watch falls behind.
+    network.limit(100_000);
+    let (mut client, mut writes) = (etcd.client().kv_client(), Vec::new());
+    for number in 0..200 {
+        client
+            .put(format!("{PREFIX}{number}"), vec![0; 2000], None)
+            .await?;
+        writes.push(Instant::now());
+        sleep(Duration::from_millis(5)).await;
+    }
+    until("all keys", || {
+        let (now, status) = (Instant::now(), source.status());
+        let confirmed = now - status.lag();
+        let due = writes
+            .iter()
+            .filter(|written| **written < confirmed)
+            .count();
+        let found = *counts().last().unwrap();
+        assert!(
+            *status.state() != SourceState::Current || found >= due,
+            "{found} of {due}: {status}"
+        );
+        due == writes.len()
+    })
+    .await
+    .map(drop)
 }

@@ -51,9 +51,6 @@ async fn a_node_follows_an_outage_a_restart_and_an_expired_watch() -> TestResult
         times[10], times[19]
     );
 
-    server.put_route("all", json!({"prefix": "/"})).await?;
-    reports(&source, "Route all: missing field `service`").await?;
-
     network.cut();
     server.put_endpoint("shop", 1).await?;
     server.put_route("all", route("shop")).await?;

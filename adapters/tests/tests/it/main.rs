@@ -2,12 +2,13 @@
 
 #![cfg(test)]
 
+mod credentials;
 mod decisions;
 mod etcd;
 mod kubernetes;
 mod replicas;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use portolan::translator::Follower;
 use portolan_adapter_examples::local::until;
@@ -15,9 +16,19 @@ use portolan_adapter_tests::TestError;
 
 type TestResult<T = ()> = Result<T, TestError>;
 
+const PATIENCE: Duration = Duration::from_secs(120);
+
 /// Waits until the status of a source contains a text.
 async fn reports(source: &Follower, text: &str) -> TestResult<Duration> {
     until(text, || source.status().to_string().contains(text)).await
+}
+
+/// Waits until a source claims to have each change before this call.
+async fn confirms(source: &Follower) -> TestResult {
+    let start = Instant::now();
+    until("a confirmation", || start.elapsed() > source.status().lag())
+        .await
+        .map(drop)
 }
 
 /// Waits until a source is unavailable, and then for `PORTOLAN_OUTAGE_SECONDS`.

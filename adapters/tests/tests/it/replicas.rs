@@ -8,7 +8,7 @@ use portolan_adapter_examples::services::Service;
 use portolan_adapter_tests::{Network, TestError, eventually, get};
 use portolan_replicas::{Replica, rank};
 
-use crate::{TestResult, outage, reports};
+use crate::{PATIENCE, TestResult, outage, reports};
 
 /// A replica in this process.
 pub(crate) struct Running {
@@ -119,6 +119,27 @@ async fn a_replica_without_etcd_hands_over_its_clients_until_it_has_caught_up() 
 async fn the_fleet_page_of_each_replica_has_the_nodes_of_both() -> TestResult {
     let (_etcd, pair) = pair(Steering::builder).await?;
     show_each_other(pair.each_ref()).await
+}
+
+#[tokio::test]
+async fn a_replica_restores_its_deleted_or_changed_key() -> TestResult {
+    let etcd = EtcdCluster::start(1).await?;
+    let replica = Running::start(&etcd, Steering::builder()).await?;
+    let key = format!("/portolan/replicas/{}", replica.address.authority());
+    let registered = || {
+        eventually("the key", PATIENCE, || async {
+            let found = etcd.client().kv_client().get(&*key, None).await?;
+            let is_own = found.kvs().iter().any(|pair| pair.lease() != 0);
+            is_own
+                .then_some(())
+                .ok_or_else(|| TestError::from(format!("{found:?}")))
+        })
+    };
+    registered().await?;
+    etcd.client().kv_client().delete(&*key, None).await?;
+    registered().await?;
+    etcd.client().kv_client().put(&*key, "{}", None).await?;
+    Ok(registered().await?)
 }
 
 async fn show_each_other(pair: [&Running; 2]) -> TestResult {
