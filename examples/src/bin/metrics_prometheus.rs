@@ -28,7 +28,10 @@ fn clusters(
     out: &mut SnapshotBuilder,
 ) -> Result<(), ResourceError> {
     for name in names {
-        out.add(&build::strict_dns_cluster(*name, "example.org", 443))?;
+        out.add(&build::static_cluster(
+            *name,
+            [([127, 0, 0, 1], 9001).into()],
+        ))?;
     }
     Ok(())
 }

@@ -82,7 +82,7 @@ impl Certificate {
 }
 
 fn endpoints(number: u8) -> Endpoints {
-    let address = |zone| SocketAddr::from(([10, 0, zone, number], 8080));
+    let address = |zone| SocketAddr::from(([127, 0, zone, number], 8080));
     (0..)
         .zip(ZONES)
         .map(|(zone, name)| (name, vec![address(zone)]))

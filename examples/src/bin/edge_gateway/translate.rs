@@ -29,7 +29,10 @@ pub(crate) fn translate(
             "services",
             [build::virtual_host("services", [DOMAIN], routes)],
         ))?
-        .add(&build::strict_dns_cluster("issuer", "login.internal", 80))?;
+        .add(&build::static_cluster(
+            "issuer",
+            [([127, 0, 0, 1], 9100).into()],
+        ))?;
     for (name, service) in &gateway.services {
         add_cluster(*name, &service.endpoints, zone, out)?;
         if let Some((_, endpoints)) = &service.canary {
