@@ -46,23 +46,22 @@ impl Operators {
     pub(crate) fn guard_listener(&self, xds: &XdsServer, routes: Router) -> Router {
         match self {
             // No client has a certificate here. The function of `with_peer` may expect another transport, so it is not called.
-            Self::WithoutCertificate => routes,
+            Self::WithoutCertificate => routes.layer(map_request(as_own_listener)),
             Self::Chosen(_) => self.guard(xds, routes).layer(map_request(as_from_tonic)),
         }
     }
 
     fn include(&self, xds: &XdsServer, extensions: &Extensions) -> bool {
-        let Some(peer) = xds.peer_of(extensions) else {
+        let Some(peer) = peer(xds, extensions) else {
             return false;
         };
-        match (self, peer.address().or_else(|| address_of(extensions))) {
+        match self {
             // The function of `with_peer` may leave out the certificates of the connection.
-            (Self::WithoutCertificate, _) => {
+            Self::WithoutCertificate => {
                 let is_known = peer.identity().is_some() || !peer.certificates().is_empty();
                 !is_known && !has_client_certificate(extensions)
             }
-            (Self::Chosen(is_operator), Some(address)) => is_operator(&peer.with_address(address)),
-            (Self::Chosen(is_operator), None) => is_operator(&peer),
+            Self::Chosen(is_operator) => is_operator(&peer),
         }
     }
 }
@@ -71,6 +70,27 @@ impl fmt::Debug for Operators {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Operators")
     }
+}
+
+/// The client of a request. `None` if the function of `with_peer` panics.
+pub(crate) fn peer(xds: &XdsServer, extensions: &Extensions) -> Option<Peer> {
+    let peer = match extensions.get::<OwnListener>() {
+        Some(_) => Peer::unknown(),
+        None => xds.peer_of(extensions)?,
+    };
+    Some(match peer.address().or_else(|| address_of(extensions)) {
+        Some(address) => peer.with_address(address),
+        None => peer,
+    })
+}
+
+/// Marks a request for which the function of `with_peer` is not called.
+#[derive(Clone)]
+struct OwnListener;
+
+async fn as_own_listener(mut request: Request) -> Request {
+    request.extensions_mut().insert(OwnListener);
+    request
 }
 
 /// A gRPC client would read a body of JSON as a damaged message, and report that instead of the denial.

@@ -16,18 +16,22 @@ use tokio::net::TcpListener;
 use tonic::service::Routes;
 
 use crate::access::Operators;
+use crate::blocking::Blocking;
+use crate::commands::Desk;
 use crate::fleet::{self, Fleet};
 use crate::groups::{self, GroupStore, Groups};
+use crate::history::Histories;
 use crate::problems::Origins;
 use crate::replica::{Replica, Replicas};
 use crate::reply::Problem;
-use crate::{client_status, compare, config_dump, node, page};
+use crate::{Commands, Token, client_status, compare, config_dump, node, page, progress, token};
 
-/// Shows the status of a fleet as a page and as JSON. Read-only.
+/// Shows the status of a fleet as a page and as JSON. It changes nothing unless you add [commands](Self::with_commands).
 ///
-/// The responses contain names of nodes and resources, error messages and addresses, and there is no authentication.
-/// [`serve_locally`](Self::serve_locally) accepts only connections from the same machine. To serve other clients, add the
-/// [routes](Self::routes) to an axum or tonic server that authenticates them, see [`with_operators`](Self::with_operators).
+/// The responses contain names of nodes and resources, error messages and addresses, and by default there is no authentication.
+/// [`serve_locally`](Self::serve_locally) accepts only connections from the same machine. To serve other clients, require a
+/// [token](Self::with_token), or add the [routes](Self::routes) to an axum or tonic server that authenticates them, see
+/// [`with_operators`](Self::with_operators).
 ///
 /// ```no_run
 /// use portolan_admin::Admin;
@@ -43,6 +47,8 @@ use crate::{client_status, compare, config_dump, node, page};
 pub struct Admin {
     xds: XdsServer,
     operators: Operators,
+    token: Option<Token>,
+    commands: Option<Commands>,
     replica: Option<Arc<str>>,
     replicas: Replicas,
     groups: Option<Arc<dyn GroupStore>>,
@@ -56,6 +62,8 @@ impl Admin {
         Self {
             xds: xds.clone(),
             operators: Operators::default(),
+            token: None,
+            commands: None,
             replica: None,
             replicas: Replicas(Arc::new(Vec::new)),
             groups: None,
@@ -105,6 +113,25 @@ impl Admin {
         self
     }
 
+    /// Requires a token for the page, the JSON and CSDS. Other clients get the status 401. Default: none.
+    ///
+    /// A program sends it as a bearer token. A browser asks for it as the password of any user. The token of the
+    /// [commands](Self::with_commands) is accepted too, but this one permits no command. Requests to
+    /// [other replicas](Self::with_replicas) have this token, so give all replicas the same one. Without TLS, the network can
+    /// read it.
+    pub fn with_token(mut self, token: Token) -> Self {
+        self.token = Some(token);
+        self
+    }
+
+    /// Switches the command routes on. Default: they answer with the status 403.
+    ///
+    /// The rule of [`with_operators`](Self::with_operators) applies to them in addition to their token or hook.
+    pub fn with_commands(mut self, commands: Commands) -> Self {
+        self.commands = Some(commands);
+        self
+    }
+
     /// Sets the name of this replica in responses, for example the name of its pod. Default: none.
     pub fn with_replica(mut self, name: impl Into<Arc<str>>) -> Self {
         self.replica = Some(name.into());
@@ -150,13 +177,48 @@ impl Admin {
     /// }
     /// ```
     pub fn routes(&self) -> Router {
-        self.operators.guard(&self.xds, self.unguarded_routes())
+        self.operators
+            .guard(&self.xds, self.all_routes(Router::new()))
     }
 
-    fn unguarded_routes(&self) -> Router {
-        let (name, replicas) = (self.replica.clone(), self.replicas.clone());
+    /// The routes behind their tokens, without the rule for operators. `further` routes only read.
+    fn all_routes(&self, further: Router) -> Router {
+        let (name, replicas) = (
+            self.replica.clone(),
+            self.replicas.with_token(self.token.clone()),
+        );
         let fleet =
             Arc::new(Fleet::new(self.xds.clone(), name, replicas).with_origins(&self.origins));
+        let histories = Histories {
+            store: self.groups.clone(),
+            steering: self.steering.clone(),
+            blocking: Blocking::new(),
+        };
+        let desk = Desk {
+            commands: self.commands.clone(),
+            fleet: Arc::clone(&fleet),
+            // Commands must not wait for the readers of the page.
+            histories: Histories {
+                blocking: Blocking::new(),
+                ..histories.clone()
+            },
+            publishing: self.origins.publishing.clone(),
+        };
+        let (log, commands) = desk.routes();
+        let reading = further
+            .merge(log)
+            .merge(progress::routes(Arc::clone(&fleet), histories.clone()))
+            .merge(histories.routes())
+            .merge(self.status_routes(fleet));
+        let for_commands = self.commands.as_ref().and_then(Commands::token);
+        let tokens = self
+            .token
+            .iter()
+            .chain(self.token.as_ref().and(for_commands));
+        token::guard(tokens.cloned().collect(), reading).merge(commands)
+    }
+
+    fn status_routes(&self, fleet: Arc<Fleet>) -> Router {
         let list = Router::new()
             .route("/api/v1/fleet", get(fleet::get))
             .with_state(Arc::clone(&fleet));
@@ -199,13 +261,13 @@ impl Admin {
 
     /// Serves the routes and gRPC reflection on a listener, until the future is dropped. On a loopback address, it denies requests like
     /// [`serve_locally`](Self::serve_locally). On another address, it admits all clients unless you set
-    /// [`with_operators`](Self::with_operators).
+    /// [`with_token`](Self::with_token) or [`with_operators`](Self::with_operators).
     ///
     /// # Errors
     /// Returns the error of the operating system if the listener has no address.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
         // A server of the user can have its own reflection service, so `routes` has none.
-        let routes = self.unguarded_routes().merge(client_status::reflection());
+        let routes = self.all_routes(client_status::reflection());
         let mut routes = self.operators.guard_listener(&self.xds, routes);
         if listener.local_addr()?.ip().is_loopback() {
             routes = routes.layer(from_fn(only_local));

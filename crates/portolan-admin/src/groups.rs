@@ -7,14 +7,14 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use http::Uri;
 use portolan_cache::{PastPublication, SnapshotCacheWriter};
-use portolan_core::{Generation, GroupKey, Resource, Snapshot, TypeUrl};
-use portolan_files::Printer;
+use portolan_core::{Generation, GroupKey, Resource, Snapshot};
 use portolan_server::{NodeStatus, StreamStatus, XdsServer};
+use portolan_steering::ConfigId;
 use serde::Serialize;
-use serde_json::Value;
-use tokio::sync::Semaphore;
 
+use crate::blocking::Blocking;
 use crate::findings::Findings;
+use crate::history::{Counts, Difference, Types};
 use crate::names::type_name;
 use crate::problems::{Line, Origins};
 use crate::query::Query;
@@ -25,33 +25,47 @@ use crate::secret::SecretSummary;
 const MAX_GROUPS: usize = 10_000;
 /// The number of listed nodes that have not ACKed a publication.
 const MAX_NODES: usize = 100;
-/// The number of shown differences.
-const MAX_CHANGES: usize = 1_000;
-/// The number of requests that are answered at the same time. Each can read all resources of a group.
-const MAX_RUNNING: usize = 4;
 
 /// The cache with the groups, whatever their keys are.
 pub(crate) trait GroupStore: Debug + Send + Sync {
-    /// All groups with their last publication.
-    fn groups(&self) -> Vec<(String, Option<PastPublication>)>;
+    fn groups(&self) -> Vec<StoredGroup>;
 
     /// The publications of a group, oldest first, or `None` if there is no such group.
     fn publications(&self, name: &str) -> Option<Vec<PastPublication>>;
+
+    /// Like [`publications`](Self::publications), but only those that changed the configuration. They reach further back.
+    fn configurations(&self, name: &str) -> Option<Vec<PastPublication>>;
+}
+
+pub(crate) struct StoredGroup {
+    pub(crate) name: String,
+    last: Option<PastPublication>,
+    /// The last publication that changed the configuration.
+    pub(crate) configuration: Option<PastPublication>,
 }
 
 impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
-    fn groups(&self) -> Vec<(String, Option<PastPublication>)> {
-        let keys = Self::groups(self).into_iter();
-        let last = |key: &K| Self::publications(self, key).pop();
-        keys.map(|key| (self.group_name(&key), last(&key)))
-            .collect()
+    fn groups(&self) -> Vec<StoredGroup> {
+        let stored = |key| StoredGroup {
+            name: self.group_name(&key),
+            last: Self::publications(self, &key).pop(),
+            configuration: Self::configurations(self, &key).pop(),
+        };
+        Self::groups(self).into_iter().map(stored).collect()
     }
 
     fn publications(&self, name: &str) -> Option<Vec<PastPublication>> {
-        let mut keys = Self::groups(self).into_iter();
-        let key = keys.find(|key| self.group_name(key) == name)?;
-        Some(Self::publications(self, &key))
+        Some(Self::publications(self, &key_of(self, name)?))
     }
+
+    fn configurations(&self, name: &str) -> Option<Vec<PastPublication>> {
+        Some(Self::configurations(self, &key_of(self, name)?))
+    }
+}
+
+fn key_of<K: GroupKey>(cache: &SnapshotCacheWriter<K>, name: &str) -> Option<K> {
+    let mut keys = cache.groups().into_iter();
+    keys.find(|key| cache.group_name(key) == name)
 }
 
 /// The groups and the nodes in them.
@@ -60,7 +74,7 @@ pub(crate) struct Groups {
     store: Arc<dyn GroupStore>,
     xds: XdsServer,
     origins: Origins,
-    running: Semaphore,
+    blocking: Blocking,
 }
 
 impl Groups {
@@ -69,7 +83,7 @@ impl Groups {
             store,
             xds,
             origins: Origins::default(),
-            running: Semaphore::new(MAX_RUNNING),
+            blocking: Blocking::new(),
         }
     }
 
@@ -83,11 +97,8 @@ impl Groups {
         self: Arc<Self>,
         read: impl FnOnce(&Self) -> Result<T, Problem> + Send + 'static,
     ) -> Result<Json<T>, Problem> {
-        let place = self.running.acquire().await;
-        let _place = place.expect("the semaphore is never closed");
         let groups = Arc::clone(&self);
-        let reading = tokio::task::spawn_blocking(move || read(&groups));
-        reading.await.expect("reading does not panic").map(Json)
+        self.blocking.run(move || read(&groups)).await.map(Json)
     }
 
     fn publications(&self, name: &str) -> Result<Vec<PastPublication>, Problem> {
@@ -109,15 +120,25 @@ pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<Group
         let mut all = groups.store.groups();
         let omitted = all.len().saturating_sub(MAX_GROUPS);
         all.truncate(MAX_GROUPS);
-        let listed = all.into_iter().map(|(name, last)| ListedGroup {
-            nodes: nodes.get(&name).copied().unwrap_or_default(),
-            publication: last.as_ref().map(|last| last.generation().get()),
-            published_at: last.as_ref().and_then(published_at),
-            label: last.as_ref().and_then(|last| label(last.snapshot())),
-            resources: last.map_or(0, |last| last.snapshot().len()),
-            problem: problems.remove(&name),
-            name,
-        });
+        let listed = all.into_iter().map(
+            |StoredGroup {
+                 name,
+                 last,
+                 configuration,
+             }| ListedGroup {
+                configuration: configuration
+                    .as_ref()
+                    .map(|first| ConfigId::of(first.snapshot())),
+                configured_at: configuration.as_ref().and_then(published_at),
+                nodes: nodes.get(&name).copied().unwrap_or_default(),
+                publication: last.as_ref().map(|last| last.generation().get()),
+                published_at: last.as_ref().and_then(published_at),
+                label: last.as_ref().and_then(|last| label(last.snapshot())),
+                resources: last.map_or(0, |last| last.snapshot().len()),
+                problem: problems.remove(&name),
+                name,
+            },
+        );
         Ok(GroupList {
             omitted,
             groups: listed.collect(),
@@ -141,16 +162,18 @@ struct ListedGroup {
     label: Option<String>,
     resources: usize,
     problem: Option<String>,
+    configuration: Option<ConfigId>,
+    configured_at: Option<String>,
 }
 
 /// The group of a node's newest stream.
-fn group_of(node: &NodeStatus) -> Option<&str> {
+pub(crate) fn group_of(node: &NodeStatus) -> Option<&str> {
     let mut streams = node.streams().iter().rev();
     streams.find_map(|stream| stream.info().group())
 }
 
 /// The caller's version of a snapshot. If types have different ones, that of the first type.
-fn label(snapshot: &Snapshot) -> Option<String> {
+pub(crate) fn label(snapshot: &Snapshot) -> Option<String> {
     let mut labels = snapshot.sets().filter_map(|(url, _)| snapshot.label(url));
     labels.next().map(ToString::to_string)
 }
@@ -224,7 +247,7 @@ impl Published {
         let number = publication.generation();
         let others = nodes.iter().filter(|node| !has_acked(node, number));
         let others: Vec<_> = others.map(|node| node.id().to_owned()).collect();
-        let changes = previous.map(|old| Counts::of(&changes(old, publication.snapshot())));
+        let changes = previous.map(|old| Counts::between(old, publication.snapshot(), Types::All));
         Self {
             number: number.get(),
             published_at: published_at(publication),
@@ -245,27 +268,6 @@ fn has_acked(node: &NodeStatus, number: Generation) -> bool {
         settled.is_some_and(|last| last.generation() >= number && !last.is_rejecting())
     };
     node.streams().iter().all(has_acked)
-}
-
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
-struct Counts {
-    added: usize,
-    changed: usize,
-    removed: usize,
-}
-
-impl Counts {
-    fn of(changes: &[Change]) -> Self {
-        let mut counts = Self::default();
-        for change in changes {
-            match (&change.before, &change.after) {
-                (None, _) => counts.added += 1,
-                (_, None) => counts.removed += 1,
-                _ => counts.changed += 1,
-            }
-        }
-        counts
-    }
 }
 
 #[derive(Serialize)]
@@ -308,100 +310,27 @@ fn resources(snapshot: &Snapshot, xds: &XdsServer) -> Vec<ListedResource> {
     sets.map(describe).collect()
 }
 
-/// A resource that differs between two snapshots.
-struct Change {
-    type_url: TypeUrl,
-    name: String,
-    before: Option<Resource>,
-    after: Option<Resource>,
-}
-
-fn changes(old: &Snapshot, new: &Snapshot) -> Vec<Change> {
-    let mut types: Vec<_> = old.sets().chain(new.sets()).map(|(url, _)| url).collect();
-    types.sort_unstable();
-    types.dedup();
-    let nothing = portolan_core::ResourceSet::empty();
-    let mut changes = Vec::new();
-    for url in types {
-        let (old, new) = (
-            old.set(url).unwrap_or(&nothing),
-            new.set(url).unwrap_or(&nothing),
-        );
-        let diff = new.diff_from(old);
-        let mut names: Vec<_> = diff.names().collect();
-        names.sort_unstable();
-        changes.extend(names.into_iter().map(|name| Change {
-            type_url: url.clone(),
-            name: name.to_string(),
-            before: old.get(name).cloned(),
-            after: new.get(name).cloned(),
-        }));
-    }
-    changes
-}
-
 /// Answers `GET /api/v1/groups/{name}/diff`.
 pub(crate) async fn diff(
     State(groups): State<Arc<Groups>>,
     Path(name): Path<String>,
     uri: Uri,
-) -> Result<Json<Difference>, Problem> {
+) -> Result<Json<Difference<u64>>, Problem> {
     let query = Query::of(&uri);
     let (from, to) = (query.number("from")?, query.number("to")?);
     let read = move |groups: &Groups| {
-        let publications = groups.publications(&name)?;
+        let mut publications = groups.publications(&name)?;
+        publications.extend(groups.store.configurations(&name).into_iter().flatten());
         let find = |number: u64| {
             let mut publications = publications.iter();
             let found = publications.find(|publication| publication.generation().get() == number);
             let found = found.map(PastPublication::snapshot);
             found.ok_or_else(|| Problem::not_found(format!("publication {number} is not stored")))
         };
-        let changes = changes(find(from)?, find(to)?);
-        let omitted = changes.len().saturating_sub(MAX_CHANGES);
-        let shown = changes.into_iter().take(MAX_CHANGES);
-        Ok(Difference {
-            from,
-            to,
-            omitted,
-            changes: shown.map(ShownChange::of).collect(),
-        })
+        Ok(Difference::between(
+            [(from, find(from)?), (to, find(to)?)],
+            Types::All,
+        ))
     };
     groups.run(read).await
-}
-
-#[derive(Serialize)]
-pub(crate) struct Difference {
-    from: u64,
-    to: u64,
-    omitted: usize,
-    changes: Vec<ShownChange>,
-}
-
-#[derive(Serialize)]
-struct ShownChange {
-    #[serde(rename = "type")]
-    type_name: String,
-    name: String,
-    change: &'static str,
-    before: Option<Value>,
-    after: Option<Value>,
-}
-
-impl ShownChange {
-    fn of(change: Change) -> Self {
-        let show = |resource: Resource| {
-            Printer::new().json(resource.type_url().as_str(), &resource.body())
-        };
-        Self {
-            type_name: type_name(&change.type_url).into_owned(),
-            name: change.name,
-            change: match (&change.before, &change.after) {
-                (None, _) => "added",
-                (_, None) => "removed",
-                _ => "changed",
-            },
-            before: change.before.map(show),
-            after: change.after.map(show),
-        }
-    }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::response::IntoResponse;
-use http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
 use portolan_types::envoy::service::status::v3::{ClientConfig, ClientStatusRequest};
 use tokio::time::timeout;
@@ -17,6 +17,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt as _;
 
+use crate::Token;
 use crate::reply::{Problem, json};
 
 /// How long a replica can take to list its nodes. The list of the fleet waits for the slowest replica.
@@ -29,7 +30,7 @@ const MAX_BYTES: usize = 256 * 1024 * 1024;
 /// Another replica of the control plane, see [`Admin::with_replicas`](crate::Admin::with_replicas). Clones share a
 /// connection.
 #[derive(Clone, Debug)]
-pub struct Replica(Arc<Connection>);
+pub struct Replica(Arc<Connection>, Option<Token>);
 
 #[derive(Debug)]
 struct Connection {
@@ -61,7 +62,7 @@ impl Replica {
     /// [`Admin::routes`](crate::Admin::routes) with HTTP/2, and without a prefix of the path.
     pub fn from_channel(name: impl Into<Arc<str>>, channel: Channel) -> Self {
         let name = name.into();
-        Self(Arc::new(Connection { name, channel }))
+        Self(Arc::new(Connection { name, channel }), None)
     }
 
     /// The name of the replica in responses.
@@ -72,8 +73,13 @@ impl Replica {
 
     /// The replica's own nodes as JSON, or the reason why it is unreachable.
     pub(crate) async fn nodes(&self) -> Result<Bytes, String> {
+        self.get("/api/v1/fleet").await
+    }
+
+    /// The body of a quick response, or the reason why the replica is unreachable.
+    pub(crate) async fn get(&self, path: &str) -> Result<Bytes, String> {
         let mut request = Request::new(Body::empty());
-        *request.uri_mut() = Uri::from_static("/api/v1/fleet");
+        *request.uri_mut() = path.parse::<Uri>().map_err(|error| error.to_string())?;
         match self.send(request, LIST_TIMEOUT).await? {
             (StatusCode::OK, body) => Ok(body),
             (status, _) => Err(format!("HTTP status {status}")),
@@ -97,7 +103,7 @@ impl Replica {
         let client = ClientStatusDiscoveryServiceClient::new(self.0.channel.clone());
         let mut client = client.max_decoding_message_size(MAX_BYTES);
         let mut request = tonic::Request::new(request);
-        *request.metadata_mut() = MetadataMap::from_headers(Scope::replica_headers());
+        *request.metadata_mut() = MetadataMap::from_headers(self.headers());
         let response = timeout(TIMEOUT, client.fetch_client_status(request)).await;
         let response = response.map_err(|_| Status::deadline_exceeded(no_answer(TIMEOUT)))?;
         Ok(response?.into_inner().config)
@@ -107,13 +113,23 @@ impl Replica {
         format!("replica {} is unreachable: {reason}", self.name())
     }
 
+    fn headers(&self) -> HeaderMap {
+        let mut headers = Scope::replica_headers();
+        headers.extend(
+            self.1
+                .iter()
+                .map(|token| (header::AUTHORIZATION, token.authorization())),
+        );
+        headers
+    }
+
     async fn send(
         &self,
         mut request: Request,
         limit: Duration,
     ) -> Result<(StatusCode, Bytes), String> {
         // The credentials of the caller remain on this replica.
-        *request.headers_mut() = Scope::replica_headers();
+        *request.headers_mut() = self.headers();
         let request = request.map(tonic::body::Body::new);
         let exchange = async {
             let response = self.0.channel.clone().oneshot(request).await;
@@ -141,6 +157,15 @@ fn cause(error: &dyn Error) -> String {
 pub(crate) struct Replicas(pub(crate) Arc<dyn Fn() -> Vec<Replica> + Send + Sync>);
 
 impl Replicas {
+    /// The same replicas, whose requests have this token.
+    pub(crate) fn with_token(&self, token: Option<Token>) -> Self {
+        let list = Arc::clone(&self.0);
+        let with_token = move |Replica(connection, _)| Replica(connection, token.clone());
+        Self(Arc::new(move || {
+            list().into_iter().map(&with_token).collect()
+        }))
+    }
+
     /// The replicas with another name, ordered by name.
     pub(crate) fn except(&self, name: Option<&str>) -> Vec<Replica> {
         let mut replicas = (self.0)();

@@ -2,6 +2,7 @@
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
+use portolan_core::LogLimit;
 use serde::Serialize;
 
 /// A value as JSON.
@@ -31,6 +32,8 @@ pub(crate) fn json(body: impl IntoResponse) -> impl IntoResponse {
 pub(crate) struct Problem {
     status: StatusCode,
     text: String,
+    /// Tells programs apart the errors of one status.
+    code: Option<&'static str>,
 }
 
 impl Problem {
@@ -50,9 +53,46 @@ impl Problem {
         Self::new(StatusCode::FORBIDDEN, text)
     }
 
+    pub(crate) fn unauthenticated(text: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, text)
+    }
+
+    pub(crate) fn conflict(text: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, text)
+    }
+
+    pub(crate) fn unsupported(text: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_IMPLEMENTED, text)
+    }
+
+    pub(crate) fn unknown_group(name: &str) -> Self {
+        Self::not_found(format!(
+            "this replica has no group {:?}",
+            LogLimit::cut(name)
+        ))
+    }
+
+    pub(crate) fn with_code(mut self, code: &'static str) -> Self {
+        self.code = Some(code);
+        self
+    }
+
+    /// The error of a part as that of the whole, for which the code no longer holds.
+    pub(crate) fn with_prefix(self, prefix: &str) -> Self {
+        Self::new(self.status, format!("{prefix}: {}", self.text))
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.text
+    }
+
     fn new(status: StatusCode, text: impl Into<String>) -> Self {
         let text = text.into();
-        Self { status, text }
+        Self {
+            status,
+            text,
+            code: None,
+        }
     }
 }
 
@@ -61,7 +101,16 @@ impl IntoResponse for Problem {
         #[derive(Serialize)]
         struct Body {
             error: String,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            code: Option<&'static str>,
         }
-        (self.status, Json(Body { error: self.text })).into_response()
+        (
+            self.status,
+            Json(Body {
+                error: self.text,
+                code: self.code,
+            }),
+        )
+            .into_response()
     }
 }

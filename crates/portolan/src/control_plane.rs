@@ -159,3 +159,29 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
         &self.xds
     }
 }
+
+#[cfg(feature = "admin")]
+impl<M, K, D> ControlPlane<M, K, D>
+where
+    M: Send + Sync + 'static,
+    K: GroupKey,
+    D: Send + Sync + 'static,
+{
+    /// Like [`admin`](Self::admin), and accepts the commands of operators, such as `portolan rollback` and `portolan confirm`.
+    /// Rollbacks, rollouts and the quarantine need `with_steering`.
+    ///
+    /// ```no_run
+    /// use portolan::admin::{Commands, Token, TokenError};
+    /// use portolan::prelude::*;
+    ///
+    /// fn start(plane: &ControlPlane<(), String>) -> Result<(), TokenError> {
+    ///     let commands = Commands::for_token(Token::from_file("/run/secrets/portolan")?);
+    ///     tokio::spawn(plane.admin_with_commands(commands).serve_locally(18001));
+    ///     Ok(())
+    /// }
+    /// ```
+    pub fn admin_with_commands(&self, commands: portolan_admin::Commands) -> portolan_admin::Admin {
+        let commands = commands.with_publisher(self.publisher(), self.snapshots());
+        self.admin().with_commands(commands)
+    }
+}

@@ -5,6 +5,8 @@ const PARAMETERS = [
   "name",
   "from",
   "to",
+  "older",
+  "newer",
   "node",
   "state",
   "replica",

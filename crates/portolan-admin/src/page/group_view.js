@@ -1,9 +1,10 @@
-// One group: its publications, the difference between two of them, and the resources of the current one.
+// One group: its history, its publications, the difference between two of them, and the resources of the current one.
 
 import * as address from "./address.js";
 import { showChange } from "./change.js";
 import { h, render } from "./dom.js";
 import { listenToFolds } from "./fold.js";
+import { followHistory, historySection } from "./history.js";
 import { problemSections } from "./problems.js";
 import { Document } from "./service.js";
 import { followSteering, steeringSections } from "./steering.js";
@@ -28,6 +29,7 @@ page.addEventListener("input", ({ target }) => {
 
 listenToFolds(page, draw);
 followSteering(draw);
+followHistory(draw);
 
 /** Shows the group of the address. `isNew` fetches it again. */
 export function showGroup(fleet, current, isNew) {
@@ -75,6 +77,7 @@ function draw() {
     page,
     heading,
     problemSections(group.data),
+    historySection(current),
     steeringSections(current.name),
     h(
       "div.halves",
@@ -102,9 +105,10 @@ function draw() {
   );
   const search = page.querySelector("input[type=search]");
   if (search.value !== current.text) search.value = current.text;
-  for (const radio of page.querySelectorAll("input[type=radio]")) {
+  for (const radio of page.querySelectorAll(".publications input")) {
     radio.checked = radio.value === (radio.name === "from" ? from : to);
   }
+  for (const radio of page.querySelectorAll(".history [data-chosen]")) radio.checked = true;
 }
 
 function publicationTable(publications, name, from, to) {

@@ -26,6 +26,7 @@ const STYLES: &str = concat!(
     include_str!("page.css"),
     include_str!("lists.css"),
     include_str!("details.css"),
+    include_str!("history.css"),
     include_str!("problems.css"),
     include_str!("steering.css")
 );
@@ -33,6 +34,7 @@ const STYLES: &str = concat!(
 const FILES: &[(&str, &str)] = &[
     file!("address.js"),
     file!("change.js"),
+    file!("commands.js"),
     file!("details.js"),
     file!("dom.js"),
     file!("fleet.js"),
@@ -40,6 +42,7 @@ const FILES: &[(&str, &str)] = &[
     file!("group_view.js"),
     file!("groups_view.js"),
     file!("head.js"),
+    file!("history.js"),
     file!("keys.js"),
     file!("list.js"),
     file!("main.js"),

@@ -1,6 +1,7 @@
 // One node: its types, what the client NACKed, what the server delays, and its streams.
 
 import * as address from "./address.js";
+import { action } from "./commands.js";
 import { h, render } from "./dom.js";
 import { STATES, stateAt } from "./fleet.js";
 import { stateMark } from "./nodes_view.js";
@@ -63,8 +64,18 @@ function describe(node) {
       ["Replica", replica],
     ]),
     node.streams.map(stream),
+    !replica && remedies(node),
     ended,
     h("p.dump", h("a", { href: dump }, "Resources that this node was sent"), " (JSON)"),
+  ];
+}
+
+/** These commands act on the replica of the node. */
+function remedies({ id, streams }) {
+  const types = streams.flatMap((stream) => stream.types);
+  return [
+    types.some((type) => type.nack) && action("resend-nacked", { node: id }),
+    types.some((type) => type.delays.length > 0) && action("end-delays", { node: id }),
   ];
 }
 

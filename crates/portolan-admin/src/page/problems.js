@@ -1,6 +1,7 @@
 // The reasons why nodes do not get the newest model, and the findings of the checks in a group.
 
 import * as address from "./address.js";
+import { action } from "./commands.js";
 import { h, render } from "./dom.js";
 import { count, number, since } from "./text.js";
 
@@ -98,7 +99,20 @@ function line(problem) {
       problem.next_step,
       hasOneDeletion && [" The id of the deletion is ", h("code", deletion), "."],
     ),
+    replica === null && remedy(problem),
   );
+}
+
+/**
+ * The command that ends a problem, if there is one.
+ * @param {Problem} problem
+ */
+function remedy({ cause, deletion, groups, group_count }) {
+  const byCause = { rollback: "release", quarantine: "release-quarantine" };
+  const command = deletion === null ? new Map(Object.entries(byCause)).get(cause) : "confirm";
+  if (!command) return null;
+  if (group_count !== 1) return action(command, { all: true });
+  return action(command, deletion === null ? {} : { id: deletion }, groups[0]);
 }
 
 /** @param {Problem} problem */

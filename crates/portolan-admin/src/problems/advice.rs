@@ -47,11 +47,11 @@ impl Advice {
             ),
             Cause::MassDeletion => (
                 "A mass deletion is denied",
-                "Restore the resources in the source. If the deletion is intended, call Publisher::confirm_deletion.",
+                "Restore the resources in the source. If the deletion is intended, confirm it.",
             ),
             Cause::EndpointLoss => (
                 "A loss of endpoints is denied",
-                "Check the service discovery. If the loss is real, call Publisher::confirm_deletion.",
+                "Check the service discovery. If the loss is real, confirm it.",
             ),
             Cause::Inconsistent => (
                 "The checks denied the model",
@@ -94,7 +94,7 @@ impl Advice {
             ),
             HoldCause::Rollback => (
                 "A rollback is in effect",
-                "Correct the model. If the rollback lasts until it is released, call Steering::release afterwards. Endpoints are not rolled back.",
+                "Correct the model. If the rollback lasts until it is released, release it afterwards. Endpoints are not rolled back.",
             ),
             HoldCause::ReplicasDiffer => (
                 "Replicas have different models",
@@ -102,7 +102,7 @@ impl Advice {
             ),
             HoldCause::Quarantine => (
                 "Resources are quarantined",
-                "Correct them in the model, or call Steering::release_quarantine.",
+                "Correct them in the model, or release the quarantine.",
             ),
             HoldCause::SmallGroup => (
                 "A group is too small for its rollout or quorum",

@@ -4,9 +4,11 @@
 
 mod bed;
 mod client_status;
+mod commands;
 mod compare;
 mod fleet;
 mod groups;
+mod history;
 mod operators;
 mod page;
 mod released;

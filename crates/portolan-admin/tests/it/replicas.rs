@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use axum::Router;
 use axum::body::Body;
 use http::Request;
-use portolan_admin::{Admin, Replica};
+use portolan_admin::{Admin, Replica, Token};
 use portolan_core::well_known::CLUSTER;
 use portolan_resources::{TypedResource as _, build};
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
@@ -159,4 +159,52 @@ async fn a_replica_that_never_responds_is_unreachable() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     replicas.add("silent", silent.local_addr().unwrap());
     assert!(a.json(FLEET).await["other_replicas"][0]["error"].is_string());
+}
+
+#[tokio::test]
+async fn the_progress_covers_replicas_with_the_same_token() {
+    let (replicas, token) = (
+        Replicas::default(),
+        Token::new("the-token-of-the-readers").unwrap(),
+    );
+    let mut beds = [("a", Bed::new()), ("b", Bed::new())];
+    let mut clients = Vec::new();
+    for (name, bed) in &mut beds {
+        bed.publish("edge", [build::eds_cluster(*name).to_resource()]);
+        let (all, admin) = (
+            replicas.clone(),
+            Admin::new(&bed.xds).with_groups(&bed.snapshots),
+        );
+        let admin = admin.with_replica(*name).with_token(token.clone());
+        let routes = admin
+            .with_replicas(move || all.0.lock().unwrap().clone())
+            .routes();
+        replicas.serve(name, routes.clone()).await;
+        let authorization = token.authorization();
+        bed.routes = routes.layer(tower::util::MapRequestLayer::new(
+            move |mut request: Request<Body>| {
+                request
+                    .headers_mut()
+                    .insert("authorization", authorization.clone());
+                request
+            },
+        ));
+        clients.push(connect(bed, name).await);
+    }
+    let ([(_, a), (_, b)], path) = (&beds, "/api/v1/progress?group=edge");
+    let progress = a.json_when(path, |progress| progress["acked"] == 2).await;
+    assert_eq!(
+        progress["replicas"]["first"][0]["name"], "b",
+        "it serves another configuration"
+    );
+
+    b.publish("edge", [build::eds_cluster("a").to_resource()]);
+    let progress = a.json(path).await;
+    assert_eq!(
+        (
+            &progress["replicas"]["count"],
+            &progress["waiting"]["first"][0]["name"]
+        ),
+        (&json!(0), &json!("b"))
+    );
 }

@@ -1,0 +1,108 @@
+//! The record of commands.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Instant, SystemTime};
+
+use portolan_core::{LogLimit, Peer};
+use serde::Serialize;
+
+use super::plan::Report;
+use super::request::{Command, Signature};
+use crate::reply::Problem;
+
+const MAX_RECORDS: usize = 100;
+
+/// The last commands of this process. The log of the process has all of them.
+pub(super) struct Log {
+    records: Mutex<VecDeque<Record>>,
+    start: Instant,
+    denials: Mutex<LogLimit>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Record {
+    #[serde(with = "crate::time")]
+    at: SystemTime,
+    command: &'static str,
+    target: String,
+    author: String,
+    reason: String,
+    client: Option<String>,
+    succeeded: bool,
+    /// The summary of the command, or its error.
+    result: String,
+}
+
+impl Log {
+    pub(super) fn add(
+        &self,
+        command: Command,
+        target: String,
+        Signature { author, reason }: Signature,
+        peer: &Peer,
+        result: &Result<Report, Problem>,
+    ) {
+        let (command, client, succeeded) = (command.name(), client(peer), result.is_ok());
+        let result = LogLimit::cut(match result {
+            Ok(report) => report.summary(),
+            Err(problem) => problem.text(),
+        });
+        // Fields of the type `str` are printed with escapes, so a reason cannot forge a line.
+        tracing::warn!(
+            command,
+            of = target.as_str(),
+            author = author.as_str(),
+            reason = reason.as_str(),
+            client = client.as_deref(),
+            succeeded,
+            result = result.as_str(),
+            "command of an operator"
+        );
+        let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        records.truncate(MAX_RECORDS - 1);
+        records.push_front(Record {
+            at: SystemTime::now(),
+            command,
+            target,
+            author,
+            reason,
+            client,
+            succeeded,
+            result,
+        });
+    }
+
+    /// Any client can cause a denial, so denials are rate-limited and do not push commands out of the records.
+    pub(super) fn denied(&self, command: &str, peer: &Peer, problem: &Problem) {
+        let mut limit = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
+        let line = limit.next_line(self.start.elapsed());
+        drop(limit);
+        if let Some(suppressed) = line {
+            let (command, client) = (LogLimit::cut(command), client(peer));
+            let (command, client, reason) = (command.as_str(), client.as_deref(), problem.text());
+            tracing::warn!(command, client, reason, suppressed, "command denied");
+        }
+    }
+
+    /// Newest first.
+    pub(super) fn records(&self) -> Vec<Record> {
+        let records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        records.iter().cloned().collect()
+    }
+}
+
+impl Default for Log {
+    fn default() -> Self {
+        Self {
+            records: Mutex::default(),
+            start: Instant::now(),
+            denials: Mutex::default(),
+        }
+    }
+}
+
+fn client(peer: &Peer) -> Option<String> {
+    let address = || peer.address().map(|address| address.to_string());
+    peer.identity().map(LogLimit::cut).or_else(address)
+}

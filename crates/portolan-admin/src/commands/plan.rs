@@ -1,0 +1,163 @@
+//! The effect of a command, before and after it is carried out. A dry run and the command itself make the same plan.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use portolan_steering::ConfigId;
+use serde::Serialize;
+
+use super::Desk;
+use super::request::Signature;
+use crate::groups::group_of;
+use crate::history::Difference;
+use crate::replica::Scope;
+use crate::reply::Problem;
+
+/// The number of listed groups.
+const MAX_GROUPS: usize = 100;
+
+type Action = dyn FnOnce(Signature) -> BoxFuture<'static, Result<(), Problem>> + Send;
+
+pub(super) struct Plan {
+    pub(super) report: Report,
+    action: Box<Action>,
+}
+
+/// The response to a command.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Report {
+    /// `false` for a dry run.
+    done: bool,
+    summary: String,
+    pub(super) warnings: Vec<String>,
+    groups: Vec<Affected>,
+    group_count: usize,
+    /// The affected nodes on this replica.
+    pub(super) nodes: usize,
+    /// The change for the nodes, if the command affects one group.
+    pub(super) diff: Option<Difference<ConfigId>>,
+    /// The target of a rollback of one group.
+    pub(super) to: Option<ConfigId>,
+    /// Identifies the state for which the plan was made.
+    pub(super) expect: Option<String>,
+}
+
+/// A group, and the effect on it.
+#[derive(Debug, Serialize)]
+pub(super) struct Affected {
+    pub(super) name: String,
+    pub(super) effect: String,
+}
+
+impl Report {
+    pub(super) fn summary(&self) -> &str {
+        &self.summary
+    }
+}
+
+impl Desk {
+    /// Starts a plan that affects all nodes of these groups.
+    pub(super) fn new_plan<F>(
+        &self,
+        summary: String,
+        mut groups: Vec<Affected>,
+        action: impl FnOnce(Signature) -> F + Send + 'static,
+    ) -> Plan
+    where
+        F: Future<Output = Result<(), Problem>> + Send + 'static,
+    {
+        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        let is_affected = |group: &str| {
+            groups
+                .binary_search_by(|known| known.name.as_str().cmp(group))
+                .is_ok()
+        };
+        let nodes = self.fleet.xds.status().nodes();
+        let nodes = nodes
+            .filter(|node| group_of(node).is_some_and(is_affected))
+            .count();
+        let group_count = groups.len();
+        groups.truncate(MAX_GROUPS);
+        Plan {
+            report: Report {
+                summary,
+                groups,
+                group_count,
+                nodes,
+                ..Report::default()
+            },
+            action: Box::new(|signature| action(signature).boxed()),
+        }
+    }
+
+    /// The warning for a command that other replicas do not follow.
+    pub(super) fn only_this_replica(&self) -> Option<String> {
+        let others = self.fleet.others(Scope::Fleet);
+        let names: Vec<_> = others.iter().map(|replica| replica.name()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "this command acts on one replica; repeat it on {}",
+                names.join(", ")
+            )
+        })
+    }
+}
+
+impl Plan {
+    /// A person decides by a dry run, and the state can change while they read it.
+    pub(super) fn check(&self, expected: Option<&str>) -> Result<(), Problem> {
+        match expected.is_none() || expected == self.report.expect.as_deref() {
+            true => Ok(()),
+            false => Err(Problem::conflict(
+                "nothing happened, because the state has changed since the preview; repeat the command to see the new one",
+            )
+            .with_code("outdated")),
+        }
+    }
+
+    /// Carries the plan out, if it has a signature.
+    pub(super) async fn finish(mut self, signature: Option<Signature>) -> Result<Report, Problem> {
+        if let Some(signature) = signature {
+            (self.action)(signature).await?;
+            self.report.done = true;
+        }
+        Ok(self.report)
+    }
+}
+
+/// The `expect` for a set of ids. One id stands for itself, so that it can be copied from the page.
+pub(super) fn fingerprint(ids: impl Iterator<Item = impl ToString>) -> Option<String> {
+    let mut ids: Vec<_> = ids.map(|id| id.to_string()).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    if ids.len() < 2 {
+        return ids.pop();
+    }
+    let mut hasher = DefaultHasher::new();
+    ids.hash(&mut hasher);
+    Some(format!("{:016x}", hasher.finish()))
+}
+
+/// The error of a command that would have no effect.
+pub(super) fn nothing_to_do(reason: impl std::fmt::Display) -> Problem {
+    Problem::conflict(format!("nothing happened: {reason}")).with_code("nothing_to_do")
+}
+
+/// Combines the results of a command for several groups.
+pub(super) fn all_succeeded(results: Vec<(String, Result<(), Problem>)>) -> Result<(), Problem> {
+    let total = results.len();
+    let mut failures = results
+        .into_iter()
+        .filter_map(|(group, result)| Some((group, result.err()?)));
+    match failures.next() {
+        None => Ok(()),
+        Some((_, problem)) if total == 1 => Err(problem),
+        Some((group, problem)) => {
+            let failed = failures.count() + 1;
+            Err(problem.with_prefix(&format!(
+                "the command failed for {failed} of {total} groups, first for {group:?}"
+            )))
+        }
+    }
+}

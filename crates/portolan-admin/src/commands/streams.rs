@@ -1,0 +1,88 @@
+//! The commands that act on the open streams of this replica.
+
+use std::collections::{BTreeMap, HashSet};
+
+use portolan_server::{NodeStatus, StreamStatus, TypeStatus};
+
+use super::Desk;
+use super::plan::{Affected, Plan, nothing_to_do};
+use super::request::{Arguments, Command};
+use crate::groups::group_of;
+use crate::reply::Problem;
+
+impl Desk {
+    pub(super) fn plan_for_streams(
+        &self,
+        command: Command,
+        arguments: &Arguments,
+    ) -> Result<Plan, Problem> {
+        let ends_delays = command == Command::EndDelays;
+        let (xds, target) = (self.fleet.xds.clone(), arguments.describe_target());
+        let is_meant = |node: &NodeStatus| match &arguments.node {
+            Some(id) => id == node.id(),
+            None => arguments.covers(group_of(node).unwrap_or_default()),
+        };
+        let is_affected = |(_, ty): (&StreamStatus, &TypeStatus)| match ends_delays {
+            true => {
+                ty.transition().delayed_updates_len() + ty.transition().delayed_removals_len() > 0
+            }
+            false => ty.is_rejecting(),
+        };
+        let (mut ids, mut groups) = (HashSet::new(), BTreeMap::<String, usize>::new());
+        for node in xds.status().nodes() {
+            if is_meant(&node) && node.types().any(is_affected) {
+                ids.insert(node.id().to_owned());
+                *groups
+                    .entry(group_of(&node).unwrap_or_default().to_owned())
+                    .or_default() += 1;
+            }
+        }
+        let (lack, summary) = match ends_delays {
+            true => (
+                "delayed update or removal",
+                "End the delays of safe transitions for",
+            ),
+            false => ("NACK", "Re-send the NACKed resources to"),
+        };
+        let nothing = nothing_to_do(format!("{target} has no {lack} on this replica"));
+        if ids.is_empty() {
+            self.check_group(arguments)?;
+            return Err(
+                match arguments
+                    .node
+                    .as_ref()
+                    .filter(|id| xds.status().node(id).is_none())
+                {
+                    Some(_) => {
+                        Problem::not_found(format!("{target} is not connected to this replica"))
+                    }
+                    None => nothing,
+                },
+            );
+        }
+        let groups = groups.into_iter().map(|(name, nodes)| Affected {
+            name,
+            effect: format!("nodes with a {lack}: {nodes}"),
+        });
+        let (nodes, group) = (ids.len(), arguments.group.clone());
+        let action = move |_| async move {
+            let streams = match ends_delays {
+                // Clients choose their ids, so a stream of another group can have the same one.
+                true => xds.end_delays(|stream| {
+                    stream.node().is_some_and(|node| ids.contains(node.id()))
+                        && (group.is_none() || stream.group() == group.as_deref())
+                }),
+                false => xds.resend_nacked(|node| ids.contains(node.id())),
+            };
+            if streams == 0 { Err(nothing) } else { Ok(()) }
+        };
+        let mut plan = self.new_plan(format!("{summary} {target}"), groups.collect(), action);
+        plan.report.nodes = nodes;
+        let risk = "requests can fail, because routes no longer wait for their clusters";
+        plan.report
+            .warnings
+            .extend(ends_delays.then(|| risk.to_owned()));
+        plan.report.warnings.extend(self.only_this_replica());
+        Ok(plan)
+    }
+}

@@ -1,0 +1,158 @@
+//! The resources that differ between two snapshots, without their secrets.
+
+use portolan_core::well_known::{
+    CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
+};
+use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
+use portolan_files::Printer;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::drains::Drain;
+use super::fields::Fields;
+use crate::names::type_name;
+
+/// The number of shown resources, and of shown drains.
+const MAX_CHANGES: usize = 1_000;
+
+/// The types that a comparison covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Types {
+    All,
+    Configuration,
+}
+
+/// Whether a rollback or a rollout affects this type.
+pub(crate) fn is_configuration(url: &TypeUrl) -> bool {
+    [
+        CLUSTER,
+        EXTENSION_CONFIG,
+        FILTER_CHAIN,
+        LISTENER,
+        ROUTE,
+        SCOPED_ROUTE,
+        VIRTUAL_HOST,
+    ]
+    .contains(url)
+}
+
+/// The difference between two snapshots, which have names of type `N`.
+#[derive(Debug, Serialize)]
+pub(crate) struct Difference<N> {
+    from: N,
+    to: N,
+    omitted: usize,
+    changes: Vec<ShownChange>,
+    drains: Vec<Drain>,
+    omitted_drains: usize,
+}
+
+impl<N> Difference<N> {
+    pub(crate) fn between([(from, old), (to, new)]: [(N, &Snapshot); 2], types: Types) -> Self {
+        let changes = changes(old, new, types);
+        let mut drains: Vec<_> = changes.iter().flat_map(Drain::all).collect();
+        let omitted_drains = drains.len().saturating_sub(MAX_CHANGES);
+        drains.truncate(MAX_CHANGES);
+        Self {
+            from,
+            to,
+            omitted: changes.len().saturating_sub(MAX_CHANGES),
+            changes: changes
+                .into_iter()
+                .take(MAX_CHANGES)
+                .map(ShownChange::of)
+                .collect(),
+            drains,
+            omitted_drains,
+        }
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Counts {
+    added: usize,
+    changed: usize,
+    removed: usize,
+}
+
+impl Counts {
+    pub(crate) fn between(old: &Snapshot, new: &Snapshot, types: Types) -> Self {
+        let mut counts = Self::default();
+        for change in changes(old, new, types) {
+            match (&change.before, &change.after) {
+                (None, _) => counts.added += 1,
+                (_, None) => counts.removed += 1,
+                _ => counts.changed += 1,
+            }
+        }
+        counts
+    }
+}
+
+/// A resource that differs between two snapshots.
+pub(super) struct Change {
+    pub(super) type_url: TypeUrl,
+    pub(super) name: String,
+    pub(super) before: Option<Resource>,
+    pub(super) after: Option<Resource>,
+}
+
+fn changes(old: &Snapshot, new: &Snapshot, types: Types) -> Vec<Change> {
+    let mut urls: Vec<_> = old.sets().chain(new.sets()).map(|(url, _)| url).collect();
+    urls.retain(|url| types == Types::All || is_configuration(url));
+    urls.sort_unstable();
+    urls.dedup();
+    let nothing = ResourceSet::empty();
+    let mut changes = Vec::new();
+    for url in urls {
+        let (old, new) = (
+            old.set(url).unwrap_or(&nothing),
+            new.set(url).unwrap_or(&nothing),
+        );
+        let diff = new.diff_from(old);
+        let mut names: Vec<_> = diff.names().collect();
+        names.sort_unstable();
+        changes.extend(names.into_iter().map(|name| Change {
+            type_url: url.clone(),
+            name: name.to_string(),
+            before: old.get(name).cloned(),
+            after: new.get(name).cloned(),
+        }));
+    }
+    changes
+}
+
+#[derive(Debug, Serialize)]
+struct ShownChange {
+    #[serde(rename = "type")]
+    type_name: String,
+    name: String,
+    change: &'static str,
+    before: Option<Value>,
+    after: Option<Value>,
+    #[serde(flatten)]
+    fields: Fields,
+}
+
+impl ShownChange {
+    fn of(change: Change) -> Self {
+        let show = |resource: Resource| {
+            Printer::new().json(resource.type_url().as_str(), &resource.body())
+        };
+        let (before, after) = (change.before.map(show), change.after.map(show));
+        // Only redacted values are compared, so that the paths reveal nothing about a secret either.
+        let (kind, fields) = match (&before, &after) {
+            (None, _) => ("added", Fields::default()),
+            (_, None) => ("removed", Fields::default()),
+            (Some(before), Some(after)) => ("changed", Fields::between(before, after)),
+        };
+        Self {
+            type_name: type_name(&change.type_url).into_owned(),
+            name: change.name,
+            change: kind,
+            before,
+            after,
+            fields,
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The downstream connections that Envoy drains for a change.
+//!
+//! Envoy updates a listener in place if only its filter chains or their matcher differ, and then drains the chains that the new
+//! version does not have in the same form. After any other change, it drains the whole listener.
+
+use std::collections::HashSet;
+use std::mem::take;
+
+use portolan_core::Resource;
+use portolan_core::well_known::{FILTER_CHAIN, LISTENER};
+use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
+use prost::Message as _;
+use serde::Serialize;
+
+use super::difference::Change;
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Drain {
+    /// `None` for a filter chain that is a resource of its own.
+    listener: Option<String>,
+    /// The name or the position. `None` for the whole listener.
+    filter_chain: Option<String>,
+}
+
+impl Drain {
+    pub(super) fn all(change: &Change) -> Vec<Self> {
+        let Some(before) = &change.before else {
+            return Vec::new();
+        };
+        let after = change.after.as_ref().map(Resource::body);
+        if after == Some(before.body()) {
+            return Vec::new();
+        }
+        let name = || Some(change.name.clone());
+        if change.type_url == FILTER_CHAIN {
+            return vec![Self {
+                listener: None,
+                filter_chain: name(),
+            }];
+        }
+        if change.type_url != LISTENER {
+            return Vec::new();
+        }
+        let old = Listener::decode(before.body()).unwrap_or_default();
+        // The listener of a gRPC client has no connections.
+        if old.api_listener.is_some() {
+            return Vec::new();
+        }
+        let new = after.and_then(|body| Listener::decode(body).ok());
+        let drain = |filter_chain| Self {
+            listener: name(),
+            filter_chain,
+        };
+        match new.and_then(|new| replaced_chains(old, new)) {
+            Some(chains) => chains.into_iter().map(Some).map(drain).collect(),
+            None => vec![drain(None)],
+        }
+    }
+}
+
+/// `None` if Envoy cannot update the listener in place.
+fn replaced_chains(mut old: Listener, mut new: Listener) -> Option<Vec<String>> {
+    let split = |listener: &mut Listener| {
+        listener.filter_chain_matcher = None;
+        (
+            take(&mut listener.filter_chains),
+            listener.default_filter_chain.take(),
+        )
+    };
+    let ((old_chains, old_default), (new_chains, new_default)) = (split(&mut old), split(&mut new));
+    if old != new || new_chains.is_empty() || old.fcds_config.is_some() {
+        return None;
+    }
+    let kept: HashSet<_> = new_chains.iter().map(FilterChain::encode_to_vec).collect();
+    let title = |chain: &FilterChain, place: String| match chain.name.is_empty() {
+        true => place,
+        false => chain.name.clone(),
+    };
+    let replaced = old_chains.iter().enumerate();
+    let replaced = replaced.filter(|(_, chain)| !kept.contains(&chain.encode_to_vec()));
+    let replaced = replaced.map(|(at, chain)| title(chain, format!("filter_chains[{at}]")));
+    let default = old_default.filter(|old| Some(old) != new_default.as_ref());
+    let default = default.map(|chain| title(&chain, "default_filter_chain".to_owned()));
+    Some(replaced.chain(default).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_resources::{TypedResource as _, build};
+
+    use super::*;
+
+    fn listener() -> Listener {
+        let mut listener = build::http_listener("l", ([127, 0, 0, 1], 80).into(), "routes");
+        let mut named = listener.filter_chains[0].clone();
+        listener.filter_chains[0].name.clear();
+        named.name = "tls".to_owned();
+        listener.filter_chains.push(named);
+        listener
+    }
+
+    fn drains(edit: impl FnOnce(&mut Listener)) -> Vec<Option<String>> {
+        let mut after = listener();
+        edit(&mut after);
+        let change = Change {
+            type_url: LISTENER,
+            name: "l".to_owned(),
+            before: listener().to_resource().build().ok(),
+            after: after.to_resource().build().ok(),
+        };
+        let drains = Drain::all(&change).into_iter();
+        drains.map(|drain| drain.filter_chain).collect()
+    }
+
+    #[test]
+    fn a_change_of_chains_drains_only_the_replaced_ones() {
+        let chain = |name: &str| vec![Some(name.to_owned())];
+        assert_eq!(drains(|l| l.filter_chains[1].filters.clear()), chain("tls"));
+        assert_eq!(
+            drains(|l| drop(l.filter_chains.remove(0))),
+            chain("filter_chains[0]")
+        );
+        assert_eq!(drains(|l| l.filter_chains.reverse()), []);
+        assert_eq!(drains(|l| l.filter_chains.push(FilterChain::default())), []);
+    }
+
+    #[test]
+    fn any_other_change_drains_the_whole_listener() {
+        assert_eq!(drains(|l| l.stat_prefix = "other".to_owned()), [None]);
+        assert_eq!(drains(|l| l.filter_chains.clear()), [None]);
+    }
+}

@@ -1,0 +1,56 @@
+// Command lines to copy. The page itself cannot give a command, so no other page can do so through it.
+
+import { h } from "./dom.js";
+import { get } from "./service.js";
+
+/** @type {Promise<unknown> | null} */
+let asked = null;
+
+document.addEventListener("click", ({ target }) => {
+  const code = target instanceof Element && target.closest(".command")?.querySelector("code");
+  if (!code) return;
+  getSelection()?.selectAllChildren(code);
+  // Without TLS, only the page of this machine has a clipboard. The reader then copies the selection.
+  navigator.clipboard?.writeText(code.textContent ?? "").catch(() => {});
+});
+
+/**
+ * The command line for a subcommand of `portolan` that changes something. It is hidden while the command routes are off.
+ * @param {string} subcommand
+ * @param {Record<string, string | true>} flags
+ * @param {string[]} operands
+ */
+export function action(subcommand, flags, ...operands) {
+  asked ??= get("api/v1/commands", undefined).then(
+    ({ enabled }) => document.body.classList.toggle("has-commands", enabled),
+    () => (asked = null),
+  );
+  const line = commandLine(subcommand, flags, ...operands);
+  line?.classList.add("action");
+  return line;
+}
+
+/**
+ * A command line, or `null` if a client has chosen a name that is not safe to paste into every shell.
+ * @param {string} subcommand
+ * @param {Record<string, string | true>} flags
+ * @param {string[]} operands
+ * @returns {HTMLElement | null}
+ */
+export function commandLine(subcommand, flags, ...operands) {
+  const url = (location.origin + location.pathname).replace(/\/$/, "");
+  const words = [
+    ...Object.entries({ url, ...flags }).map(([name, value]) =>
+      value === true ? `--${name}` : `--${name}=${value}`,
+    ),
+    ...(operands.some((operand) => operand.startsWith("-")) ? ["--"] : []),
+    ...operands,
+  ];
+  if (words.some((word) => /['\\\p{C}\p{Zl}\p{Zp}]/u.test(word))) return null;
+  const quoted = words.map((word) => (/^[\w./:@-][\w./:@=-]*$/.test(word) ? word : `'${word}'`));
+  return h(
+    "p.command",
+    h("code", ["portolan", subcommand, ...quoted].join(" ")),
+    h("button", { type: "button" }, "Copy"),
+  );
+}
