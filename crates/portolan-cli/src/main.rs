@@ -1,35 +1,58 @@
-//! Serves and checks xDS resources in JSON and YAML files.
+//! Serves and checks xDS resources in JSON and YAML files, and operates a running control plane.
 //!
-//! ```text
-//! portolan serve DIR
-//! portolan check FILE…
-//! portolan bootstrap --id ID
-//! ```
+//! `docs/reference/command.md` in the repository lists the subcommands and their flags.
 
 mod bootstrap;
 mod check;
 mod files;
 mod findings;
+mod operate;
 mod print;
+mod reference;
+mod remote;
 mod serve;
+mod terminal;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory as _, Parser};
+use clap_complete::Shell;
 
-/// An xDS control plane for Envoy and gRPC that serves the resources in a directory.
+/// An xDS control plane for Envoy and gRPC that serves the resources in a directory, and the commands to operate any control
+/// plane that is built on Portolan.
 #[derive(Debug, Parser)]
 #[command(name = "portolan", version)]
 enum Command {
-    Serve(serve::Args),
+    Serve(Box<serve::Args>),
     Check(check::Args),
     Bootstrap(bootstrap::Args),
+    #[command(flatten)]
+    Operate(operate::Command),
+    /// Prints the completions for a shell. For bash: `source <(portolan completions bash)`.
+    Completions {
+        /// The shell.
+        shell: Shell,
+    },
+    /// Prints the help of all subcommands as Markdown.
+    #[command(hide = true)]
+    Reference,
 }
 
 fn main() -> ExitCode {
-    match Command::parse() {
-        Command::Serve(args) => serve::run(args),
-        Command::Check(args) => check::run(args),
-        Command::Bootstrap(args) => bootstrap::run(args),
-    }
+    let text = match Command::parse() {
+        Command::Serve(args) => return serve::run(*args),
+        Command::Check(args) => return check::run(args),
+        Command::Bootstrap(args) => return bootstrap::run(args),
+        Command::Operate(command) => return operate::run(command),
+        Command::Completions { shell } => completions(shell),
+        Command::Reference => reference::page(&Command::command()),
+    };
+    print::say(text);
+    ExitCode::SUCCESS
+}
+
+fn completions(shell: Shell) -> String {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Command::command(), "portolan", &mut script);
+    String::from_utf8_lossy(&script).into_owned()
 }

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use portolan::consistency::Severity;
+use portolan::core::well_known::{CLUSTER, SECRET};
 use portolan::core::{ResourceError, Snapshot, SnapshotBuilder};
 use portolan::translator::{Change, Follower, Publisher};
 use portolan_directory::{DirectorySource, Files};
@@ -30,17 +33,31 @@ impl DirectoryArgs {
     pub(super) fn path(&self) -> &Path {
         &self.directory
     }
+
+    pub(super) fn external_clusters(&self) -> Vec<String> {
+        let external = self.options.external.iter();
+        let clusters = external.filter(|(url, _)| *url == CLUSTER);
+        clusters.filter_map(|(_, name)| name.clone()).collect()
+    }
 }
 
 /// Follows the directory until it is dropped.
 #[derive(Debug)]
 pub(super) struct Following {
     follower: Follower,
+    has_secrets: Arc<AtomicBool>,
 }
 
 impl Following {
     pub(super) fn follower(&self) -> &Follower {
         &self.follower
+    }
+
+    /// The source lists the directory twice per second anyway.
+    pub(super) fn reload(&self) {}
+
+    pub(super) fn has_secrets(&self) -> bool {
+        self.has_secrets.load(Ordering::Relaxed)
     }
 }
 
@@ -62,13 +79,19 @@ pub(super) async fn follow(
         read(&directory, files)
     });
     let sink = publisher.clone();
-    let follower = Follower::spawn("directory", source, move |resources| {
+    let has_secrets = Arc::<AtomicBool>::default();
+    let seen = Arc::clone(&has_secrets);
+    let follower = Follower::spawn("directory", source, move |resources: Resources| {
+        seen.store(resources.has_secrets(), Ordering::Relaxed);
         if let Err(error) = sink.update_with(resources, change.clone()) {
             complain(format_args!("error: {error}"));
         }
     });
     publisher.show_source(&follower);
-    Ok(Following { follower })
+    Ok(Following {
+        follower,
+        has_secrets,
+    })
 }
 
 /// Parses the files, and prints their errors, their warnings and the number of resources.
@@ -107,6 +130,11 @@ pub(super) struct Resources {
 pub(super) type Errors = Vec<String>;
 
 impl Resources {
+    pub(super) fn has_secrets(&self) -> bool {
+        let mut snapshots = self.groups.values().chain([&self.common]);
+        snapshots.any(|snapshot| snapshot.set(&SECRET).is_some_and(|set| !set.is_empty()))
+    }
+
     /// Copies the resources of a group.
     pub(super) fn translate(
         &self,

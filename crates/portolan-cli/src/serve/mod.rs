@@ -1,38 +1,76 @@
 //! `portolan serve`: a control plane for the resources in a directory.
 
+mod binding;
 mod directory;
+mod log;
+mod monitoring;
+mod page;
+mod steering;
 
 use std::error::Error;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::{Arc, Once};
+use std::time::Duration;
 
-use portolan::core::{Node, NodeHash, Peer, StreamError};
+use portolan::envoy_gate::{EnvoyGate, Verdict};
 use portolan::prelude::*;
-use portolan::server::transport::TlsFiles;
+use portolan::server::transport::{Serve, Tls, TlsFiles};
 use portolan::translator::SourceState;
-use tokio::net::TcpListener;
 
-use self::directory::{DirectoryArgs, Resources};
+use self::binding::{Binding, GroupBy, Pattern};
+use self::directory::{DirectoryArgs, Following, Resources};
+use self::monitoring::Readiness;
+use self::page::PageArgs;
+use self::steering::SteeringArgs;
 use crate::print::say;
+
+/// The deadline of a translation with `--envoy`. The gate has 30 s of it.
+const DEADLINE_WITH_ENVOY: Duration = Duration::from_secs(60);
 
 /// Serves the resources in a directory to Envoy proxies and gRPC clients, and follows changes of its files.
 ///
 /// All nodes receive the resources in the JSON and YAML files of the directory. A folder has further resources for one
 /// group of nodes: the nodes whose `cluster` has the name of the folder, see --group-by.
 ///
-/// The files are checked as by `portolan check`. After an invalid change, clients keep the previous resources.
+/// The files are checked as by `portolan check`. After an invalid change, clients keep the previous resources. SIGHUP reads all
+/// files again at once. SIGTERM ends the streams gracefully.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
+    #[command(flatten)]
+    directory: DirectoryArgs,
     /// The address to serve xDS on. Port 0 chooses a free port.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:18000")]
     listen: SocketAddr,
-    /// Serve a page with the state of each client on this port of the loopback interface. Port 0 chooses a free port.
-    #[arg(long, value_name = "PORT")]
-    admin: Option<u16>,
     /// Which field of a node names its folder.
     #[arg(long, value_name = "FIELD", value_enum, default_value_t = GroupBy::Cluster)]
     group_by: GroupBy,
+    /// Also serve the REST variant of the protocol, and accept HTTP/1.1.
+    #[arg(long)]
+    rest: bool,
+    /// Validate the resources of each group with this Envoy binary before they are published. Files that the resources name must
+    /// exist on this machine too.
+    #[arg(long, value_name = "PATH")]
+    envoy: Option<PathBuf>,
+    /// Serve /metrics for Prometheus, /livez and /readyz on this address, or on this port of the loopback interface. They need
+    /// no token.
+    #[arg(long, value_name = "[IP:]PORT", value_parser = page::address)]
+    metrics: Option<SocketAddr>,
+    /// The format of the log. RUST_LOG sets its levels, for example info,portolan_server=debug.
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t = log::Format::Text)]
+    log_format: log::Format,
+    #[command(flatten)]
+    tls: TlsArgs,
+    #[command(flatten)]
+    page: PageArgs,
+    #[command(flatten)]
+    steering: SteeringArgs,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "TLS")]
+struct TlsArgs {
     /// Serve TLS with the certificate chain in this PEM file. A renewed file applies without a restart.
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
@@ -42,95 +80,182 @@ pub(crate) struct Args {
     /// Require client certificates of the authorities in this file.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     client_ca: Option<PathBuf>,
-    /// Also serve the REST variant of the protocol, and accept HTTP/1.1.
-    #[arg(long)]
-    rest: bool,
-    #[command(flatten)]
-    directory: DirectoryArgs,
+    /// Admit a node only to the group that the URI or DNS name of its certificate permits: `spiffe://example.org/{group}/*` or
+    /// `*.{group}.example.org`. `*` is any one segment. Repeat the flag for several patterns.
+    #[arg(long, value_name = "PATTERN", requires = "client_ca")]
+    client_identity: Vec<Pattern>,
 }
 
-/// The field of a node that names its group.
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum GroupBy {
-    Cluster,
-    Id,
-}
-
-impl NodeHash for GroupBy {
-    type Key = String;
-
-    fn key(&self, node: &Node, _: &Peer) -> Result<String, StreamError> {
-        Ok(match self {
-            Self::Cluster => node.cluster(),
-            Self::Id => node.id(),
-        }
-        .to_owned())
+impl TlsArgs {
+    fn load(&self) -> Result<Option<Tls>, Box<dyn Error>> {
+        let Some((cert, key)) = self.tls_cert.as_ref().zip(self.tls_key.as_ref()) else {
+            return Ok(None);
+        };
+        let files = TlsFiles::new(cert, key);
+        Ok(Some(match &self.client_ca {
+            Some(authorities) => files.with_client_ca(authorities).load()?,
+            None => files.load()?,
+        }))
     }
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
-        .init();
-    let runtime = match tokio::runtime::Runtime::new() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            eprintln!("error: cannot start: {error}");
-            return ExitCode::FAILURE;
-        }
-    };
-    match runtime.block_on(serve(args)) {
+    let format = args.log_format;
+    log::start(format);
+    let runtime =
+        tokio::runtime::Runtime::new().map_err(|error| format!("cannot start: {error}").into());
+    match runtime.and_then(|runtime| runtime.block_on(serve(args))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {error}");
+            match format {
+                log::Format::Text => eprintln!("error: {error}"),
+                log::Format::Json => tracing::error!("{error}"),
+            }
             ExitCode::FAILURE
         }
     }
 }
 
 async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
-    let tls = args.tls_cert.zip(args.tls_key).map(|(cert, key)| {
-        let files = TlsFiles::new(cert, key);
-        match args.client_ca {
-            Some(authorities) => files.with_client_ca(authorities),
-            None => files,
+    // From here on, SIGHUP no longer ends the process.
+    #[cfg(unix)]
+    let mut hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
+    let (has_commands, has_store) = (args.page.has_commands(), args.steering.has_store());
+    let (tls, page) = (args.tls.load()?, args.page.load()?);
+    let gate = args
+        .envoy
+        .map(|binary| envoy_gate(binary, &args.directory))
+        .transpose()?;
+    let readiness = Readiness::default();
+    if let Some(address) = args.metrics {
+        monitoring::spawn(address, readiness.clone()).await?;
+    }
+
+    let binding = Binding {
+        field: args.group_by,
+        patterns: args.tls.client_identity,
+    };
+    let warning = SecretsWarning((binding.patterns.is_empty()).then(|| Arc::new(Once::new())));
+    let later = warning.clone();
+    let translate = move |resources: &Resources, group: &String, out: &mut SnapshotBuilder| {
+        later.give_if(|| resources.has_secrets());
+        resources.translate(group, out)
+    };
+    let mut builder = ControlPlane::builder(binding, translate);
+    if let Some(steering) = args.steering.builder(has_commands)? {
+        builder = builder.with_steering(steering);
+    }
+    if let Some(gate) = gate {
+        builder = builder.with_gate(gate);
+        builder = builder
+            .with_publish_loop(|publish_loop| publish_loop.with_deadline(DEADLINE_WITH_ENVOY));
+    }
+    let plane = builder.start();
+    let following = load(args.directory, &plane, has_store).await?;
+    warning.give_if(|| following.has_secrets());
+
+    let incoming = Incoming::bind(args.listen)
+        .map_err(|error| format!("--listen {}: {error}", args.listen))?;
+    let signal = shutdown_signal();
+    readiness.set(true);
+    say(format_args!("serving xDS on {}", incoming.local_addr()?));
+    if let Some(page) = page {
+        page.spawn(&plane).await?;
+    }
+    #[cfg(unix)]
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            tracing::info!("SIGHUP: reading all files again");
+            following.reload();
         }
-        .load()
     });
-    let tls = tls.transpose()?;
-    let plane = ControlPlane::builder(args.group_by, Resources::translate).start();
-    let path = args.directory.path().to_owned();
-    let following = directory::follow(args.directory, plane.publisher()).await?;
-    let follower = following.follower();
-    let first = follower.wait_for(|status| *status.state() != SourceState::Loading);
-    if !first.await.has_model() {
-        return Err(format!("cannot serve {}", path.display()).into());
-    }
+    let signal = async move {
+        signal.await;
+        readiness.set(false);
+    };
+    let server = server(plane.xds(), incoming, tls, args.rest);
+    Ok(Box::pin(server.until(signal)).await?)
+}
 
-    let incoming = Incoming::bind(args.listen)?;
-    let address = incoming.local_addr()?;
-    say(format_args!("serving xDS on {address}"));
+/// Waits for the first result of the directory. Fails if there is nothing to serve.
+async fn load(
+    args: DirectoryArgs,
+    plane: &ControlPlane<Resources, String>,
+    has_store: bool,
+) -> Result<Following, String> {
+    let path = args.path().display().to_string();
+    let following = directory::follow(args, plane.publisher()).await?;
+    let first = following
+        .follower()
+        .wait_for(|status| *status.state() != SourceState::Loading)
+        .await;
+    if first.has_model() {
+        return Ok(following);
+    }
+    match plane
+        .steering()
+        .filter(|_| has_store)
+        .map(|steering| steering.statuses().count())
+    {
+        None => Err(format!("cannot serve {path}")),
+        Some(0) => Err(format!("cannot serve {path}, and --store has no snapshots")),
+        Some(groups) => {
+            tracing::warn!(
+                groups,
+                "cannot serve {path}; nodes get the snapshots of --store until the files are valid"
+            );
+            Ok(following)
+        }
+    }
+}
 
-    if let Some(port) = args.admin {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
-        let listener = listener.map_err(|error| format!("--admin {port}: {error}"))?;
-        say(format_args!(
-            "the fleet is at http://{}",
-            listener.local_addr()?
-        ));
-        tokio::spawn(plane.admin().serve(listener));
+/// A wrong path would deny each snapshot, so the binary runs once before the start.
+fn envoy_gate(binary: PathBuf, directory: &DirectoryArgs) -> Result<EnvoyGate, String> {
+    let clusters = directory.external_clusters().into_iter();
+    let gate = clusters.fold(EnvoyGate::new(binary), EnvoyGate::with_cluster);
+    match gate.validate(&Snapshot::empty()) {
+        Ok(Verdict::Rejected(rejection)) => Err(format!("--envoy: {rejection}")),
+        Ok(_) => Ok(gate),
+        Err(error) => Err(match error.source() {
+            Some(cause) => format!("--envoy: {error}: {cause}"),
+            None => format!("--envoy: {error}"),
+        }),
     }
-    let xds = plane.xds();
-    let mut routes = xds.routes().add_service(xds.health()).into_axum_router();
-    if args.rest {
-        routes = routes.merge(portolan_rest::routes(xds));
-    }
-    let mut serve = plane.serve(incoming).with_routes(routes.into());
-    if args.rest {
+}
+
+fn server(xds: &XdsServer, incoming: Incoming, tls: Option<Tls>, has_rest: bool) -> Serve {
+    let mut serve = xds.serve(incoming);
+    if has_rest {
+        let routes = xds
+            .routes()
+            .into_axum_router()
+            .merge(portolan_rest::routes(xds));
+        serve = serve.with_routes(routes.into());
         serve = serve.with_transport(xds.transport().accept_http1(true));
     }
     if let Some(tls) = tls {
         serve = serve.with_tls(tls);
     }
-    Ok(serve.until(shutdown_signal()).await?)
+    serve.with_service(xds.health())
+}
+
+/// The warning that any client can get the secrets of any group. `None` if groups are bound to certificates.
+#[derive(Clone)]
+struct SecretsWarning(Option<Arc<Once>>);
+
+impl SecretsWarning {
+    fn give_if(&self, has_secrets: impl FnOnce() -> bool) {
+        if let Some(once) = self
+            .0
+            .as_ref()
+            .filter(|once| !once.is_completed() && has_secrets())
+        {
+            once.call_once(|| {
+                tracing::warn!(
+                    "the files contain secrets, and each client that can connect can claim any group and get them; \
+                     bind groups to client certificates with --client-ca and --client-identity"
+                );
+            });
+        }
+    }
 }

@@ -7,5 +7,7 @@
 
 mod bootstrap;
 mod check;
+mod operate;
+mod production;
 mod released;
 mod serve;

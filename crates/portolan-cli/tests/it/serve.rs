@@ -1,5 +1,6 @@
 //! `portolan serve` with a client that subscribes to all clusters.
 
+use std::cell::RefCell;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -17,8 +18,8 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Status, Streaming};
 
 pub(crate) const TOO_LONG: Duration = Duration::from_secs(60);
 pub(crate) const CLUSTER: &str = "type.googleapis.com/envoy.config.cluster.v3.Cluster";
@@ -28,6 +29,7 @@ pub(crate) struct Server {
     pub(crate) process: Child,
     pub(crate) lines: Receiver<String>,
     pub(crate) address: String,
+    expected: RefCell<Vec<String>>,
 }
 
 impl Server {
@@ -54,9 +56,17 @@ impl Server {
             process,
             lines,
             address: String::new(),
+            expected: RefCell::default(),
         };
         let serving = server.expect("serving xDS on ");
-        server.address = serving.rsplit(' ').next().unwrap().to_owned();
+        server.address = serving
+            .split("serving xDS on ")
+            .nth(1)
+            .unwrap()
+            .split('"')
+            .next()
+            .unwrap()
+            .to_owned();
         server
     }
 
@@ -64,10 +74,22 @@ impl Server {
     pub(crate) fn expect(&self, text: &str) -> String {
         loop {
             let line = self.lines.recv_timeout(TOO_LONG).unwrap();
+            self.expected.borrow_mut().push(line.clone());
             if line.contains(text) {
                 return line;
             }
         }
+    }
+
+    /// Like `expect`, but also finds a line that an earlier call has read.
+    pub(crate) fn seen(&self, text: &str) -> String {
+        let earlier = self
+            .expected
+            .borrow()
+            .iter()
+            .find(|line| line.contains(text))
+            .cloned();
+        earlier.unwrap_or_else(|| self.expect(text))
     }
 }
 
@@ -93,11 +115,17 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) async fn connect(server: &Server, cluster: &str) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
-        let mut service = AggregatedDiscoveryServiceClient::new(endpoint.connect_lazy());
+        Self::on(endpoint.connect_lazy(), "proxy", cluster)
+            .await
+            .unwrap()
+    }
+
+    pub(crate) async fn on(channel: Channel, id: &str, cluster: &str) -> Result<Self, Status> {
+        let mut service = AggregatedDiscoveryServiceClient::new(channel);
         let (requests, outbound) = mpsc::channel(4);
         let subscribe = DeltaDiscoveryRequest {
             node: Some(Node {
-                id: "proxy".to_owned(),
+                id: id.to_owned(),
                 cluster: cluster.to_owned(),
                 ..Node::default()
             }),
@@ -106,11 +134,11 @@ impl Client {
         };
         requests.send(subscribe).await.unwrap();
         let outbound = ReceiverStream::new(outbound);
-        let responses = service.delta_aggregated_resources(outbound).await.unwrap();
-        Self {
+        let responses = service.delta_aggregated_resources(outbound).await?;
+        Ok(Self {
             requests,
             responses: responses.into_inner(),
-        }
+        })
     }
 
     /// The names of added or changed clusters in the next response, sorted.

@@ -1,0 +1,148 @@
+//! Lines and tables from the JSON of a control plane. Each line is escaped as a whole, so no field can be forgotten.
+
+use std::fmt::Display;
+use std::time::SystemTime;
+
+use serde_json::Value;
+
+use crate::print::say;
+use crate::terminal::escape;
+
+/// The number of characters of a cell, except in the last column.
+const MAX_CELL: usize = 80;
+/// The number of characters of a line.
+const MAX_LINE: usize = 2_000;
+
+/// A text for the terminal.
+#[derive(Debug, Default)]
+pub(super) struct Lines(Vec<String>);
+
+impl Lines {
+    pub(super) fn add(&mut self, line: impl Display) {
+        self.0.push(cut(escape(&line.to_string()), MAX_LINE));
+    }
+
+    /// Starts a paragraph.
+    pub(super) fn gap(&mut self) {
+        if self.0.last().is_some_and(|last| !last.is_empty()) {
+            self.0.push(String::new());
+        }
+    }
+
+    /// Adds a table as a paragraph, unless it has no rows.
+    pub(super) fn table<const N: usize>(
+        &mut self,
+        titles: [&str; N],
+        rows: impl Iterator<Item = [String; N]>,
+    ) {
+        let limit = |column: usize| if column + 1 < N { MAX_CELL } else { MAX_LINE };
+        let cells = |row: [String; N]| std::array::from_fn(|at| cut(escape(&row[at]), limit(at)));
+        let rows: Vec<[String; N]> = [titles.map(str::to_owned)]
+            .into_iter()
+            .chain(rows)
+            .map(cells)
+            .collect();
+        if rows.len() == 1 {
+            return;
+        }
+        let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+        let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or_default());
+        self.gap();
+        for row in &rows {
+            let cells = row
+                .iter()
+                .zip(widths)
+                .map(|(cell, width)| format!("{cell:width$}"));
+            self.add(cells.collect::<Vec<_>>().join("  ").trim_end());
+        }
+    }
+
+    /// Counts the entries that a list leaves out.
+    pub(super) fn omitted(&mut self, number: u64, noun: &str) {
+        if number > 0 {
+            self.add(format_args!(
+                "and {}",
+                count(number, &format!("more {noun}"))
+            ));
+        }
+    }
+
+    pub(super) fn print(&self) {
+        self.0.iter().for_each(say);
+    }
+
+    pub(super) fn print_to_stderr(&self) {
+        self.0.iter().for_each(|line| eprintln!("{line}"));
+    }
+}
+
+fn cut(text: String, max: usize) -> String {
+    match text.char_indices().nth(max) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
+}
+
+/// JSON leaves some control characters as they are. Their escapes have the same meaning.
+pub(super) fn print_json(value: &Value) {
+    let lines: Vec<_> = format!("{value:#}").lines().map(escape).collect();
+    say(lines.join("\n"));
+}
+
+/// Reads fields that an older or newer control plane may lack.
+pub(super) trait Fields {
+    fn text(&self, field: &str) -> &str;
+    fn number(&self, field: &str) -> u64;
+    fn list(&self, field: &str) -> &[Value];
+    /// The time that has passed since the one in the field, in its largest unit.
+    fn age(&self, field: &str) -> String;
+}
+
+impl Fields for Value {
+    fn text(&self, field: &str) -> &str {
+        self[field].as_str().unwrap_or_default()
+    }
+
+    fn number(&self, field: &str) -> u64 {
+        self[field].as_u64().unwrap_or_default()
+    }
+
+    fn list(&self, field: &str) -> &[Value] {
+        self[field].as_array().map_or(&[], Vec::as_slice)
+    }
+
+    fn age(&self, field: &str) -> String {
+        let Ok(time) = humantime::parse_rfc3339(self.text(field)) else {
+            return String::new();
+        };
+        match SystemTime::now()
+            .duration_since(time)
+            .unwrap_or_default()
+            .as_secs()
+        {
+            seconds @ 0..120 => format!("{seconds} s"),
+            seconds @ 120..7_200 => format!("{} min", seconds / 60),
+            seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+            seconds => format!("{} d", seconds / 86_400),
+        }
+    }
+}
+
+/// "1 node", "2 nodes".
+pub(super) fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// A command that is safe to paste into a shell. `None` if the name of the group cannot be shown as it is.
+pub(super) fn command_line(command: &str, group: &str) -> Option<String> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:@".contains(&byte);
+    let end_of_flags = if group.starts_with('-') { "-- " } else { "" };
+    let word = match !group.is_empty() && group.bytes().all(is_plain) {
+        true => group.to_owned(),
+        false => format!("'{group}'"),
+    };
+    // Shells differ in how they read these characters between quotes.
+    let is_safe =
+        escape(group) == group && !group.contains(['\'', '\\']) && group.len() < MAX_LINE / 2;
+    is_safe.then(|| format!("portolan {command} {end_of_flags}{word}"))
+}

@@ -1,0 +1,287 @@
+//! `portolan status`
+
+use std::cmp::Reverse;
+
+use serde_json::{Value, json};
+
+use super::Exit;
+use super::output::{Fields as _, Lines, command_line, count, print_json};
+use crate::remote::{Failure, Remote, encode};
+
+/// The number of listed nodes, groups and rollouts without `--long`.
+const MAX_ROWS: usize = 20;
+const MAX_COMMANDS: usize = 5;
+/// The seconds from which a node that is behind needs attention, as on the page.
+const LONG: u64 = 30;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Only this node group.
+    group: Option<String>,
+    /// List all nodes and groups, instead of the 20 most urgent or recent ones.
+    #[arg(long)]
+    long: bool,
+}
+
+pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
+    let mut status = read(remote).await?;
+    if let Some(group) = &args.group {
+        let details = remote.get(&format!("groups/{}", encode(group))).await?;
+        narrow(&mut status, group, &details);
+    }
+    let (state, exit) = judge(&status);
+    status["state"] = state.into();
+    match json {
+        true => print_json(&status),
+        false => describe(&status, if args.long { usize::MAX } else { MAX_ROWS }).print(),
+    }
+    Ok(exit)
+}
+
+/// The JSON of the fleet, with its groups, rollouts and commands.
+async fn read(remote: &mut Remote) -> Result<Value, Failure> {
+    let mut status = remote.get("fleet").await?;
+    if !status["summary"].is_object() {
+        return Err("the answer is not the status of a fleet; check --url"
+            .to_owned()
+            .into());
+    }
+    let steering = remote.get("steering").await?;
+    let rollouts = steering
+        .list("groups")
+        .iter()
+        .filter(|group| group["rollout"].is_object());
+    status["rollouts"] = rollouts.cloned().collect();
+    // A control plane can lack these routes.
+    let groups = remote.get("groups").await.unwrap_or_default();
+    status["groups"] = groups.list("groups").into();
+    let commands = remote.get("commands").await.unwrap_or_default();
+    status["commands"] = commands.list("log").into();
+    Ok(status)
+}
+
+/// Removes all that does not concern the group.
+fn narrow(status: &mut Value, group: &str, details: &Value) {
+    for (list, field) in [("nodes", "group"), ("groups", "name"), ("rollouts", "name")] {
+        let kept = status
+            .list(list)
+            .iter()
+            .filter(|entry| entry[field] == group);
+        status[list] = kept.cloned().collect();
+    }
+    let is_meant = |problem: &&Value| {
+        let is_elsewhere =
+            problem["replica"].is_string() && problem.list("groups").contains(&group.into());
+        problem.number("group_count") == 0 || is_elsewhere
+    };
+    let problems = status.list("problems").iter().filter(is_meant);
+    status["problems"] = problems.chain(details.list("problems")).cloned().collect();
+    let nodes = status.list("nodes");
+    let of = |state: &'static str| nodes.iter().filter(move |node| node["state"] == state);
+    let time = |value: &Value, field| humantime::parse_rfc3339(value.text(field)).ok();
+    let is_long = |node: &&Value| {
+        let age = time(status, "generated_at").zip(time(node, "since"));
+        age.is_some_and(|(now, since)| {
+            now.duration_since(since)
+                .is_ok_and(|age| age.as_secs() >= LONG)
+        })
+    };
+    status["summary"] = json!({
+        "nodes": nodes.len(),
+        "latest": of("latest").count(),
+        "nacking": of("nacking").count(),
+        "behind": of("behind").count(),
+        "behind_over_30s": of("behind").filter(is_long).count(),
+        "disconnected": of("disconnected").count(),
+    });
+}
+
+/// A node that has disconnected does not count, because it was probably stopped.
+fn judge(status: &Value) -> (&'static str, Exit) {
+    let summary = &status["summary"];
+    let is_held = status
+        .list("problems")
+        .iter()
+        .any(|problem| problem["warning"] != true);
+    let is_partial = status
+        .list("other_replicas")
+        .iter()
+        .any(|replica| replica["error"].is_string());
+    if is_held
+        || is_partial
+        || summary.number("nacking") > 0
+        || summary.number("behind_over_30s") > 0
+    {
+        ("attention", Exit::Bad)
+    } else if summary.number("behind") > 0 || !status.list("rollouts").is_empty() {
+        ("changing", Exit::Open)
+    } else {
+        ("ok", Exit::Good)
+    }
+}
+
+fn describe(status: &Value, max: usize) -> Lines {
+    let (mut lines, summary) = (Lines::default(), &status["summary"]);
+    let headline = match status.text("state") {
+        "ok" => "OK",
+        "changing" => "A change is on its way",
+        _ => "NEEDS ATTENTION",
+    };
+    let [latest, nacking, behind, disconnected] =
+        ["latest", "nacking", "behind", "disconnected"].map(|state| summary.number(state));
+    let nodes = count(summary.number("nodes"), "node");
+    lines.add(format_args!(
+        "{headline}. {nodes}: {latest} on the latest publication, {nacking} NACKing, {behind} behind, {disconnected} disconnected."
+    ));
+    for replica in status
+        .list("other_replicas")
+        .iter()
+        .filter(|replica| replica["error"].is_string())
+    {
+        lines.add(format_args!(
+            "Replica {} is unreachable: {}",
+            replica.text("name"),
+            replica.text("error")
+        ));
+    }
+    for problem in status.list("problems") {
+        describe_problem(problem, &mut lines);
+    }
+    describe_nodes(status, max, &mut lines);
+    describe_changes(status, max, &mut lines);
+    lines
+}
+
+/// The rollouts, the groups that changed last, and the last commands.
+fn describe_changes(status: &Value, max: usize, lines: &mut Lines) {
+    let rollouts = status.list("rollouts").iter().take(max).map(|group| {
+        let rollout = &group["rollout"];
+        let [step, steps, acked, nacked, waiting] =
+            ["step", "steps", "acked", "nacked", "waiting"].map(|field| rollout.number(field));
+        let canaries = format!("{acked} ACKed, {nacked} NACKed, {waiting} waiting");
+        [
+            group.text("name").into(),
+            rollout.text("to").into(),
+            format!("{step} of {steps}"),
+            canaries,
+        ]
+    });
+    lines.table(["ROLLOUT IN", "TO", "STEP", "CANARIES"], rollouts);
+    let mut groups: Vec<_> = status.list("groups").iter().collect();
+    groups.sort_by_key(|group| Reverse(group.text("configured_at")));
+    let rows = groups.iter().take(max).map(|group| {
+        let [name, configuration, problem] =
+            ["name", "configuration", "problem"].map(|field| group.text(field).to_owned());
+        [
+            name,
+            group.number("nodes").to_string(),
+            configuration,
+            group.age("configured_at"),
+            problem,
+        ]
+    });
+    lines.table(
+        ["GROUP", "NODES", "CONFIGURATION", "SERVED FOR", "PROBLEM"],
+        rows,
+    );
+    lines.omitted(groups.len().saturating_sub(max) as u64, "group");
+    let commands = status
+        .list("commands")
+        .iter()
+        .take(MAX_COMMANDS)
+        .map(|record| {
+            let [command, target, author, reason] = ["command", "target", "author", "reason"]
+                .map(|field| record.text(field).to_owned());
+            let result = if record["succeeded"] == true {
+                "done"
+            } else {
+                "failed"
+            };
+            [
+                command,
+                target,
+                record.age("at"),
+                result.to_owned(),
+                author,
+                reason,
+            ]
+        });
+    lines.table(
+        ["LAST COMMANDS", "FOR", "AGO", "RESULT", "AUTHOR", "REASON"],
+        commands,
+    );
+}
+
+fn describe_nodes(status: &Value, max: usize, lines: &mut Lines) {
+    let is_listed = |node: &&Value| max == usize::MAX || node["state"] != "latest";
+    let mut nodes: Vec<_> = status.list("nodes").iter().filter(is_listed).collect();
+    let rank = |node: &Value| {
+        ["nacking", "behind", "disconnected", "latest"]
+            .iter()
+            .position(|state| node["state"] == *state)
+    };
+    nodes.sort_by_key(|node| rank(node));
+    let rows = nodes.iter().take(max).map(|node| {
+        let [id, group, state, reason] =
+            ["id", "group", "state", "reason"].map(|field| node.text(field).to_owned());
+        [id, group, state, node.age("since"), reason]
+    });
+    lines.table(["NODE", "GROUP", "STATE", "FOR", "REASON"], rows);
+    lines.omitted(nodes.len().saturating_sub(max) as u64, "node");
+}
+
+fn describe_problem(problem: &Value, lines: &mut Lines) {
+    let groups: Vec<_> = problem
+        .list("groups")
+        .iter()
+        .filter_map(Value::as_str)
+        .take(3)
+        .collect();
+    let more = problem
+        .number("group_count")
+        .saturating_sub(groups.len() as u64);
+    let mut title = format!(
+        "{}{}",
+        if problem["warning"] == true {
+            "Warning: "
+        } else {
+            ""
+        },
+        problem.text("title")
+    );
+    title.extend(
+        problem["source"]
+            .as_str()
+            .map(|source| format!(" ({source})")),
+    );
+    title.extend((!groups.is_empty()).then(|| format!(" in {}", groups.join(", "))));
+    title.extend((more > 0).then(|| format!(" and {}", count(more, "more group"))));
+    title.extend(
+        problem["replica"]
+            .as_str()
+            .map(|replica| format!(" on {replica}")),
+    );
+    lines.gap();
+    lines.add(format_args!("{title}, for {}", problem.age("since")));
+    lines.add(format_args!("  {}", problem.text("reason")));
+    if problem["frozen"] == true {
+        lines.add("  Endpoints and secrets are frozen too.");
+    }
+    lines.add(format_args!("  {}", problem.text("next_step")));
+    let command = match (problem.text("cause"), problem["deletion"].as_str()) {
+        ("rollback", _) => "release".to_owned(),
+        ("quarantine", _) => "release-quarantine".to_owned(),
+        (_, Some(id)) if groups.len() == 1 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+            format!("confirm --id {id}")
+        }
+        (_, Some(_)) => "confirm".to_owned(),
+        _ => return,
+    };
+    let line = match groups[..] {
+        [group] => command_line(&command, group),
+        _ => Some(format!("portolan {command} --all")),
+    };
+    if let Some(line) = line {
+        lines.add(format_args!("    {line}"));
+    }
+}

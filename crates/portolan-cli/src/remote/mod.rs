@@ -1,0 +1,270 @@
+//! A client for the HTTP API of a running control plane.
+
+mod tls;
+
+use std::error::Error;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use http::{Method, Request, StatusCode, Uri, header};
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use portolan::admin::Token;
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use self::tls::{Tls, TlsArgs};
+
+const DEFAULT_URL: &str = "http://127.0.0.1:18001";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(40);
+/// A command can wait for a locked store for a minute.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
+const MAX_BYTES: usize = 256 * 1024 * 1024;
+
+type BoxError = Box<dyn Error + Send + Sync>;
+
+/// The heading of the flags that all commands for a running control plane have.
+pub(crate) const HEADING: &str = "Connection and output";
+
+/// Where the control plane is.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = HEADING)]
+pub(crate) struct RemoteArgs {
+    /// The address of the fleet page, with its path if it has one. Default: PORTOLAN_URL, or else port 18001 of 127.0.0.1.
+    #[arg(long, value_name = "URL")]
+    url: Option<String>,
+    /// A file with the token. Default: the file in PORTOLAN_TOKEN_FILE, or else the text of PORTOLAN_TOKEN.
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    #[command(flatten)]
+    tls: TlsArgs,
+    /// Print JSON instead of text.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// The reason why a request has no result.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    /// `None` if there is no error from the control plane.
+    pub(crate) status: Option<StatusCode>,
+    pub(crate) code: Option<String>,
+    pub(crate) text: String,
+}
+
+impl From<String> for Failure {
+    fn from(text: String) -> Self {
+        Self {
+            status: None,
+            code: None,
+            text,
+        }
+    }
+}
+
+pub(crate) struct Remote {
+    /// Without a final slash.
+    base: String,
+    uri: Uri,
+    token: Option<Token>,
+    tls: Option<Tls>,
+    /// Without TLS, only a trial shows the protocol: a tonic server speaks only HTTP/2, and many proxies only HTTP/1.1.
+    is_http2: Option<bool>,
+}
+
+impl Remote {
+    pub(crate) fn new(args: &RemoteArgs) -> Result<Self, String> {
+        let url = args.url.clone().or_else(|| variable("PORTOLAN_URL"));
+        let url = url.as_deref().unwrap_or(DEFAULT_URL).trim_end_matches('/');
+        let base = match url.contains("://") {
+            true => url.to_owned(),
+            false => format!("http://{url}"),
+        };
+        let is_usable = |uri: &Uri| {
+            let host = uri.authority().map_or("", |authority| authority.as_str());
+            let has_port = host
+                .rsplit_once(':')
+                .is_some_and(|(_, port)| !port.ends_with(']'));
+            matches!(uri.scheme_str(), Some("http" | "https"))
+                && has_port == uri.port().is_some()
+                && !base.contains(['@', '?', '#'])
+        };
+        let uri = base.parse().ok().filter(is_usable);
+        let uri = uri.ok_or("--url or PORTOLAN_URL: expected http://HOST:PORT or https://HOST:PORT, and at most a path")?;
+        let file = args.token_file.clone();
+        let token = match file.or_else(|| variable("PORTOLAN_TOKEN_FILE").map(PathBuf::from)) {
+            Some(file) => {
+                Some(Token::from_file(file).map_err(|error| format!("--token-file: {error}"))?)
+            }
+            None => variable("PORTOLAN_TOKEN")
+                .map(|text| Token::new(&text).map_err(|error| format!("PORTOLAN_TOKEN: {error}")))
+                .transpose()?,
+        };
+        let tls = args
+            .tls
+            .load(uri.scheme_str() == Some("https"), host(&uri))?;
+        Ok(Self {
+            base,
+            uri,
+            token,
+            tls,
+            is_http2: None,
+        })
+    }
+
+    /// `path` follows `/api/v1/`.
+    pub(crate) async fn get(&mut self, path: &str) -> Result<Value, Failure> {
+        self.call(Method::GET, path, Bytes::new(), READ_TIMEOUT)
+            .await
+    }
+
+    /// Must not be the first call unless it is a dry run, because the first one can be sent twice.
+    pub(crate) async fn post(&mut self, path: &str, body: &Value) -> Result<Value, Failure> {
+        self.call(Method::POST, path, body.to_string().into(), COMMAND_TIMEOUT)
+            .await
+    }
+
+    async fn call(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        limit: Duration,
+    ) -> Result<Value, Failure> {
+        let exchange = async {
+            let is_http2 = self.is_http2.unwrap_or_default();
+            let first = self.exchange(&method, path, &body, is_http2).await;
+            let is_other_protocol =
+                |error: &BoxError| self.tls.is_none() && error.is::<hyper::Error>();
+            match first {
+                Err(error) if self.is_http2.is_none() && is_other_protocol(&error) => {
+                    let second = self.exchange(&method, path, &body, true).await;
+                    second.map(|response| (true, response)).map_err(|_| error)
+                }
+                first => first.map(|response| (is_http2, response)),
+            }
+        };
+        let result = timeout(limit, exchange).await;
+        let result = result
+            .unwrap_or_else(|_| Err(format!("no response within {} s", limit.as_secs()).into()));
+        let base = &self.base;
+        let (is_http2, (status, body)) = result.map_err(|error| {
+            let cause = with_causes(&*error);
+            format!("no answer from {base}: {cause}; --url sets the address of the fleet page")
+        })?;
+        self.is_http2 = Some(is_http2);
+        self.interpret(status, &body)
+    }
+
+    fn interpret(&self, status: StatusCode, body: &[u8]) -> Result<Value, Failure> {
+        let value = serde_json::from_slice::<Value>(body)
+            .ok()
+            .filter(Value::is_object);
+        let error = value.as_ref().and_then(|value| value["error"].as_str());
+        let code = value.as_ref().and_then(|value| value["code"].as_str());
+        let hint = match (status, code) {
+            (StatusCode::UNAUTHORIZED, _) => "; pass it with --token-file or PORTOLAN_TOKEN",
+            (_, Some("off")) => "; `portolan serve` switches them on with --command-token-file",
+            _ => "",
+        };
+        match error {
+            Some(error) if !status.is_success() => Err(Failure {
+                status: Some(status),
+                code: code.map(str::to_owned),
+                text: format!("{error}{hint}"),
+            }),
+            _ => value.filter(|_| status.is_success()).ok_or_else(|| {
+                let base = &self.base;
+                let text = format!(
+                    "unexpected answer with the status {status}; is {base} the fleet page of a control plane that has this command?"
+                );
+                text.into()
+            }),
+        }
+    }
+
+    async fn exchange(
+        &self,
+        method: &Method,
+        path: &str,
+        body: &Bytes,
+        is_http2: bool,
+    ) -> Result<(StatusCode, Bytes), BoxError> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("{}/api/v1/{path}", self.base));
+        if let Some(token) = &self.token {
+            request = request.header(header::AUTHORIZATION, token.authorization());
+        }
+        if !body.is_empty() {
+            request = request.header(header::CONTENT_TYPE, "application/json");
+        }
+        let request = request.body(Body::from(body.clone()))?;
+        let default_port = if self.tls.is_some() { 443 } else { 80 };
+        let port = self.uri.port_u16().unwrap_or(default_port);
+        let connecting =
+            timeout(CONNECT_TIMEOUT, TcpStream::connect((host(&self.uri), port))).await;
+        let connection = connecting.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+        match &self.tls {
+            Some(tls) => {
+                let (connection, is_http2) = tls.connect(connection).await?;
+                send(connection, request, is_http2).await
+            }
+            None => send(connection, request, is_http2).await,
+        }
+    }
+}
+
+async fn send(
+    connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    mut request: Request<Body>,
+    is_http2: bool,
+) -> Result<(StatusCode, Bytes), BoxError> {
+    let connection = TokioIo::new(connection);
+    let response = if is_http2 {
+        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), connection).await?;
+        tokio::spawn(connection);
+        sender.send_request(request).await?
+    } else {
+        let uri = request.uri().clone();
+        let host = uri.authority().map_or("", |authority| authority.as_str());
+        request.headers_mut().insert(header::HOST, host.parse()?);
+        *request.uri_mut() = uri
+            .path_and_query()
+            .map_or("/", |path| path.as_str())
+            .parse()?;
+        let (mut sender, connection) = http1::handshake(connection).await?;
+        tokio::spawn(connection);
+        sender.send_request(request).await?
+    };
+    let (head, body) = response.into_parts();
+    Ok((head.status, to_bytes(Body::new(body), MAX_BYTES).await?))
+}
+
+/// A text as a segment of a path, or as the value of a parameter.
+pub(crate) fn encode(text: &str) -> String {
+    let encoded: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
+    encoded.replace('+', "%20")
+}
+
+/// An environment variable, unless it is empty.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    let value = std::env::var_os(name).filter(|value| !value.is_empty());
+    value.map(|value| value.to_string_lossy().into_owned())
+}
+
+fn host(uri: &Uri) -> &str {
+    uri.host().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+fn with_causes(error: &(dyn Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    let mut texts: Vec<_> = causes.map(ToString::to_string).collect();
+    texts.dedup();
+    texts.join(": ")
+}

@@ -1,0 +1,163 @@
+//! The log: its filter, and one line of text or JSON for each event.
+
+use std::fmt::{Debug, Write as _};
+use std::io::Write as _;
+use std::time::SystemTime;
+
+use serde_json::{Map, Value};
+use tracing::field::{Field, Visit};
+use tracing::level_filters::LevelFilter;
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Subscriber};
+use tracing_subscriber::Layer;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Context, SubscriberExt as _};
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt as _;
+
+use crate::remote::variable;
+use crate::terminal::escape;
+
+/// The library advises programmers. The users of the command need its flags and subcommands instead.
+const ADVICE: [(&str, &str); 2] = [
+    (
+        "call `Publisher::confirm_deletion`",
+        "run `portolan confirm`",
+    ),
+    (
+        "update the model again with `Change::allow_mass_deletion`",
+        "restart with --allow-mass-deletion",
+    ),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Format {
+    Text,
+    Json,
+}
+
+pub(super) fn start(format: Format) {
+    let filter = variable("RUST_LOG").map(|text| filter(&text));
+    let valid = filter.clone().and_then(Result::ok);
+    let targets = valid.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+    tracing_subscriber::registry()
+        .with(targets)
+        .with(Printer(format))
+        .init();
+    if format == Format::Json {
+        crate::print::send_to_log();
+    }
+    // A typo in a variable must not keep a control plane from starting.
+    if let Some(Err(error)) = filter {
+        tracing::warn!("RUST_LOG is ignored: {error}; an example is info,portolan_server=debug");
+    }
+}
+
+/// Other targets keep their warnings unless the filter has a level for them, so a misspelt level does not silence the log.
+fn filter(text: &str) -> Result<Targets, String> {
+    let directives: Vec<_> = text
+        .split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
+        .collect();
+    let targets = directives
+        .join(",")
+        .parse::<Targets>()
+        .map_err(|error| error.to_string())?;
+    let default = targets.default_level().unwrap_or(LevelFilter::WARN);
+    Ok(targets.with_default(default))
+}
+
+struct Printer(Format);
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Printer {
+    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
+        let mut fields = Fields::default();
+        attributes.record(&mut fields);
+        if let Some(span) = context.span(id) {
+            span.extensions_mut().insert(fields);
+        }
+    }
+
+    fn on_record(&self, id: &Id, values: &Record<'_>, context: Context<'_, S>) {
+        if let Some(span) = context.span(id)
+            && let Some(fields) = span.extensions_mut().get_mut::<Fields>()
+        {
+            values.record(fields);
+        }
+    }
+
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
+        let mut fields = Fields::default();
+        for span in context
+            .event_scope(event)
+            .into_iter()
+            .flat_map(|scope| scope.from_root())
+        {
+            fields.0.extend(
+                span.extensions()
+                    .get::<Fields>()
+                    .into_iter()
+                    .flat_map(|own| own.0.clone()),
+            );
+        }
+        event.record(&mut fields);
+        let (time, metadata) = (
+            humantime::format_rfc3339_micros(SystemTime::now()),
+            event.metadata(),
+        );
+        let (level, target, mut fields) = (metadata.level().as_str(), metadata.target(), fields.0);
+        let line = match self.0 {
+            Format::Json => {
+                let time = time.to_string();
+                let head = [
+                    ("timestamp", time.as_str()),
+                    ("level", level),
+                    ("target", target),
+                ];
+                fields.extend(head.map(|(name, value)| (name.to_owned(), value.into())));
+                Value::Object(fields).to_string()
+            }
+            Format::Text => {
+                let message = fields.remove("message").unwrap_or_default();
+                let mut line = format!(
+                    "{time} {level:>5} {target}: {}",
+                    message.as_str().unwrap_or_default()
+                );
+                for (name, value) in fields {
+                    let _ = write!(line, " {name}={value}");
+                }
+                line
+            }
+        };
+        let _ = std::io::stderr().write_all((escape(&line) + "\n").as_bytes());
+    }
+}
+
+#[derive(Default)]
+struct Fields(Map<String, Value>);
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        self.record_str(field, &format!("{value:?}"));
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        let reworded = ADVICE
+            .iter()
+            .fold(value.to_owned(), |text, (from, to)| text.replace(from, to));
+        self.0.insert(field.name().to_owned(), reworded.into());
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.0.insert(field.name().to_owned(), value.into());
+    }
+
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.0.insert(field.name().to_owned(), value.into());
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.0.insert(field.name().to_owned(), value.into());
+    }
+}

@@ -1,0 +1,67 @@
+//! Metrics for Prometheus, and the probes of an orchestrator.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::Router;
+use axum::routing::get;
+use http::{StatusCode, header};
+use metrics_exporter_prometheus::PrometheusBuilder;
+
+use super::page::bind;
+use crate::print::say;
+
+/// In seconds. The alerts in `docs/operate/monitoring` need buckets.
+const BUCKETS: [f64; 10] = [0.001, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 60.0];
+const UPKEEP: Duration = Duration::from_secs(5);
+
+/// Whether the process has resources, accepts xDS clients, and is not shutting down.
+///
+/// Invalid files do not end the readiness. All replicas read the same files, so none would be left for the proxies.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Readiness(Arc<AtomicBool>);
+
+impl Readiness {
+    pub(super) fn set(&self, is_ready: bool) {
+        self.0.store(is_ready, Ordering::Relaxed);
+    }
+
+    fn answer(&self) -> (StatusCode, &'static str) {
+        match self.0.load(Ordering::Relaxed) {
+            true => (StatusCode::OK, "ready\n"),
+            false => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "starting or shutting down\n",
+            ),
+        }
+    }
+}
+
+/// Must precede the start of the control plane, which registers each series once.
+pub(super) async fn spawn(address: SocketAddr, readiness: Readiness) -> Result<(), String> {
+    let recorder = PrometheusBuilder::new().set_buckets(&BUCKETS);
+    let recorder = recorder.and_then(PrometheusBuilder::install_recorder);
+    let recorder = recorder.map_err(|error| format!("--metrics: {error}"))?;
+    let (listener, address) = bind("--metrics", address).await?;
+    let upkeep = recorder.clone();
+    // Without a scraper, the samples of histograms would pile up.
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(UPKEEP).await;
+            upkeep.run_upkeep();
+        }
+    });
+    let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
+    let routes = Router::new()
+        .route(
+            "/metrics",
+            get(move || async move { (content_type, recorder.render()) }),
+        )
+        .route("/livez", get(|| async { "alive\n" }))
+        .route("/readyz", get(move || async move { readiness.answer() }));
+    say(format_args!("metrics and probes are at http://{address}"));
+    tokio::spawn(axum::serve(listener, routes).into_future());
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! The flags for the store, rollouts and the quarantine.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use portolan::steering::{DiskStore, RolloutPlan, Steering, SteeringBuilder, Step};
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Store, rollouts and quarantine")]
+pub(super) struct SteeringArgs {
+    /// Keep snapshots, their history and rollbacks in this file, so that they survive a restart. If the directory is invalid or
+    /// missing at the start, nodes get the stored snapshots.
+    #[arg(long, value_name = "FILE")]
+    store: Option<PathBuf>,
+    /// Also write secrets to the store, unencrypted.
+    #[arg(long, requires = "store")]
+    store_secrets: bool,
+    /// Send each new configuration in steps, and roll it back if a quorum NACKs it. A step is a percentage or KEY=VALUE of the
+    /// nodes' metadata: canary=true,25%. A last step reaches all nodes.
+    #[arg(long, value_name = "STEPS", value_delimiter = ',', value_parser = step)]
+    rollout: Vec<Step>,
+    /// How long the canaries use a configuration before the next step.
+    #[arg(long, value_name = "DURATION", default_value = "30s", requires = "rollout", value_parser = duration)]
+    soak: Duration,
+    /// Withhold the resources that a quorum NACKs, so that the other changes reach the nodes.
+    #[arg(long)]
+    quarantine: bool,
+    /// How many nodes must NACK to stop a rollout or to quarantine a resource.
+    #[arg(long, value_name = "NODES", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+    quorum: u16,
+}
+
+impl SteeringArgs {
+    pub(super) fn has_store(&self) -> bool {
+        self.store.is_some()
+    }
+
+    /// `None` if nothing needs steering. Commands need it for rollbacks.
+    pub(super) fn builder(self, has_commands: bool) -> Result<Option<SteeringBuilder>, String> {
+        if !(has_commands || self.has_store() || self.quarantine || !self.rollout.is_empty()) {
+            return Ok(None);
+        }
+        let mut steering = Steering::builder().with_quorum(self.quorum.into());
+        if let Some(file) = &self.store {
+            let disk = DiskStore::open(file)
+                .map_err(|error| format!("--store {}: {error}", file.display()))?;
+            steering = steering.with_disk(disk);
+        }
+        if self.store_secrets {
+            steering = steering.with_stored_secrets();
+        }
+        if !self.rollout.is_empty() {
+            let steps = self
+                .rollout
+                .into_iter()
+                .map(|step| step.with_soak_time(self.soak));
+            steering = steering.with_rollout(RolloutPlan::new(steps));
+        }
+        if self.quarantine {
+            steering = steering.with_quarantine();
+        }
+        Ok(Some(steering))
+    }
+}
+
+fn step(text: &str) -> Result<Step, &'static str> {
+    match (text.split_once('='), text.strip_suffix('%').map(str::parse)) {
+        (Some((key, value)), _) if !key.is_empty() => Ok(Step::label(key, value)),
+        (None, Some(Ok(percent @ 1..=100))) => Ok(Step::percent(percent)),
+        _ => Err("expected 1% to 100%, or KEY=VALUE"),
+    }
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let duration = humantime::parse_duration(text).ok();
+    let duration = duration.filter(|duration| duration.as_secs() <= 7 * 24 * 3600);
+    duration.ok_or("expected a duration of at most 7 days, such as 30s or 5m")
+}
