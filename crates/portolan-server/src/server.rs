@@ -149,7 +149,10 @@ impl XdsServer {
 
     /// Serves on `incoming` with HTTP/2 settings for discovery services and a graceful shutdown. See [`Serve`].
     pub fn serve(&self, incoming: Incoming) -> Serve {
-        self.0.listeners.add(incoming.connections().handshakes());
+        // Admission finds a connection by its address. Without one, the handshake ends with the HTTP/2 preface.
+        if incoming.is_tcp() {
+            self.0.listeners.add(incoming.connections().handshakes());
+        }
         Serve::new(self.clone(), incoming)
     }
 

@@ -128,7 +128,7 @@ impl Drop for Open {
     }
 }
 
-/// An accepted TCP connection, which [`Connections::close`] can close.
+/// An accepted connection, which [`Connections::close`] can close.
 ///
 /// tonic treats it like its own connections, so the peer's address and TLS certificates are available in the same way.
 pub struct Connection {
@@ -140,7 +140,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// The TCP stream.
+    /// The TCP stream. For a Unix socket, its methods for addresses and TCP options return errors.
     #[must_use]
     pub fn get_ref(&self) -> &TcpStream {
         &self.stream

@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::accept::Acceptor;
 use super::descriptors::max_connections;
 use super::handshake::Layers;
+use super::listener::Listener;
 use super::{Connection, Connections};
 use crate::log::Limited;
 
@@ -23,7 +24,7 @@ const BACKLOG: i32 = 16_384;
 /// Interval between TCP keepalive probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Accepts TCP connections, for example for tonic's `serve_with_incoming`.
+/// Accepts connections on TCP or on a [Unix socket](Self::bind_unix), for example for tonic's `serve_with_incoming`.
 ///
 /// In contrast to tonic's own implementation, it sets `TCP_NODELAY`, uses TCP keepalive, pauses when file descriptors
 /// run out, and can limit the number of connections. You can also [close](Connections::close) its connections.
@@ -44,7 +45,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 #[must_use = "it accepts when it is polled"]
 pub struct Incoming {
-    acceptor: Acceptor<TcpListener>,
+    acceptor: Acceptor<Listener>,
     connections: Connections,
     nodelay: bool,
     keepalive: Option<Duration>,
@@ -74,6 +75,51 @@ impl Incoming {
             }
         }
         result
+    }
+
+    /// Listens on a Unix socket. The call replaces a socket on which no process listens, but no other file. The file remains
+    /// after the server has ended.
+    ///
+    /// The permissions of the file and of its directory decide which users can connect. The clients have no
+    /// [address](portolan_core::Peer::address), so they count as one in the limits for each address.
+    ///
+    /// # Errors
+    /// Returns an error that names the path and the error of the operating system, for example if the path is in use or too
+    /// long.
+    ///
+    /// # Panics
+    /// Panics outside of a Tokio runtime.
+    #[cfg(unix)]
+    pub fn bind_unix(path: impl AsRef<std::path::Path>) -> io::Result<Self> {
+        let path = path.as_ref();
+        let listener = super::listener::unix::listen(path, BACKLOG).map_err(|error| {
+            let text = format!("cannot listen on {}: {error}", path.display());
+            io::Error::new(error.kind(), text)
+        })?;
+        Ok(Self::from_unix(listener))
+    }
+
+    /// Accepts on an existing Unix socket, such as one from systemd. See [`bind_unix`](Self::bind_unix).
+    #[cfg(unix)]
+    pub fn from_unix(listener: tokio::net::UnixListener) -> Self {
+        Self::on(Listener::Unix(listener))
+    }
+
+    fn on(listener: Listener) -> Self {
+        Self {
+            acceptor: Acceptor::new(listener),
+            connections: Connections::new(),
+            nodelay: true,
+            keepalive: Some(Duration::from_secs(60)),
+            max_connections: max_connections(),
+            handshake_timeout: Duration::from_secs(20),
+            refused: Limited::default(),
+        }
+    }
+
+    /// Whether the connections have addresses.
+    pub(crate) fn is_tcp(&self) -> bool {
+        self.acceptor.get_ref().is_tcp()
     }
 
     fn listen(address: SocketAddr) -> io::Result<Self> {
@@ -135,7 +181,7 @@ impl Incoming {
     /// The local address.
     ///
     /// # Errors
-    /// Returns the error of the operating system.
+    /// Returns the error of the operating system. A Unix socket has no such address.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.acceptor.get_ref().local_addr()
     }
@@ -161,7 +207,9 @@ impl Incoming {
     }
 
     fn admit(&self, stream: TcpStream, layers: Layers) -> Option<Connection> {
-        if let Err(error) = self.set_up(&stream) {
+        if self.is_tcp()
+            && let Err(error) = self.set_up(&stream)
+        {
             tracing::debug!(%error, "connection setup failed");
         }
         let connection =
@@ -195,15 +243,7 @@ impl Incoming {
 
 impl From<TcpListener> for Incoming {
     fn from(listener: TcpListener) -> Self {
-        Self {
-            acceptor: Acceptor::new(listener),
-            connections: Connections::new(),
-            nodelay: true,
-            keepalive: Some(Duration::from_secs(60)),
-            max_connections: max_connections(),
-            handshake_timeout: Duration::from_secs(20),
-            refused: Limited::default(),
-        }
+        Self::on(Listener::Tcp(listener))
     }
 }
 

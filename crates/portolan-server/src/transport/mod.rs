@@ -2,7 +2,7 @@
 //!
 //! You can also add [`Routes`](tonic::service::Routes) to any tonic or axum server. The parts are:
 //!
-//! - [`Incoming`] accepts connections.
+//! - [`Incoming`] accepts connections, on TCP or on a Unix socket.
 //! - [`XdsServer::transport`](crate::XdsServer::transport) is a tonic server with HTTP/2 settings for discovery
 //!   services.
 //! - [`XdsServer::serve`](crate::XdsServer::serve) combines both, with a graceful shutdown.
@@ -15,6 +15,7 @@ mod gather;
 mod handshake;
 mod incoming;
 mod lender;
+mod listener;
 mod serve;
 mod signal;
 #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]

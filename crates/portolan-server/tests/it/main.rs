@@ -39,4 +39,6 @@ mod transitions;
 mod transport;
 mod ttl;
 mod turns;
+#[cfg(unix)]
+mod unix_socket;
 mod wildcard;
