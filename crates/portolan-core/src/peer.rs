@@ -1,4 +1,7 @@
+use std::any::{Any, type_name};
+use std::fmt;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,6 +13,7 @@ pub struct Peer {
     address: Option<SocketAddr>,
     certificates: Arc<[Bytes]>,
     identity: Option<Arc<str>>,
+    extensions: Vec<Extension>,
 }
 
 impl Peer {
@@ -40,6 +44,37 @@ impl Peer {
         self
     }
 
+    /// Adds a value of your own, such as the tenant of the client. It replaces an earlier value of the same type.
+    ///
+    /// An admission check adds such values with `AdmissionRequest::attach`. Peers are only equal if they share these values.
+    ///
+    /// ```
+    /// use portolan_core::Peer;
+    ///
+    /// #[derive(Debug, PartialEq)]
+    /// struct Tenant(u32);
+    ///
+    /// let peer = Peer::unknown().with_extension(Tenant(1)).with_extension(Tenant(2));
+    /// assert_eq!(peer.extension(), Some(&Tenant(2)));
+    /// assert_eq!(peer.extension::<String>(), None);
+    /// ```
+    #[must_use]
+    pub fn with_extension<T: Send + Sync + 'static>(mut self, value: T) -> Self {
+        self.extensions.retain(|old| !old.value.0.is::<T>());
+        self.extensions.push(Extension {
+            type_name: type_name::<T>(),
+            value: AssertUnwindSafe(Arc::new(value)),
+        });
+        self
+    }
+
+    /// The value of this type, see [`with_extension`](Self::with_extension).
+    #[must_use]
+    pub fn extension<T: 'static>(&self) -> Option<&T> {
+        let mut values = self.extensions.iter().map(|extension| &*extension.value.0);
+        values.find_map(|value| value.downcast_ref())
+    }
+
     /// The address, if the transport has one.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
@@ -56,5 +91,35 @@ impl Peer {
     #[must_use]
     pub fn identity(&self) -> Option<&str> {
         self.identity.as_deref()
+    }
+}
+
+/// A value of the user. A peer only hands out shared references to it.
+struct Extension {
+    type_name: &'static str,
+    value: AssertUnwindSafe<Arc<dyn Any + Send + Sync>>,
+}
+
+impl Clone for Extension {
+    fn clone(&self) -> Self {
+        Self {
+            type_name: self.type_name,
+            value: AssertUnwindSafe(Arc::clone(&self.value.0)),
+        }
+    }
+}
+
+impl PartialEq for Extension {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.value.0, &other.value.0)
+    }
+}
+
+impl Eq for Extension {}
+
+/// Omits the value, because it can contain a token.
+impl fmt::Debug for Extension {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.type_name)
     }
 }

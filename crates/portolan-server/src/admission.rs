@@ -1,6 +1,6 @@
 use std::fmt::{self, Debug};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use http::{Extensions, HeaderMap};
 use portolan_core::{Node, Peer, StreamError};
@@ -67,6 +67,8 @@ pub struct AdmissionRequest<'a> {
     pub(crate) extensions: &'a Extensions,
     pub(crate) node: &'a Node,
     pub(crate) request: RequestInfo<'a>,
+    /// The peer with the attached values, if there are any.
+    pub(crate) attached: &'a Mutex<Option<Peer>>,
 }
 
 impl<'a> AdmissionRequest<'a> {
@@ -111,6 +113,17 @@ impl<'a> AdmissionRequest<'a> {
     #[must_use]
     pub fn node(&self) -> &'a Node {
         self.node
+    }
+
+    /// Passes a result of the check on, such as the tenant of the client. If the check succeeds, the node hash, the observers
+    /// of groups, the callbacks and later checks of the stream read the value with [`Peer::extension`].
+    ///
+    /// A value replaces an earlier one of its type. Only callbacks and later checks see a value from the check of a further
+    /// request, because the group and the status of the stream exist by then.
+    pub fn attach<T: Send + Sync + 'static>(&self, value: T) {
+        let mut attached = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
+        let peer = attached.take().unwrap_or_else(|| self.peer.clone());
+        *attached = Some(peer.with_extension(value));
     }
 
     /// The type and the size of the request.

@@ -1,5 +1,5 @@
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -120,6 +120,7 @@ impl LoadStream {
             .update(&self.info, &self.signal);
         if let Some(admission) = &config.admission {
             let request = &SotwRequest::default().into();
+            let attached = Mutex::default();
             let decision = admission.admit_boxed(AdmissionRequest {
                 service: LoadService::NAME,
                 method: Method::Stream,
@@ -132,8 +133,18 @@ impl LoadStream {
                     request,
                     len,
                 },
+                attached: &attached,
             });
             decision.await.map_err(CloseReason::NotAdmitted)?;
+            // `close_streams` selects this stream by the attached values, too.
+            if let Some(peer) = attached
+                .into_inner()
+                .unwrap_or_else(PoisonError::into_inner)
+            {
+                self.info.set_peer(peer);
+                let open_streams = &self.shared.server.open_streams;
+                open_streams.update(&self.info, &self.signal);
+            }
         }
         if let Some(connection) = connection_of(&self.head.extensions) {
             self.shared.server.listeners.admitted(connection);

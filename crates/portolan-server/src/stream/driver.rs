@@ -383,7 +383,7 @@ impl<'a> Driver<'a> {
 
     /// Checks a further request, if the server checks each one. No response is sent in the meantime.
     async fn admit(&mut self, inbound: &Inbound) -> Result<(), CloseReason> {
-        let Some(call) = &self.call else {
+        let Some(call) = &mut self.call else {
             return Ok(());
         };
         let request = RequestInfo::of(&self.scope, inbound);

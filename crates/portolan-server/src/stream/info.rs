@@ -46,6 +46,10 @@ impl StreamInfo {
         self.node = Some(node);
     }
 
+    pub(crate) fn set_peer(&mut self, peer: Peer) {
+        self.peer = peer;
+    }
+
     pub(super) fn set_group(&mut self, group: Option<Arc<str>>) {
         self.group = group;
     }

@@ -1,6 +1,6 @@
 //! The steps before a stream is served: its first request, admission, and a view of the source.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 
 use bytes::Bytes;
@@ -29,7 +29,7 @@ pub(super) struct Opened {
 /// Processes the first steps of a stream. No further request is read and no response is sent in the meantime.
 pub(super) async fn open(
     stream: &mut OpenStream,
-    call: Box<Call>,
+    mut call: Box<Call>,
     requests: &mut Requests,
 ) -> Result<Opened, CloseReason> {
     let first = tokio::select! {
@@ -48,7 +48,8 @@ pub(super) async fn open(
         .server
         .open_streams
         .update(&stream.info, &stream.signal);
-    admit(stream, &call, &node, RequestInfo::of(&call.scope, &first)).await?;
+    let scope = call.scope.clone();
+    admit(stream, &mut call, &node, RequestInfo::of(&scope, &first)).await?;
     let start = match call.method {
         Method::Fetch => None,
         _ => Some(wait_for_start(stream, &first).await?),
@@ -113,13 +114,14 @@ fn first_node(
 /// Runs the admission check for a request, if there is one.
 pub(super) async fn admit(
     stream: &mut OpenStream,
-    call: &Call,
+    call: &mut Call,
     node: &Node,
     request: RequestInfo<'_>,
 ) -> Result<(), CloseReason> {
     let Some(admission) = stream.server.config.admission.clone() else {
         return Ok(());
     };
+    let attached = Mutex::default();
     let decision = admission.admit_boxed(AdmissionRequest {
         service: call.service,
         method: call.method,
@@ -128,10 +130,19 @@ pub(super) async fn admit(
         extensions: &call.head.extensions,
         node,
         request,
+        attached: &attached,
     });
     tokio::select! {
         biased;
-        reason = stream.interrupted() => Err(reason),
-        decision = decision => decision.map_err(CloseReason::NotAdmitted),
+        reason = stream.interrupted() => return Err(reason),
+        decision = decision => decision.map_err(CloseReason::NotAdmitted)?,
     }
+    if let Some(peer) = attached
+        .into_inner()
+        .unwrap_or_else(PoisonError::into_inner)
+    {
+        stream.info.set_peer(peer.clone());
+        call.peer = peer;
+    }
+    Ok(())
 }
