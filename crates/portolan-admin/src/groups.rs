@@ -264,7 +264,7 @@ impl Published {
 /// Whether a node has ACKed this publication or a later one on all of its streams.
 fn has_acked(node: &NodeStatus, number: Generation) -> bool {
     let has_acked = |stream: &StreamStatus| {
-        let settled = stream.settlement();
+        let settled = stream.group_settlement();
         settled.is_some_and(|last| last.generation() >= number && !last.is_rejecting())
     };
     node.streams().iter().all(has_acked)

@@ -95,6 +95,11 @@ impl<T> Announcer<T> {
 impl<T: Audience> Announcer<T> {
     /// Wakes at most `budget` outdated streams.
     pub(crate) fn announce(&self, budget: usize) -> Announced {
+        self.announce_and(budget, |_| {})
+    }
+
+    /// Like [`announce`](Self::announce), and calls `served` after each slice of an item.
+    pub(crate) fn announce_and(&self, budget: usize, served: impl Fn(&T)) -> Announced {
         let mut wakers = Vec::new();
         let mut left = budget;
         while left > 0 {
@@ -102,13 +107,14 @@ impl<T: Audience> Announcer<T> {
                 return Announced::All;
             };
             if item.take_outdated(SLICE.min(left), &mut wakers) {
-                self.push(item);
+                self.push(Arc::clone(&item));
             }
             // An item without outdated streams also uses the budget.
             left = left.saturating_sub(wakers.len().max(1));
             for waker in wakers.drain(..) {
                 contain(move || waker.wake_by_ref());
             }
+            served(&item);
         }
         if self.is_empty() {
             return Announced::All;

@@ -41,7 +41,7 @@
 //! The cost does not depend on the number of streams. [`set`](SnapshotCacheWriter::set) only replaces a pointer and
 //! queues the group. [`upsert`](LinearCacheWriter::upsert) queues the changed name if a client is subscribed to it. A
 //! task of the server then wakes the streams in small batches ([`Source::announce`](portolan_core::Source::announce)).
-//! A stream is woken only once until it loads, and it always loads the newest publication. A slow client therefore
+//! It wakes only the streams that subscribe to a changed resource. A stream is woken only once until it loads, and it always loads the newest publication. A slow client therefore
 //! skips publications, but does not delay the publisher.
 //!
 //! # Locks and panics
@@ -68,6 +68,7 @@ mod mux_cache;
 mod on_demand_cache;
 mod sleepers;
 mod snapshot_cache;
+mod subscription;
 #[cfg(test)]
 mod wakes;
 

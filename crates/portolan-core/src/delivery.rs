@@ -1,4 +1,6 @@
 use std::fmt::Debug;
+use std::panic::RefUnwindSafe;
+use std::sync::Arc;
 
 use crate::{Generation, GroupKey, Node, TypeUrl, Version};
 
@@ -84,6 +86,19 @@ impl Settlement {
     }
 }
 
+/// Reads how far a stream has come without waking it, see [`View::wake_selectively`](crate::View::wake_selectively).
+#[doc(hidden)]
+pub trait Standing: Debug + Send + Sync + RefUnwindSafe {
+    /// The publication on which the stream last settled, and that settlement with the newest generation up to which no
+    /// later publication affects the stream.
+    fn settled(&self) -> Option<(Generation, Settlement)>;
+
+    /// Whether the generations are those of a part of the source, and not those that the stream loads.
+    fn is_of_part(&self) -> bool {
+        false
+    }
+}
+
 /// The number of a view. A cache never uses a number twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ViewId(u64);
@@ -119,4 +134,23 @@ pub trait DeliverySink<K: GroupKey>: Debug + Send + Sync {
 
     /// The stream ended.
     fn closed(&self, _group: &K, _view: ViewId) {}
+
+    /// Whether the sink needs [`settled`](Self::settled) also for publications that do not affect a stream. Default: `true`.
+    ///
+    /// With such a sink, each publication wakes all streams of its group. Return `false` if the sink only follows responses.
+    fn needs_every_settlement(&self) -> bool {
+        true
+    }
+
+    /// The cache may stop waking this stream for publications that do not affect it.
+    #[doc(hidden)]
+    fn woken_selectively(&self, _group: &K, _view: ViewId, _standing: &Arc<dyn Standing>) {}
+
+    /// No publication after the stream's last settlement and up to `through` affected it. The next settlement follows.
+    #[doc(hidden)]
+    fn skipped(&self, _group: &K, _view: ViewId, _through: Generation) {}
+
+    /// The cache has woken all streams that a publication up to `through` affects. This call belongs to no view.
+    #[doc(hidden)]
+    fn announced(&self, _group: &K, _through: Generation) {}
 }

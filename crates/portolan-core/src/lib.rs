@@ -46,6 +46,8 @@ mod xdstp;
 #[doc(hidden)]
 #[expect(deprecated, reason = "only exported")]
 pub use compat::{Refusal, RefusalKind};
+#[doc(hidden)]
+pub use delivery::Standing;
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use error::ResourceError;
 pub use group::{GroupObserver, Published, SnapshotWriter};

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use crate::{
-    Delivery, Name, Node, Peer, Publication, ResourceSet, Settlement, Snapshot, StreamError,
-    TypeUrl,
+    Delivery, Name, Node, Peer, Publication, ResourceSet, Settlement, Snapshot, Standing,
+    StreamError, TypeUrl,
 };
 
 /// Provides resources to a server. It is usually the reading side of a cache.
@@ -70,8 +70,8 @@ pub trait View: Debug + Send {
     fn delivered(&mut self, _delivery: &Delivery<'_>) {}
 
     /// The stream has no response left to send for a publication, and the client has ACKed or NACKed all of them. This
-    /// is also called for a publication without changes for this stream, but not for one that was superseded. Must not
-    /// block.
+    /// is also called for a publication without changes for this stream if the stream loaded it, but not for one that was
+    /// superseded. Must not block.
     fn settled(&mut self, _settlement: Settlement) {}
 
     /// The client sent a request. If its first request for a type `has_versions`, the client has resources from an earlier
@@ -81,6 +81,22 @@ pub trait View: Debug + Send {
     /// The stream has sent all responses that it can send for now. Unlike [`settled`](Self::settled), this call does not wait
     /// for the end of a transition. Must not block.
     fn turn_ended(&self, _turn: &TurnEnd<'_>) {}
+
+    /// Permits the source to wake the stream only for publications that affect it. The caller reports all changes of
+    /// subscriptions, and reads the progress of the stream from the result.
+    ///
+    /// A view that wraps another one and does not forward this call is woken by each publication.
+    #[doc(hidden)]
+    fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>> {
+        None
+    }
+
+    /// The newest publication up to which nothing has affected the stream since its last turn. The session asks after a
+    /// load, and continues from there as if it had been woken for each publication.
+    #[doc(hidden)]
+    fn take_skipped(&self) -> Option<Publication> {
+        None
+    }
 }
 
 /// The state of a stream that has no response to send, see [`View::turn_ended`].
@@ -95,6 +111,9 @@ pub struct TurnEnd<'a> {
     pub nacked: Option<&'a [TypeUrl]>,
     /// Whether the view ends with this request, and the client polls again later.
     pub is_poll: bool,
+    /// Whether no transition is in progress, so that the session only needs the resources that the client subscribes to.
+    #[doc(hidden)]
+    pub is_steady: bool,
 }
 
 impl<'a> TurnEnd<'a> {
@@ -110,6 +129,7 @@ impl<'a> TurnEnd<'a> {
             permitted,
             nacked,
             is_poll: false,
+            is_steady: false,
         }
     }
 

@@ -50,11 +50,16 @@ impl<H: NodeHash> SteeredCache<H> {
             .lease(&self.writer.group_name(key), key);
         lease.connect(|| {
             let (writer, key) = (self.writer.clone(), key.clone());
-            Box::new(move |snapshot| match snapshot {
-                Some(snapshot) => writer.set(&key, snapshot),
-                None => {
-                    writer.clear(&key);
-                    Published::Unchanged(Generation::default())
+            Box::new(move |snapshot, wakes_all| {
+                if wakes_all {
+                    writer.wake_all_next(&key);
+                }
+                match snapshot {
+                    Some(snapshot) => writer.set(&key, snapshot),
+                    None => {
+                        writer.clear(&key);
+                        Published::Unchanged(Generation::default())
+                    }
                 }
             })
         });

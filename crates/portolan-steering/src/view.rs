@@ -2,8 +2,8 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use portolan_core::{
-    Delivery, DeliveryOutcome, Publication, ResourceSet, Settlement, SubscriptionChange, TurnEnd,
-    TypeUrl, View,
+    Delivery, DeliveryOutcome, Publication, ResourceSet, Settlement, Snapshot, Standing,
+    SubscriptionChange, TurnEnd, TypeUrl, View,
 };
 
 use crate::group::Stream;
@@ -50,7 +50,18 @@ impl View for SteeredView {
         // The driver writes to the cache under this lock, so the generation belongs to the snapshot.
         let mut group = self.driver.group();
         let publication = self.inner.borrow().load()?;
-        Some(publication.variant(group.load(self.id)?))
+        let snapshot = group.load(self.id);
+        let is_cached = |own: &Snapshot| own.id() == publication.snapshot().id();
+        group.note_loaded(self.id, snapshot.as_ref().is_some_and(is_cached));
+        Some(publication.variant(snapshot?))
+    }
+
+    fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>> {
+        self.inner.get_mut().wake_selectively()
+    }
+
+    fn take_skipped(&self) -> Option<Publication> {
+        self.inner.borrow().take_skipped()
     }
 
     fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
@@ -87,6 +98,7 @@ impl View for SteeredView {
         if self.driver.group().turn_ended(self.id, turn) {
             self.driver.wake();
         }
+        self.inner.borrow().turn_ended(turn);
         let is_rejecting = turn.nacked.map(|nacked| !nacked.is_empty());
         if self.settlement.get().map(Settlement::is_rejecting) == is_rejecting {
             self.forward_settlement();

@@ -12,7 +12,7 @@ const NAME: &str = "portolan_change_to_settled_seconds";
 /// The number of publications of a group whose times are known. A stream that is further behind starts at the oldest.
 const MAX_PUBLISHED: usize = 16;
 
-/// Measures how long a change of the model takes until each stream has answered it.
+/// Measures how long a change of the model takes until each stream that it affects has answered it.
 #[derive(Debug)]
 pub(crate) struct ChangeTimes<K: GroupKey> {
     /// Only groups with streams.
@@ -85,6 +85,16 @@ impl<K: GroupKey> DeliverySink<K> for ChangeTimes<K> {
         drop(group);
         if let Some(changed) = changed {
             self.histograms()[usize::from(settlement.is_rejecting())].record(changed.elapsed());
+        }
+    }
+
+    fn needs_every_settlement(&self) -> bool {
+        false
+    }
+
+    fn skipped(&self, group: &K, view: ViewId, through: Generation) {
+        if let Some(mut group) = self.groups.get_mut(group) {
+            group.settled.insert(view, Some(through));
         }
     }
 

@@ -128,7 +128,9 @@ fn late_types(node: &NodeStatus, types: &ResourceTypes) -> Vec<Cow<'static, str>
 
 fn publication(node: &NodeStatus) -> Option<u64> {
     let acked = |stream: &StreamStatus| {
-        let settled = stream.settlement().filter(|last| !last.is_rejecting());
+        let settled = stream
+            .group_settlement()
+            .filter(|last| !last.is_rejecting());
         settled.map(|last| last.generation().get())
     };
     // `None` is less than any number.

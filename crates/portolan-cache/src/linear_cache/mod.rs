@@ -4,7 +4,6 @@ mod edit;
 mod reader;
 mod store;
 mod streams;
-mod subscription;
 #[cfg(test)]
 mod tests;
 mod view;

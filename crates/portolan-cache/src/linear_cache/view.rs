@@ -4,7 +4,7 @@ use std::sync::Arc;
 use portolan_core::{Publication, SubscriptionChange, View, ViewId};
 
 use super::store::Store;
-use super::subscription::{Subscription, Watch};
+use crate::subscription::{Subscription, Watch};
 
 /// A stream's view of the cache. Dropping it removes the stream.
 pub(super) struct LinearView {

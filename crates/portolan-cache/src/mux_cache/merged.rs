@@ -47,7 +47,12 @@ impl Union {
             return known;
         }
         // Computed outside the lock. If two streams compute it at the same time, both use the first result.
-        let nearest = previous.cloned().or_else(|| self.nearest(&inputs));
+        // If only one part has entries, its set is the result, however far the stream is behind.
+        let has_entries = |set: &&ResourceSet| set.entries_len() > 0 || set.has_pending();
+        let nearest = match inputs.iter().filter(has_entries).count() {
+            0 | 1 => None,
+            _ => previous.cloned().or_else(|| self.nearest(&inputs)),
+        };
         let merged = match nearest {
             Some(nearest) => nearest.follow(inputs.into(), &self.parts),
             None => Merged::of(inputs.into(), &self.parts),

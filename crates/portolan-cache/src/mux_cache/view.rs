@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use portolan_core::{
     Delivery, DeliveryOutcome, Generation, Publication, ResourceSet, Settlement, Snapshot,
-    SubscriptionChange, TurnEnd, TypeUrl, View,
+    Standing, SubscriptionChange, TurnEnd, TypeUrl, View,
 };
 
 use super::Shared;
@@ -40,6 +40,24 @@ struct State {
     /// The generation of the last publication, even if there is none anymore.
     last: Generation,
     trail: Trail,
+    /// Whether a part may skip publications.
+    is_selective: bool,
+    /// The publications of the last turn, combined and by part, if the stream has loaded others since.
+    previous: Option<(Publication, Loaded)>,
+}
+
+/// The standing of the part with the node group.
+#[derive(Debug)]
+struct PartStanding(Arc<dyn Standing>);
+
+impl Standing for PartStanding {
+    fn settled(&self) -> Option<(Generation, Settlement)> {
+        self.0.settled()
+    }
+
+    fn is_of_part(&self) -> bool {
+        true
+    }
 }
 
 #[derive(Debug)]
@@ -117,15 +135,38 @@ impl View for MuxView {
         state.shown.as_ref().map(|shown| shown.publication.clone())
     }
 
-    /// Returns the history of the part that serves the type. There is none for unions.
-    fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
-        match self.routes.parts(type_url) {
-            [part] => {
-                let part = self.parts[*part].as_ref();
-                part.map_or_else(Vec::new, |part| part.view.history(type_url))
+    fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>> {
+        let (mut first, mut has_group) = (None, false);
+        for part in self.parts.iter_mut().flatten() {
+            let standing = part.view.wake_selectively();
+            self.state.get_mut().is_selective |= standing.is_some();
+            if !has_group && part.view.group().is_some() {
+                (first, has_group) = (standing, true);
             }
-            _ => Vec::new(),
         }
+        Some(Arc::new(PartStanding(first?)))
+    }
+
+    /// Combines the skipped publication of each part that has one with the previous publications of the others.
+    fn take_skipped(&self) -> Option<Publication> {
+        let mut state = self.state.borrow_mut();
+        let (previous, mut loaded) = state.previous.take()?;
+        let mut has_skipped = false;
+        for (part, loaded) in self.parts.iter().zip(&mut loaded) {
+            if let Some(skipped) = part.as_ref().and_then(|part| part.view.take_skipped()) {
+                (*loaded, has_skipped) = (Some(skipped), true);
+            }
+        }
+        let composite = has_skipped.then(|| self.compose(&loaded, state.shown.as_ref()))?;
+        Some(previous.variant(composite.snapshot().clone()))
+    }
+
+    /// Returns the history of the parts that serve the type. The history of a union matches a client only while the other
+    /// parts are empty.
+    fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
+        let parts = self.routes.parts(type_url).iter();
+        let parts = parts.filter_map(|part| self.parts[*part].as_ref());
+        parts.flat_map(|part| part.view.history(type_url)).collect()
     }
 
     /// Returns the group of the first part that has one.
@@ -153,7 +194,7 @@ impl View for MuxView {
             let own = |all: &[TypeUrl]| Vec::from_iter(all.iter().filter(is_own).cloned());
             let nacked = turn.nacked.map(own);
             let mut own = TurnEnd::new(&loaded, turn.permitted, nacked.as_deref());
-            own.is_poll = turn.is_poll;
+            (own.is_poll, own.is_steady) = (turn.is_poll, turn.is_steady);
             part.view.turn_ended(&own);
         }
     }
@@ -237,6 +278,7 @@ impl State {
         let former = std::mem::replace(&mut self.loaded, loaded);
         let shown = self.shown.take();
         let Some(composite) = composite else {
+            self.previous = None;
             return shown;
         };
         let snapshot = composite.snapshot().clone();
@@ -256,6 +298,9 @@ impl State {
             self.last = publication.generation();
             let parts = generations(&self.loaded).collect();
             self.trail.push(self.last, parts);
+        }
+        if self.is_selective && self.previous.is_none() {
+            self.previous = shown.as_ref().map(|it| (it.publication.clone(), former));
         }
         self.shown = Some(Shown {
             composite,

@@ -3,8 +3,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::{
-    Delivery, GroupKey, Name, Publication, ResourceSet, Settlement, SubscriptionChange, TypeUrl,
-    View,
+    Delivery, GroupKey, Name, Publication, ResourceSet, Settlement, Standing, SubscriptionChange,
+    TurnEnd, TypeUrl, View,
 };
 
 use super::store::Store;
@@ -68,6 +68,18 @@ impl<K: GroupKey> View for OnDemandView<K> {
 
     fn settled(&mut self, settlement: Settlement) {
         self.snapshots.settled(settlement);
+    }
+
+    fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        self.snapshots.turn_ended(turn);
+    }
+
+    fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>> {
+        self.snapshots.wake_selectively()
+    }
+
+    fn take_skipped(&self) -> Option<Publication> {
+        self.snapshots.take_skipped()
     }
 }
 

@@ -1,17 +1,26 @@
-use std::cell::Cell;
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
-use portolan_core::{Generation, GroupKey, Node, Peer, Publication, ResourceSet, TypeUrl, ViewId};
+use portolan_core::{
+    Generation, GroupKey, Name, Node, Peer, Publication, ResourceSet, Settlement, TypeUrl, ViewId,
+};
 
 use super::Stored;
+use super::changes::Changes;
 use super::lifecycle::{Event, Lifecycle};
 use super::publications::{PastPublication, Publications};
+use super::seats::{Seats, Slot};
 use crate::announcer::Audience;
+use crate::contain::contain;
 use crate::ledger::Ledger;
 use crate::lock::lock;
-use crate::sleepers::Sleepers;
+
+/// Maximum number of names that are added or removed under one lock.
+const SLICE: usize = 64;
+
+/// A publication with more changed resources than this, and than the group has narrow streams, wakes all streams.
+const MAX_NAMED: usize = 1_024;
 
 /// A node group with its publication and streams.
 ///
@@ -27,9 +36,11 @@ pub(super) struct Group<K> {
 struct State {
     ledger: Ledger,
     publications: Publications,
-    streams: usize,
-    /// Contains every stream that has loaded the newest publication, because only outdated streams are removed.
-    sleepers: Sleepers,
+    seats: Seats,
+    /// Whether the next publication wakes all streams.
+    wakes_all: bool,
+    /// The last result of [`Group::newly_announced`].
+    reported: Generation,
     /// Whether the group is queued for the announcer, or about to be.
     queued: bool,
     lifecycle: Lifecycle,
@@ -38,12 +49,18 @@ struct State {
 }
 
 /// A stream in its group.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     view: ViewId,
-    /// The newest generation when the stream last loaded, or when it was opened.
-    seen: Cell<Generation>,
-    waker: Arc<Waker>,
+    slot: Slot,
+}
+
+/// The result of a load.
+#[derive(Debug)]
+pub(super) struct Loaded {
+    pub(super) publication: Option<Arc<Publication>>,
+    /// See [`View::take_skipped`](portolan_core::View::take_skipped).
+    pub(super) skipped: Option<Arc<Publication>>,
 }
 
 impl<K: GroupKey> Group<K> {
@@ -69,11 +86,11 @@ impl<K: GroupKey> Group<K> {
 
     pub(super) fn is_in_use(&self) -> bool {
         let state = self.state();
-        state.streams > 0 || state.ledger.publication().is_some()
+        state.seats.len() > 0 || state.ledger.publication().is_some()
     }
 
     pub(super) fn streams(&self) -> usize {
-        self.state().streams
+        self.state().seats.len()
     }
 
     pub(super) fn publication(&self) -> Option<Arc<Publication>> {
@@ -104,6 +121,14 @@ impl<K: GroupKey> Group<K> {
     /// Replaces the ledger, or returns `None` if it is no longer `seen`. Otherwise, returns whether the caller has to
     /// queue the group for the announcer.
     pub(super) fn replace(&self, seen: &Ledger, next: Ledger) -> Option<bool> {
+        // A stream that becomes narrow in the meantime is woken as by a change of everything.
+        let narrow = self.state().seats.narrow_len();
+        let changes = match (seen.publication(), next.publication()) {
+            (Some(old), Some(new)) if narrow > 0 && seen.last() != next.last() => {
+                Changes::between(old, new, narrow.max(MAX_NAMED))
+            }
+            _ => Changes::Everything,
+        };
         let mut state = self.state();
         if state.retired || !state.ledger.is(seen) {
             return None;
@@ -118,10 +143,13 @@ impl<K: GroupKey> Group<K> {
             Some(next) => (publications.add(next), None),
             None => ([None, None], Some(publications.cleared())),
         };
-        let enqueue = !state.queued && state.has_outdated();
+        let unused = state.note_change(&old, &changes);
+        // The sinks learn from the announcer that a publication affects no stream.
+        let has_news = state.seats.narrow_len() > 0 && old.last() != state.ledger.last();
+        let enqueue = !state.queued && (has_news || state.has_outdated());
         state.queued |= enqueue;
         drop(state);
-        drop((old, dropped));
+        drop((old, dropped, unused));
         Some(enqueue)
     }
 
@@ -131,8 +159,14 @@ impl<K: GroupKey> Group<K> {
         let cleared = state.ledger.cleared();
         let old = mem::replace(&mut state.ledger, cleared);
         let publications = state.publications.cleared();
+        let unused = state.seats.subscribers.take_publications();
         drop(state);
-        drop((old, publications));
+        drop((old, publications, unused));
+    }
+
+    /// Makes the next publication wake all streams.
+    pub(super) fn wake_all_next(&self) {
+        self.state().wakes_all = true;
     }
 
     /// Adds a stream, or returns `None` if the group was freed. `node` is only necessary if there are observers.
@@ -146,40 +180,102 @@ impl<K: GroupKey> Group<K> {
         if state.retired {
             return None;
         }
-        state.streams += 1;
-        let place = Place {
-            view,
-            seen: Cell::new(state.ledger.last()),
-            waker: Arc::clone(waker),
-        };
-        state.sleepers.insert(place.key(), Arc::clone(waker));
-        if let (1, Some((node, peer))) = (state.streams, node) {
+        let last = state.ledger.last();
+        let slot = state.seats.join(view, Arc::clone(waker), last);
+        if let (1, Some((node, peer))) = (state.seats.len(), node) {
             state.lifecycle.begin(Arc::clone(node), peer.clone());
         }
-        Some(place)
+        Some(Place { view, slot })
     }
 
-    /// Removes a stream.
+    /// Removes a stream that has no subscriptions.
     pub(super) fn leave(&self, place: &Place) {
         let mut state = self.state();
-        state.sleepers.remove(place.key());
-        state.streams -= 1;
-        let ended = (state.streams == 0).then(|| state.lifecycle.end());
+        let seat = state.seats.leave(place.slot);
+        let ended = (state.seats.len() == 0).then(|| state.lifecycle.end());
         drop(state);
-        drop(ended);
+        drop((seat, ended));
     }
 
     /// Returns the newest publication, and marks the stream as up to date. Both happen under one lock, so that no later
     /// publication is missed.
-    pub(super) fn load(&self, place: &Place) -> Option<Arc<Publication>> {
-        let mut state = self.state();
-        let last = state.ledger.last();
-        if place.seen.get() != last {
-            state.sleepers.remove(place.key());
-            place.seen.set(last);
-            state.sleepers.insert(place.key(), Arc::clone(&place.waker));
+    pub(super) fn load(&self, place: &Place) -> Loaded {
+        let State { ledger, seats, .. } = &mut *self.state();
+        Loaded {
+            skipped: seats.load(place.slot, ledger.publication(), ledger.last()),
+            publication: ledger.publication().cloned(),
         }
-        state.ledger.publication().cloned()
+    }
+
+    /// Sets whether only its subscriptions wake a stream, and its settlement if it has one.
+    pub(super) fn end_turn(&self, place: &Place, is_narrow: bool, settlement: Option<Settlement>) {
+        let mut state = self.state();
+        if let Some(settlement) = settlement {
+            state.seats.settle(place.slot, settlement);
+        }
+        let last = state.ledger.last();
+        let waker = state.seats.set_narrow(place.slot, is_narrow, last);
+        drop(state);
+        wake(waker);
+    }
+
+    pub(super) fn settle(&self, place: &Place, settlement: Settlement) {
+        self.state().seats.settle(place.slot, settlement);
+    }
+
+    /// See [`Standing::settled`](portolan_core::Standing::settled).
+    pub(super) fn settled(&self, place: &Place) -> Option<(Generation, Settlement)> {
+        let State { ledger, seats, .. } = &*self.state();
+        seats.settled((place.slot, place.view), ledger.publication())
+    }
+
+    /// Wakes a narrow stream when one of these names changes. `None` stands for the whole type.
+    pub(super) fn subscribe<'a>(
+        &self,
+        place: &Place,
+        url: &TypeUrl,
+        names: impl Iterator<Item = Option<&'a Name>>,
+    ) {
+        let (mut names, mut waker) = (names.peekable(), None);
+        while names.peek().is_some() {
+            let State { ledger, seats, .. } = &mut *self.state();
+            for name in names.by_ref().take(SLICE) {
+                seats.subscribers.add(url, name, place.slot);
+            }
+            waker = seats.catch_up(place.slot, ledger.publication()).or(waker);
+        }
+        wake(waker);
+    }
+
+    pub(super) fn unsubscribe<'a>(
+        &self,
+        place: &Place,
+        url: &TypeUrl,
+        names: impl Iterator<Item = Option<&'a Name>>,
+    ) {
+        let mut names = names.peekable();
+        while names.peek().is_some() {
+            let subscribers = &mut self.state().seats.subscribers;
+            for name in names.by_ref().take(SLICE) {
+                subscribers.remove(url, name, place.slot);
+            }
+        }
+    }
+
+    /// The newest publication for which all affected streams were woken, unless this call has already returned it.
+    pub(super) fn newly_announced(&self) -> Option<Generation> {
+        let mut state = self.state();
+        let announced = state
+            .seats
+            .subscribers
+            .announced(state.ledger.publication());
+        let announced = announced?.generation();
+        (mem::replace(&mut state.reported, announced) != announced).then_some(announced)
+    }
+
+    #[cfg(test)]
+    pub(super) fn has_subscribers(&self) -> bool {
+        !self.state().seats.subscribers.is_empty()
     }
 
     /// Earlier sets of a type, newest first.
@@ -201,7 +297,7 @@ impl<K: GroupKey> Group<K> {
     /// the same key could be reported before the end of this one.
     pub(super) fn retire_if_vacant(&self) -> bool {
         let mut state = self.state();
-        let vacant = state.streams == 0
+        let vacant = state.seats.len() == 0
             && state.ledger.publication().is_none()
             && state.lifecycle.is_settled();
         state.retired |= vacant;
@@ -215,13 +311,18 @@ impl<K: GroupKey> Group<K> {
 
 impl<K: GroupKey> Audience for Group<K> {
     fn take_outdated(&self, limit: usize, wakers: &mut Vec<Arc<Waker>>) -> bool {
+        // Declared first, so that it is dropped after the lock.
+        let mut unused = Vec::new();
         let mut state = self.state();
-        for _ in 0..limit {
-            if !state.has_outdated() {
-                break;
+        let State { ledger, seats, .. } = &mut *state;
+        if let Some(current) = ledger.publication() {
+            // Not each step yields a stream.
+            for _ in 0..4 * limit {
+                if wakers.len() >= limit || !seats.has_outdated(ledger.last()) {
+                    break;
+                }
+                wakers.extend(seats.next_outdated(current, &mut unused));
             }
-            let last = state.ledger.last();
-            wakers.extend(state.sleepers.pop_before(last));
         }
         state.queued = state.has_outdated();
         state.queued
@@ -229,9 +330,25 @@ impl<K: GroupKey> Audience for Group<K> {
 }
 
 impl State {
-    /// Whether a stream has to be woken. Without data, this is never the case.
+    /// Whether a stream may have to be woken. Without data, this is never the case.
     fn has_outdated(&self) -> bool {
-        self.ledger.publication().is_some() && self.sleepers.has_before(self.ledger.last())
+        self.ledger.publication().is_some() && self.seats.has_outdated(self.ledger.last())
+    }
+
+    /// Passes the step from the ledger `old` to the seats. Returns publications to drop without the lock.
+    fn note_change(&mut self, old: &Ledger, changes: &Changes) -> Vec<Arc<Publication>> {
+        if self.ledger.publication().is_none() {
+            return self.seats.subscribers.take_publications();
+        }
+        if old.last() != self.ledger.last() {
+            let changes = match mem::take(&mut self.wakes_all) {
+                true => &Changes::Everything,
+                false => changes,
+            };
+            self.seats
+                .publish(changes, old.publication(), self.ledger.last());
+        }
+        Vec::new()
     }
 }
 
@@ -239,8 +356,10 @@ impl Place {
     pub(super) fn view(&self) -> ViewId {
         self.view
     }
+}
 
-    fn key(&self) -> (Generation, ViewId) {
-        (self.seen.get(), self.view)
+fn wake(waker: Option<Arc<Waker>>) {
+    if let Some(waker) = waker {
+        contain(move || waker.wake_by_ref());
     }
 }

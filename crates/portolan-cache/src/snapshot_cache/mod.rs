@@ -1,11 +1,15 @@
 //! One snapshot for each node group.
 
+mod changes;
 mod group;
 mod groups;
+mod interests;
 mod lifecycle;
 mod publications;
 mod reader;
+mod seats;
 mod store;
+mod subscribers;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -27,6 +31,10 @@ pub use self::writer::SnapshotCacheWriter;
 ///
 /// The [`NodeHash`] determines the group of each node. Groups need no declaration: a group exists while it has a
 /// snapshot or open streams.
+///
+/// A publication wakes only the streams that subscribe to a changed resource, and those in a transition. A stream with
+/// more than 1,024 names of a type, or with more than 32 that are over half of the type, counts as subscribed to all of
+/// them. A stream that subscribes to all clusters is also woken by each change of listeners and routes.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -58,6 +66,7 @@ pub struct SnapshotCache<H: NodeHash> {
     observers: Vec<Arc<dyn GroupObserver<H::Key>>>,
     stored: Stored,
     max_groups: Option<usize>,
+    is_selective: bool,
     group_name: fn(&H::Key) -> String,
 }
 
@@ -77,6 +86,7 @@ impl<H: NodeHash> SnapshotCache<H> {
             delivery_sinks: Vec::new(),
             observers: Vec::new(),
             max_groups: None,
+            is_selective: true,
             group_name: portolan_core::node_hash::group_name,
             stored: Stored {
                 sets: 8,
@@ -86,6 +96,9 @@ impl<H: NodeHash> SnapshotCache<H> {
     }
 
     /// Adds a sink, which receives the progress of each stream. Default: none.
+    ///
+    /// Each publication then wakes all streams of its group, unless the sink
+    /// [does without](DeliverySink::needs_every_settlement).
     pub fn with_delivery_sink(mut self, sink: Arc<dyn DeliverySink<H::Key>>) -> Self {
         self.delivery_sinks.push(sink);
         self
@@ -98,6 +111,13 @@ impl<H: NodeHash> SnapshotCache<H> {
     /// call, only the result is reported.
     pub fn with_observer(mut self, observer: Arc<dyn GroupObserver<H::Key>>) -> Self {
         self.observers.push(observer);
+        self
+    }
+
+    /// Makes each publication wake all streams of its group. Use this if callbacks need a turn and a settlement of each
+    /// stream, also for publications that do not affect it. Waits for ACKs and the status do not need it.
+    pub fn without_selective_waking(mut self) -> Self {
+        self.is_selective = false;
         self
     }
 
@@ -147,10 +167,13 @@ impl<H: NodeHash> SnapshotCache<H> {
     /// Returns the writer for publishers and the reader for servers.
     #[must_use]
     pub fn split(self) -> (SnapshotCacheWriter<H::Key>, SnapshotCacheReader<H>) {
+        let mut sinks = self.delivery_sinks.iter();
+        let is_selective = self.is_selective && !sinks.any(|sink| sink.needs_every_settlement());
         let store = Arc::new(Store::new(
             self.delivery_sinks,
             self.observers,
             Groups::new(self.stored, self.group_name),
+            is_selective,
         ));
         let writer = SnapshotCacheWriter::new(Arc::clone(&store));
         (

@@ -25,6 +25,8 @@ pub(super) struct Store<K: GroupKey> {
     opened: AtomicU64,
     delivery_sinks: Vec<Arc<dyn DeliverySink<K>>>,
     observers: Vec<Arc<dyn GroupObserver<K>>>,
+    /// Whether a publication may leave out the streams that it does not affect.
+    is_selective: bool,
 }
 
 impl<K: GroupKey> Store<K> {
@@ -32,6 +34,7 @@ impl<K: GroupKey> Store<K> {
         delivery_sinks: Vec<Arc<dyn DeliverySink<K>>>,
         observers: Vec<Arc<dyn GroupObserver<K>>>,
         groups: Groups<K>,
+        is_selective: bool,
     ) -> Self {
         Self {
             groups,
@@ -40,7 +43,12 @@ impl<K: GroupKey> Store<K> {
             opened: AtomicU64::new(0),
             delivery_sinks,
             observers,
+            is_selective,
         }
+    }
+
+    pub(super) fn is_selective(&self) -> bool {
+        self.is_selective
     }
 
     pub(super) fn groups(&self) -> &Groups<K> {
@@ -158,7 +166,14 @@ impl<K: GroupKey> Store<K> {
     }
 
     pub(super) fn announce(&self, budget: usize) -> Announced {
-        self.announcer.announce(budget)
+        self.announcer.announce_and(budget, |group| {
+            if self.is_selective
+                && !self.delivery_sinks.is_empty()
+                && let Some(through) = group.newly_announced()
+            {
+                self.notify_sinks(|sink| sink.announced(group.key(), through));
+            }
+        })
     }
 
     /// Publishes the result of a closure, or returns `None` if the ledger is no longer `seen`.

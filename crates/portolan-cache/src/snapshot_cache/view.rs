@@ -1,11 +1,15 @@
+use std::cell::{Cell, RefCell};
 use std::fmt;
-use std::sync::Arc;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Weak};
 
 use portolan_core::{
-    Delivery, DeliverySink, GroupKey, Publication, ResourceSet, Settlement, TypeUrl, View, ViewId,
+    Delivery, DeliverySink, Generation, GroupKey, Publication, ResourceSet, Settlement, Standing,
+    SubscriptionChange, TurnEnd, TypeUrl, ValueId, View, ViewId,
 };
 
 use super::group::{Group, Place};
+use super::interests::Interests;
 use super::store::Store;
 
 /// A stream's view of its group. Dropping it removes the stream.
@@ -13,6 +17,25 @@ pub(super) struct GroupView<K: GroupKey> {
     store: Arc<Store<K>>,
     group: Arc<Group<K>>,
     place: Place,
+    mode: Mode,
+    interests: RefCell<Interests>,
+    /// The last loaded publication.
+    loaded: Cell<Option<(Generation, ValueId)>>,
+    /// Whether the last turn was steady, and the stream has loaded no other publication since.
+    is_resting: Cell<bool>,
+    skipped: Cell<Option<Arc<Publication>>>,
+    /// The last settlement that the sinks have, and the last publication after it that did not affect the stream.
+    reported: Option<Generation>,
+    unaffected: Cell<Option<Generation>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    /// The owner of the view has not called [`View::wake_selectively`].
+    Plain,
+    /// The view has a standing, but each publication wakes it.
+    Observed,
+    Selective,
 }
 
 impl<K: GroupKey> GroupView<K> {
@@ -21,6 +44,13 @@ impl<K: GroupKey> GroupView<K> {
             store,
             group,
             place,
+            mode: Mode::Plain,
+            interests: RefCell::default(),
+            loaded: Cell::new(None),
+            is_resting: Cell::new(false),
+            skipped: Cell::new(None),
+            reported: None,
+            unaffected: Cell::new(None),
         }
     }
 
@@ -36,8 +66,63 @@ impl<K: GroupKey> GroupView<K> {
 
 impl<K: GroupKey> View for GroupView<K> {
     fn load(&self) -> Option<Publication> {
-        let publication = self.group.load(&self.place)?;
-        Some(Publication::clone(&publication))
+        let loaded = self.group.load(&self.place);
+        let publication = loaded.publication.as_deref();
+        let now = publication.map(|it| (it.generation(), it.snapshot().id()));
+        let before = self.loaded.replace(now).map(|(generation, _)| generation);
+        // Of several loads between two turns, only the first one continues the earlier turn.
+        if before != now.map(|(generation, _)| generation) && self.is_resting.take() {
+            if before == self.reported {
+                let through = loaded.skipped.as_ref().map(|it| it.generation());
+                self.unaffected.set(through);
+            }
+            self.skipped.set(loaded.skipped);
+        }
+        publication.cloned()
+    }
+
+    fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>> {
+        let standing: Arc<dyn Standing> = Arc::new(SeatStanding {
+            group: AssertUnwindSafe(Arc::downgrade(&self.group)),
+            place: self.place,
+        });
+        self.mode = Mode::Observed;
+        if self.store.is_selective() {
+            self.mode = Mode::Selective;
+            self.notify(|sink, key, view| sink.woken_selectively(key, view, &standing));
+        }
+        Some(standing)
+    }
+
+    fn take_skipped(&self) -> Option<Publication> {
+        self.skipped.take().as_deref().cloned()
+    }
+
+    fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
+        if self.mode == Mode::Selective {
+            let interests = self.interests.get_mut();
+            interests.change((&self.group, &self.place), change);
+        }
+    }
+
+    fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        if self.mode == Mode::Plain {
+            return;
+        }
+        // If an outer view replaced the snapshot, the changes of this cache do not show what affects the stream.
+        let own = self.loaded.get();
+        let steady = own.filter(|(_, id)| turn.is_steady && *id == turn.loaded.id());
+        let settlement = steady.zip(turn.nacked);
+        let settlement = settlement
+            .map(|((generation, _), nacked)| Settlement::new(generation, !nacked.is_empty()));
+        let is_narrow = steady.is_some() && self.mode == Mode::Selective;
+        if is_narrow {
+            let mut interests = self.interests.borrow_mut();
+            interests.review((&self.group, &self.place), turn.loaded);
+        }
+        self.is_resting.set(is_narrow);
+        self.skipped.set(None);
+        self.group.end_turn(&self.place, is_narrow, settlement);
     }
 
     fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
@@ -53,12 +138,22 @@ impl<K: GroupKey> View for GroupView<K> {
     }
 
     fn settled(&mut self, settlement: Settlement) {
+        // A steady turn has stored its settlement.
+        if self.mode != Mode::Plain && !self.is_resting.get() {
+            self.group.settle(&self.place, settlement);
+        }
+        self.reported = Some(settlement.generation());
+        let is_covered = |through: &Generation| *through <= settlement.generation();
+        if let Some(through) = self.unaffected.take().filter(is_covered) {
+            self.notify(|sink, key, view| sink.skipped(key, view, through));
+        }
         self.notify(|sink, key, view| sink.settled(key, view, settlement));
     }
 }
 
 impl<K: GroupKey> Drop for GroupView<K> {
     fn drop(&mut self) {
+        self.interests.get_mut().clear(&self.group, &self.place);
         self.store.close(&self.group, &self.place);
     }
 }
@@ -69,5 +164,18 @@ impl<K: GroupKey> fmt::Debug for GroupView<K> {
             .field("group", self.group.key())
             .field("place", &self.place)
             .finish_non_exhaustive()
+    }
+}
+
+/// It can outlive the stream, so it does not keep the group.
+#[derive(Debug)]
+struct SeatStanding<K> {
+    group: AssertUnwindSafe<Weak<Group<K>>>,
+    place: Place,
+}
+
+impl<K: GroupKey> Standing for SeatStanding<K> {
+    fn settled(&self) -> Option<(Generation, Settlement)> {
+        self.group.upgrade()?.settled(&self.place)
     }
 }

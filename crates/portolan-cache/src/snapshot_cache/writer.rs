@@ -23,7 +23,7 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
     /// stream is woken. Changed labels are stored, and appear in future responses. An [urgent](Snapshot::urgent)
     /// snapshot is published in any case.
     ///
-    /// Costs O(types), regardless of the number of streams. Start the snapshot with [`Snapshot::builder_from`] so that
+    /// Costs O(types and changed resources), regardless of the number of streams. Start the snapshot with [`Snapshot::builder_from`] so that
     /// unchanged resources are shared. Otherwise, all resources are compared.
     pub fn set(&self, group: &K, snapshot: Snapshot) -> Published {
         self.store.set(group, &snapshot)
@@ -73,6 +73,20 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
         derive: impl FnMut(Option<&Snapshot>) -> Option<Snapshot>,
     ) -> Option<Published> {
         self.store.derive(group, derive)
+    }
+
+    /// Makes the next publication of the group wake all its streams. For a source that chooses other snapshots for some.
+    #[doc(hidden)]
+    pub fn wake_all_next(&self, group: &K) {
+        if let Some(group) = self.store.groups().get(group) {
+            group.wake_all_next();
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn has_subscribers(&self, group: &K) -> bool {
+        let group = self.store.groups().get(group);
+        group.is_some_and(|group| group.has_subscribers())
     }
 
     /// The generation of the group's snapshot.

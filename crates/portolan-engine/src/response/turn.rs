@@ -22,6 +22,9 @@ pub(crate) struct Turns {
     settled: Option<(Generation, bool)>,
     /// The snapshot of the last turn, until the client first settles. Envoy requests its endpoints before.
     initial: Option<Snapshot>,
+    /// Whether the last turn sent all subscribed resources, and the view knew their names when the turn loaded. Only then
+    /// does a publication that the view skipped contain nothing for the client.
+    was_complete: bool,
 }
 
 /// One pass over the types of a stream.
@@ -69,7 +72,18 @@ impl Turns {
             let turn = match &mut self.current {
                 Some(turn) => turn,
                 None if !core::mem::take(&mut client.needs_turn) => return None,
-                none => none.insert(Turn::start(client, planner, now, view)?),
+                none => {
+                    let publication = view.load()?;
+                    if let Some(skipped) = view.take_skipped() {
+                        planner.pass_over(skipped.snapshot());
+                        if self.was_complete {
+                            client.pass_over(skipped.snapshot());
+                        }
+                    }
+                    let is_unreported = |event| matches!(event, &Event::SubscriptionChanged { .. });
+                    self.was_complete = !client.events.iter().any(is_unreported);
+                    none.insert(Turn::start(client, planner, now, view, publication))
+                }
             };
             if let Some(response) = turn.next(client, planner, now, view) {
                 return Some(response);
@@ -77,7 +91,10 @@ impl Turns {
             turn.end(client, planner, now);
             let nacked = turn.nacked_types(client);
             let loaded = turn.publication.snapshot();
-            view.turn_ended(&TurnEnd::new(loaded, &turn.snapshot, nacked.as_deref()));
+            let mut end = TurnEnd::new(loaded, &turn.snapshot, nacked.as_deref());
+            end.is_steady = !planner.is_delaying() && turn.snapshot.same_content(loaded);
+            view.turn_ended(&end);
+            self.was_complete &= turn.is_complete && !client.needs_turn;
             let generation = turn.generation();
             if self.settled.is_none() {
                 self.initial = Some(turn.snapshot.clone());
@@ -120,17 +137,17 @@ impl Turn {
         planner: &mut Planner,
         now: Duration,
         view: &dyn View,
-    ) -> Option<Self> {
-        let publication = view.load()?;
+        publication: Publication,
+    ) -> Self {
         planner.note_publication(&publication);
-        Some(Self {
+        Self {
             snapshot: permit(client, planner, publication.snapshot(), view, now),
             publication,
             last: None,
             paced: PacedChanges::default(),
             is_complete: true,
             rest: None,
-        })
+        }
     }
 
     /// The part of the publication that the client is permitted to see.
@@ -405,6 +422,25 @@ fn permit(
         }
     }
     plan.permitted
+}
+
+impl Client {
+    /// Continues from a later snapshot that is equal in all subscribed resources. The next comparison is then one between
+    /// successive sets, which streams share, and not one across all publications that the stream skipped.
+    fn pass_over(&mut self, skipped: &Snapshot) {
+        for state in &mut self.types {
+            // After a new subscription, there are pending replies.
+            let has_all = state.replies.is_empty()
+                && state.nacked.is_empty()
+                && state.delivered.base().is_some()
+                && state.delivered.exceptions().next().is_none();
+            let is_plain = |set: &&ResourceSet| !set.has_pending() && !set.is_timed();
+            if has_all && let Some(set) = skipped.set(state.url()).filter(is_plain) {
+                state.subscription.names_mut().rebase(set);
+                state.delivered.replace(set);
+            }
+        }
+    }
 }
 
 impl PacedChanges {

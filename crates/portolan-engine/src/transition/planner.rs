@@ -95,6 +95,13 @@ impl Planner {
         self.urgency = self.urgency.max(Some(urgency));
     }
 
+    /// Continues from a publication that did not affect the client. Its changes are over, and must not start a transition.
+    pub(crate) fn pass_over(&mut self, skipped: &Snapshot) {
+        if let Permitted::All(permitted) = &mut self.permitted {
+            permitted.clone_from(skipped);
+        }
+    }
+
     /// Makes the next plan permit the whole publication.
     pub(crate) fn end_delays(&mut self) {
         self.is_overridden = true;

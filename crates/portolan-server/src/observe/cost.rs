@@ -62,6 +62,7 @@ fn pushes(count: u8) -> Vec<Push> {
         let turn = TurnInfo {
             generation: publication.generation(),
             previous: Some(previous),
+            skipped: None,
             noticed: Some(tokio::time::Instant::now()),
             outcome: TurnOutcome::Answered,
         };

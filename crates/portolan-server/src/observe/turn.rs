@@ -7,6 +7,8 @@ use portolan_core::Generation;
 pub struct TurnInfo {
     pub(crate) generation: Generation,
     pub(crate) previous: Option<Generation>,
+    /// The newest publication up to which nothing affected the stream since `previous`.
+    pub(crate) skipped: Option<Generation>,
     pub(crate) noticed: Option<tokio::time::Instant>,
     pub(crate) outcome: TurnOutcome,
 }
@@ -25,11 +27,13 @@ impl TurnInfo {
             .is_none_or(|previous| previous < self.generation)
     }
 
-    /// Number of publications that the stream skipped since its last turn, because a newer one followed.
+    /// Number of publications that the stream skipped since its last turn, because a newer one followed. The count
+    /// starts at the first publication that affected the stream.
     #[must_use]
     pub fn superseded(&self) -> u64 {
         let since = |previous: Generation| self.generation.get().saturating_sub(previous.get());
         self.previous
+            .max(self.skipped)
             .map_or(0, |previous| since(previous).saturating_sub(1))
     }
 
@@ -68,6 +72,7 @@ mod tests {
         TurnInfo {
             generation: number(generation),
             previous: previous.map(number),
+            skipped: None,
             noticed: None,
             outcome: TurnOutcome::Unchanged,
         }

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use portolan_core::{Node, Peer};
+use portolan_core::{Node, Peer, Standing};
 use portolan_engine::Variant;
 
 use super::meter::Meter;
@@ -16,6 +16,7 @@ pub struct StreamInfo {
     peer: Peer,
     node: Option<Arc<Node>>,
     group: Option<Arc<str>>,
+    standing: Option<Arc<dyn Standing>>,
     meter: Arc<Meter>,
 }
 
@@ -34,6 +35,7 @@ impl StreamInfo {
             peer,
             node: None,
             group: None,
+            standing: None,
             meter,
         }
     }
@@ -46,12 +48,21 @@ impl StreamInfo {
         self.node = Some(node);
     }
 
+    pub(super) fn set_group(&mut self, group: Option<Arc<str>>) {
+        self.group = group;
+    }
+
     pub(crate) fn set_peer(&mut self, peer: Peer) {
         self.peer = peer;
     }
 
-    pub(super) fn set_group(&mut self, group: Option<Arc<str>>) {
-        self.group = group;
+    pub(super) fn set_standing(&mut self, standing: Option<Arc<dyn Standing>>) {
+        self.standing = standing;
+    }
+
+    /// The progress of the stream as its source sees it, including the publications for which it was not woken.
+    pub(crate) fn standing(&self) -> Option<&dyn Standing> {
+        self.standing.as_deref()
     }
 
     /// The number of the stream, which is unique in the process.
@@ -78,7 +89,7 @@ impl StreamInfo {
         self.method.variant()
     }
 
-    /// The client's address and TLS identity.
+    /// The client's address and TLS identity, and the values that admission [attached](crate::AdmissionRequest::attach).
     #[must_use]
     pub fn peer(&self) -> &Peer {
         &self.peer

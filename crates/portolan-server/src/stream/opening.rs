@@ -56,12 +56,15 @@ pub(super) async fn open(
     };
     let node = Arc::new(node);
     let waker = Waker::from(Arc::clone(&stream.signal));
-    let view = stream
+    let mut view = stream
         .server
         .source
         .open(&node, stream.info.peer(), waker)
         .map_err(CloseReason::SourceDenied)?;
     stream.info.set_group(view.group());
+    if call.method != Method::Fetch {
+        stream.info.set_standing(view.wake_selectively());
+    }
     stream
         .server
         .open_streams

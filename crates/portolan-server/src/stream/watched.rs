@@ -21,6 +21,8 @@ pub(super) struct WatchedView {
     loaded: Cell<Option<Option<Generation>>>,
     has_loaded: bool,
     previous: Option<Generation>,
+    /// The last publication that did not affect the stream, since the last call of `take_turn`.
+    skipped: Cell<Option<Generation>>,
 }
 
 impl WatchedView {
@@ -32,6 +34,7 @@ impl WatchedView {
             loaded: Cell::default(),
             has_loaded: false,
             previous: None,
+            skipped: Cell::default(),
         }
     }
 
@@ -49,6 +52,7 @@ impl WatchedView {
         let mut turn = TurnInfo {
             generation,
             previous: self.previous.replace(generation),
+            skipped: self.skipped.take(),
             noticed,
             outcome,
         };
@@ -94,6 +98,12 @@ impl View for WatchedView {
 
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
         self.view.turn_ended(turn);
+    }
+
+    fn take_skipped(&self) -> Option<Publication> {
+        let skipped = self.view.take_skipped()?;
+        self.skipped.set(Some(skipped.generation()));
+        Some(skipped)
     }
 }
 

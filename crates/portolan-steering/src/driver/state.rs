@@ -17,8 +17,8 @@ use crate::store::{Receipt, Upload};
 /// The time after an error of a store.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
 
-/// Sets or clears the group's snapshot in the cache.
-type Outlet = Box<dyn Fn(Option<Snapshot>) -> Published + Send + Sync>;
+/// Sets or clears the group's snapshot in the cache. With `true`, the next publication wakes all streams.
+type Outlet = Box<dyn Fn(Option<Snapshot>, bool) -> Published + Send + Sync>;
 
 pub(crate) struct Driver {
     pub(crate) name: String,
@@ -92,7 +92,9 @@ impl Driver {
             self.needs_save.notify_one();
         }
         if let Some(outlet) = self.outlet.get() {
-            group.generation = outlet(group.snapshot()).generation();
+            let snapshot = group.snapshot();
+            let wakes_all = group.note_cached(snapshot.as_ref());
+            group.generation = outlet(snapshot, wakes_all).generation();
         }
     }
 

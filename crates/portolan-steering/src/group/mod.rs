@@ -13,6 +13,7 @@ mod stream;
 mod streams;
 mod subscriptions;
 mod variants;
+mod waking;
 
 pub(crate) use self::state::Group;
 pub(crate) use self::stream::Stream;

@@ -52,6 +52,24 @@ impl Group {
         Some(snapshot.with_urgency_of(&self.archive.model()?.snapshot))
     }
 
+    /// Notes the next snapshot of the cache. Returns whether the next publication must wake all streams.
+    pub(crate) fn note_cached(&mut self, snapshot: Option<&Snapshot>) -> bool {
+        let (model, served) = (self.newest_model().map(|model| model.id), self.served());
+        let is_plain = !self.settings.counts_nodes()
+            && self.decisions().is_idle()
+            && self.is_live()
+            && model == served;
+        let configs = (!is_plain).then(|| [model, served, snapshot.map(ConfigId::of)]);
+        self.waking.note(configs, snapshot)
+    }
+
+    /// Notes whether a stream has just loaded the snapshot of the cache.
+    pub(crate) fn note_loaded(&mut self, id: u64, is_cached: bool) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.cache_epoch = is_cached.then_some(self.waking.epoch());
+        }
+    }
+
     /// The snapshot for a stream.
     pub(crate) fn load(&mut self, id: u64) -> Option<Snapshot> {
         let offer = self.offer(id)?;
@@ -74,7 +92,9 @@ impl Group {
         for id in self.open_streams() {
             let (offer, stream) = (self.offer(id), &self.streams[&id]);
             let is_outdated = offer.is_some_and(|offer| {
-                Some(offer.snapshot().id()) != stream.offered
+                let snapshot = offer.snapshot();
+                (Some(snapshot.id()) != stream.offered
+                    && !self.waking.is_left_to_cache(stream.cache_epoch, snapshot))
                     || matches!(offer, Offer::Whole(_)) != stream.loaded.is_some()
             });
             wakers.extend(is_outdated.then(|| stream.waker.clone()));

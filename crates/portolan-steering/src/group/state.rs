@@ -9,6 +9,7 @@ use portolan_core::{Generation, Resource, Snapshot};
 use super::staging::{Hurry, Staging};
 use super::stream::Stream;
 use super::variants::Variants;
+use super::waking::Waking;
 use crate::archive::Archive;
 use crate::compose::compose;
 use crate::config::{Config, ConfigId, Target};
@@ -43,6 +44,7 @@ pub(crate) struct Group {
     /// The last request of each polling client, by its node and subscription.
     pub(super) polls: HashMap<u64, u64>,
     pub(super) variants: Variants,
+    pub(super) waking: Waking,
     pub(crate) judge: Option<Judge>,
     /// The configurations before and after the rollout, and the changed resources.
     pub(super) change: Option<([ConfigId; 2], Vec<Resource>)>,
@@ -95,6 +97,7 @@ impl Group {
             streams: BTreeMap::new(),
             polls: HashMap::new(),
             variants: Variants::default(),
+            waking: Waking::default(),
             judge: None,
             change: None,
             notices: Notices {

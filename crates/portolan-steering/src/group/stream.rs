@@ -39,6 +39,8 @@ pub(crate) struct Stream {
     pub(super) interest: Option<([ConfigId; 2], u64)>,
     /// The snapshot of the last offer that the stream loaded.
     pub(super) offered: Option<ValueId>,
+    /// Set if that offer was the snapshot of the cache, see [`waking`](super::waking).
+    pub(super) cache_epoch: Option<u64>,
     /// The last offer, if it was a whole variant.
     pub(super) loaded: Option<Variant>,
     /// The last answer to the loaded configuration.
@@ -94,6 +96,7 @@ impl Stream {
             subscriptions: Arc::default(),
             interest: None,
             offered: None,
+            cache_epoch: None,
             loaded: None,
             answer: None,
             acked: None,

@@ -17,3 +17,4 @@ mod rollout;
 mod secrets;
 mod stores;
 mod subscriptions;
+mod waking;

@@ -235,9 +235,11 @@ impl<C: Client> Pair<C> {
         let mut session = Session::new(self.client.variant(), scope, config);
         session.set_features(ClientFeatures::of(&self.setup.node));
         session.restore_unacked(std::mem::take(&mut self.unsettled));
+        let mut view = opened.expect("the source of a test serves its node");
+        view.wake_selectively();
         self.stream = Some(Stream {
             session,
-            view: opened.expect("the source of a test serves its node"),
+            view,
             woken,
             invariants: Invariants::default(),
         });

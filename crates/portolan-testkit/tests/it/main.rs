@@ -21,6 +21,7 @@ mod publication;
 mod reconnect;
 mod replay;
 mod seeded;
+mod selective_waking;
 mod settled;
 mod snapshot_cache;
 mod sotw_subscriptions;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::{Generation, Settlement, TypeUrl, ViewId};
+use portolan_core::{Generation, Settlement, Standing, TypeUrl, ViewId};
 
 use super::wait::PendingGroups;
 use super::{NodeOutcome, Rejection};
@@ -26,6 +26,8 @@ pub(super) struct Group {
 struct View {
     node: Arc<str>,
     settled: Option<Settlement>,
+    /// Covers the publications for which the cache did not wake the stream.
+    standing: Option<Arc<dyn Standing>>,
     /// The newest NACK of each type, oldest first.
     rejections: Vec<Rejected>,
 }
@@ -43,6 +45,8 @@ struct Rejected {
 struct GroupWait {
     /// The publication; `None` until it is set.
     target: Option<Generation>,
+    /// Whether the streams were checked after the cache had woken those that the publication affects.
+    is_announced: bool,
     nodes: BTreeMap<Arc<str>, NodeWait>,
     /// The number of nodes without an outcome.
     open: usize,
@@ -66,9 +70,16 @@ impl Group {
         let view_of = View {
             node,
             settled: None,
+            standing: None,
             rejections: Vec::new(),
         };
         self.views.insert(view, view_of);
+    }
+
+    pub(super) fn set_standing(&mut self, view: ViewId, standing: Arc<dyn Standing>) {
+        if let Some(view) = self.views.get_mut(&view) {
+            view.standing = Some(standing);
+        }
     }
 
     pub(super) fn closed(&mut self, view: ViewId) {
@@ -145,6 +156,7 @@ impl Group {
         pending.add_group();
         let wait = GroupWait {
             target: None,
+            is_announced: false,
             open: nodes.len(),
             nodes,
             pending: Arc::clone(pending),
@@ -159,10 +171,36 @@ impl Group {
             return;
         };
         wait.target = Some(target);
-        for (id, view) in &self.views {
-            wait.note(*id, view);
+        self.review(number);
+    }
+
+    /// The streams that were not woken for the publications up to `through` will not settle on them.
+    pub(super) fn announced(&mut self, through: Generation) {
+        let mut due = Vec::new();
+        for (number, wait) in &mut self.waits {
+            if !wait.is_announced && wait.target.is_some_and(|target| target <= through) {
+                wait.is_announced = true;
+                due.push(*number);
+            }
         }
-        let nodes: Vec<_> = wait.nodes.keys().cloned().collect();
+        due.into_iter().for_each(|number| self.review(number));
+    }
+
+    /// Checks the streams of all nodes of a wait that have no outcome.
+    fn review(&mut self, number: u64) {
+        let Some(wait) = self.waits.get_mut(&number) else {
+            return;
+        };
+        let open = wait.nodes.iter();
+        let open = open.filter(|(_, state)| matches!(state, NodeWait::Open(_)));
+        let nodes: Vec<_> = open.map(|(node, _)| Arc::clone(node)).collect();
+        for id in nodes
+            .iter()
+            .filter_map(|node| self.nodes.get(node))
+            .flatten()
+        {
+            wait.note(*id, &self.views[id]);
+        }
         nodes.iter().for_each(|node| self.conclude(node));
     }
 
@@ -225,13 +263,10 @@ impl Group {
 impl GroupWait {
     /// Records the outcome of a stream the first time that it settles on the publication or a newer one.
     fn note(&mut self, id: ViewId, view: &View) {
-        let (Some(target), Some(settled)) = (self.target, view.settled) else {
-            return;
-        };
-        if settled.generation() < target {
-            return;
-        }
-        if let Some(NodeWait::Open(outcomes)) = self.nodes.get_mut(&view.node) {
+        if let Some(target) = self.target
+            && let Some(NodeWait::Open(outcomes)) = self.nodes.get_mut(&view.node)
+            && let Some(settled) = view.settled_on(target)
+        {
             outcomes
                 .entry(id)
                 .or_insert_with(|| view.outcome(target, settled));
@@ -240,6 +275,18 @@ impl GroupWait {
 }
 
 impl View {
+    /// The settlement on `target` or a newer publication. An older one counts if nothing has affected the stream since.
+    fn settled_on(&self, target: Generation) -> Option<Settlement> {
+        let own = self.settled?;
+        if own.generation() >= target {
+            return Some(own);
+        }
+        // Steering withholds a settlement while the stream lacks the model, so the tracker must have seen this one.
+        let (since, reaching) = self.standing.as_ref()?.settled()?;
+        (since == own.generation() && reaching.generation() >= target)
+            .then(|| Settlement::new(target, own.is_rejecting()))
+    }
+
     fn outcome(&self, target: Generation, settled: Settlement) -> NodeOutcome {
         let rejections = match settled.is_rejecting() {
             true => self.standing_rejections(),

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use dashmap::DashMap;
 use portolan_core::{
-    Delivery, DeliveryOutcome, DeliverySink, Generation, GroupKey, Node, Settlement, ViewId,
+    Delivery, DeliveryOutcome, DeliverySink, Generation, GroupKey, Node, Settlement, Standing,
+    ViewId,
 };
 use tokio::time::timeout;
 
@@ -150,6 +151,18 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
 
     fn closed(&self, group: &G, view: ViewId) {
         self.edit(group, |g| g.closed(view));
+    }
+
+    fn needs_every_settlement(&self) -> bool {
+        false
+    }
+
+    fn woken_selectively(&self, group: &G, view: ViewId, standing: &Arc<dyn Standing>) {
+        self.edit(group, |g| g.set_standing(view, Arc::clone(standing)));
+    }
+
+    fn announced(&self, group: &G, through: Generation) {
+        self.edit(group, |g| g.announced(through));
     }
 }
 

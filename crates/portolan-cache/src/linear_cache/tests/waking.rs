@@ -5,7 +5,7 @@ use portolan_core::well_known::CLUSTER;
 
 use super::*;
 use crate::linear_cache::streams::{MAX_BEHIND, MAX_NAMED};
-use crate::linear_cache::subscription::MAX_WATCHED;
+use crate::subscription::MAX_WATCHED;
 
 #[test]
 fn publishing_wakes_the_announcer_but_no_stream() {

@@ -2,6 +2,7 @@ mod deliveries;
 mod interleaving;
 mod lifecycle;
 mod publishing;
+mod selective;
 mod stress;
 mod waking;
 

@@ -70,14 +70,27 @@ pub struct StreamStatus {
     info: StreamInfo,
     connected: SystemTime,
     progress: Progress,
+    group_settlement: Option<Settlement>,
 }
 
 impl StreamStatus {
     fn of(slot: &Slot) -> Self {
+        let mut progress = slot.progress().clone();
+        let standing = slot.info.standing();
+        let settled = standing.and_then(|standing| standing.settled());
+        let group_settlement = if standing.is_some_and(|standing| standing.is_of_part()) {
+            settled.map(|(_, settlement)| settlement)
+        } else {
+            if let Some((since, reaching)) = settled {
+                progress.pass_over(since, reaching.generation());
+            }
+            progress.settlement
+        };
         Self {
             info: slot.info.clone(),
             connected: slot.connected,
-            progress: slot.progress().clone(),
+            progress,
+            group_settlement,
         }
     }
 
@@ -105,13 +118,21 @@ impl StreamStatus {
         self.types().iter().find(|ty| ty.type_url() == type_url)
     }
 
-    /// The last publication that the stream has loaded, or `None` if there is none for its node.
+    /// The last publication that the stream has loaded, or `None` if there is none for its node. A stream that has settled
+    /// also counts as having loaded the later publications that do not affect it.
     #[must_use]
     pub fn generation(&self) -> Option<Generation> {
         self.progress.generation
     }
 
-    /// The newest publication on which the stream settled.
+    /// The newest publication of the [group](StreamInfo::group) on which the stream settled. It differs from
+    /// [`settlement`](Self::settlement) if the server has several sources, because each stream then has its own generations.
+    #[must_use]
+    pub fn group_settlement(&self) -> Option<Settlement> {
+        self.group_settlement
+    }
+
+    /// The newest publication on which the stream settled, or up to which nothing has affected it since.
     #[must_use]
     pub fn settlement(&self) -> Option<Settlement> {
         self.progress.settlement

@@ -60,6 +60,14 @@ impl Progress {
         self.note_settled();
     }
 
+    /// No publication after `since` and up to `through` affects the stream.
+    pub(super) fn pass_over(&mut self, since: Generation, through: Generation) {
+        if let Some(own) = self.settlement.filter(|own| own.generation() == since) {
+            self.settlement = Some(Settlement::new(through, own.is_rejecting()));
+            self.generation = self.generation.max(Some(through));
+        }
+    }
+
     pub(super) fn sent(
         &mut self,
         url: &TypeUrl,

@@ -84,6 +84,8 @@ struct Revision {
     last_stream: Option<u64>,
     streams: usize,
     updates: usize,
+    /// The sum of the settled generations, which also rise without an update by the stream.
+    settled: u64,
 }
 
 impl Revision {
@@ -95,6 +97,10 @@ impl Revision {
                 .iter()
                 .map(|slot| slot.updates())
                 .fold(0, usize::wrapping_add),
+            settled: slots
+                .iter()
+                .filter_map(|slot| Some(slot.info.standing()?.settled()?.1.generation().get()))
+                .fold(0, u64::wrapping_add),
         }
     }
 }

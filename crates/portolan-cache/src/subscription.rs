@@ -5,11 +5,11 @@ use portolan_core::{Name, SubscriptionChange};
 
 /// Maximum number of names for which a stream is woken individually. A stream with more names is probably affected by
 /// most changes. It is woken by every change, and its names need no memory here.
-pub(super) const MAX_WATCHED: usize = 1_024;
+pub(crate) const MAX_WATCHED: usize = 1_024;
 
 /// The subscription of a stream.
 #[derive(Debug, Default)]
-pub(super) struct Subscription {
+pub(crate) struct Subscription {
     wildcard: bool,
     names: Names,
 }
@@ -23,7 +23,7 @@ enum Names {
 
 /// The change in what wakes a stream.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Watch {
+pub(crate) enum Watch {
     /// Changes of individual names, with these differences.
     Names {
         added: Vec<Name>,
@@ -39,15 +39,20 @@ pub(super) enum Watch {
 
 impl Subscription {
     /// Applies a change of the subscription.
-    pub(super) fn apply(&mut self, change: &SubscriptionChange<'_>) -> Watch {
+    pub(crate) fn apply(&mut self, change: &SubscriptionChange<'_>) -> Watch {
+        self.apply_within(change, MAX_WATCHED)
+    }
+
+    /// Applies a change. With more than `max` names, every change wakes the stream until it has none.
+    pub(crate) fn apply_within(&mut self, change: &SubscriptionChange<'_>, max: usize) -> Watch {
         let was_broad = self.is_broad();
         // The names are only copied if individual subscriptions may end.
-        let before = match change.wildcard || self.names.may_exceed(change.added.len()) {
+        let before = match change.wildcard || self.names.may_exceed(change.added.len(), max) {
             true => self.watched(),
             false => Vec::new(),
         };
         self.wildcard = change.wildcard;
-        let (added, removed) = self.names.apply(change);
+        let (added, removed) = self.names.apply(change, max);
         match (was_broad, self.is_broad()) {
             (false, false) => Watch::Names { added, removed },
             (false, true) => Watch::Everything { instead_of: before },
@@ -59,15 +64,19 @@ impl Subscription {
     }
 
     /// The names that wake the stream individually.
-    pub(super) fn watched(&self) -> Vec<Name> {
+    pub(crate) fn watched(&self) -> Vec<Name> {
         match &self.names {
             Names::Few(names) if !self.wildcard => names.iter().cloned().collect(),
             _ => Vec::new(),
         }
     }
 
+    pub(crate) fn is_wildcard(&self) -> bool {
+        self.wildcard
+    }
+
     /// Whether every change wakes the stream.
-    fn is_broad(&self) -> bool {
+    pub(crate) fn is_broad(&self) -> bool {
         self.wildcard || matches!(self.names, Names::Many(_))
     }
 }
@@ -79,12 +88,17 @@ impl Default for Names {
 }
 
 impl Names {
-    fn may_exceed(&self, more: usize) -> bool {
-        matches!(self, Self::Few(names) if names.len() + more > MAX_WATCHED)
+    fn may_exceed(&self, more: usize, max: usize) -> bool {
+        matches!(self, Self::Few(names) if names.len() + more > max)
     }
 
     /// Returns the added and removed names. They are only known while individual names are stored.
-    fn apply(&mut self, change: &SubscriptionChange<'_>) -> (Vec<Name>, Vec<Name>) {
+    fn apply(&mut self, change: &SubscriptionChange<'_>, max: usize) -> (Vec<Name>, Vec<Name>) {
+        if let Self::Few(names) = self
+            && change.added.len() > max
+        {
+            *self = Self::Many(names.len());
+        }
         let (mut added, mut removed) = (Vec::new(), Vec::new());
         for name in change.removed {
             match self {
@@ -92,18 +106,18 @@ impl Names {
                 Self::Many(count) => *count = count.saturating_sub(1),
             }
         }
-        for name in change.added {
-            match self {
-                Self::Few(names) => {
-                    if names.insert(name.clone()) {
-                        added.push(name.clone());
-                    }
-                }
-                Self::Many(count) => *count += 1,
+        match self {
+            Self::Few(names) => {
+                let new = change
+                    .added
+                    .iter()
+                    .filter(|name| names.insert((*name).clone()));
+                added.extend(new.cloned());
             }
+            Self::Many(count) => *count += change.added.len(),
         }
         match self {
-            Self::Few(names) if names.len() > MAX_WATCHED => *self = Self::Many(names.len()),
+            Self::Few(names) if names.len() > max => *self = Self::Many(names.len()),
             // The set of names is known to be empty, so names can be stored again.
             Self::Many(0) => drop(mem::take(self)),
             _ => {}

@@ -1,0 +1,293 @@
+use std::collections::BTreeSet;
+use std::mem;
+use std::sync::Arc;
+use std::task::Waker;
+
+use portolan_core::{Generation, Publication, Settlement, ViewId};
+
+use super::changes::Changes;
+use super::subscribers::{Subscribers, Visit};
+
+/// A stream keeps the snapshot that it last loaded in memory. After one to two times this many changed resources, it is due
+/// for a wake-up although none of them affects it.
+pub(super) const MAX_BEHIND: usize = 1_024;
+
+/// The index of a seat. A later stream can get the same one.
+pub(super) type Slot = usize;
+
+/// The newest publication of the group, if it has data.
+pub(super) type Current<'a> = Option<&'a Arc<Publication>>;
+
+/// The streams of a group, and the order in which they are woken.
+///
+/// A stream *sleeps* from a load until it is woken. It is *narrow* if only its subscriptions wake it, and *broad* if each
+/// publication does. It only becomes narrow while it has the newest publication, so it cannot miss a change.
+#[derive(Debug, Default)]
+pub(super) struct Seats {
+    seats: Vec<Option<Seat>>,
+    free: Vec<Slot>,
+    /// The sleeping streams of each kind, by the generation that they loaded.
+    broad: BTreeSet<(Generation, Slot)>,
+    narrow: BTreeSet<(Generation, Slot)>,
+    /// The number of narrow streams, including those that do not sleep.
+    narrow_len: usize,
+    pub(super) subscribers: Subscribers,
+    /// The last publication that affected all streams.
+    everything: Generation,
+    aging: Aging,
+    /// Broad, affected and aged streams take turns, so that no kind delays another.
+    turn: u8,
+}
+
+#[derive(Debug)]
+struct Seat {
+    view: ViewId,
+    waker: Arc<Waker>,
+    /// The newest generation when the stream last loaded, or when it was opened.
+    seen: Generation,
+    is_narrow: bool,
+    /// From the wake-up to the next load: the newest publication up to which nothing affected the stream.
+    skipped: Option<Arc<Publication>>,
+    /// See [`Standing::settled`](portolan_core::Standing::settled). While the stream sleeps, it reaches further.
+    settled: Option<(Generation, Settlement)>,
+}
+
+/// Wakes streams that are far behind. Each changed resource wakes at most one, so a group never wakes at once for this.
+#[derive(Debug, Default)]
+struct Aging {
+    /// The number of changed resources since the publication `mark`.
+    changes: usize,
+    mark: Generation,
+    /// The streams that loaded before this publication are due.
+    floor: Generation,
+    credit: usize,
+}
+
+impl Seats {
+    pub(super) fn len(&self) -> usize {
+        self.seats.len() - self.free.len()
+    }
+
+    pub(super) fn narrow_len(&self) -> usize {
+        self.narrow_len
+    }
+
+    pub(super) fn join(&mut self, view: ViewId, waker: Arc<Waker>, seen: Generation) -> Slot {
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.seats.push(None);
+            self.seats.len() - 1
+        });
+        self.seats[slot] = Some(Seat {
+            view,
+            waker,
+            seen,
+            is_narrow: false,
+            skipped: None,
+            settled: None,
+        });
+        self.broad.insert((seen, slot));
+        slot
+    }
+
+    /// Returns the seat, so that the caller can drop it without a lock.
+    pub(super) fn leave(&mut self, slot: Slot) -> impl Sized + use<> {
+        self.end_sleep(slot, None);
+        self.free.push(slot);
+        let seat = self.seats[slot].take();
+        self.narrow_len -= usize::from(seat.as_ref().is_some_and(|seat| seat.is_narrow));
+        seat
+    }
+
+    /// Records that the publication `last` followed `before`.
+    pub(super) fn publish(&mut self, changes: &Changes, before: Current<'_>, last: Generation) {
+        if self.narrow_len == 0 {
+            return;
+        }
+        match changes {
+            Changes::Identifiers(types) => {
+                for changed in types {
+                    self.subscribers.change(changed, before, last);
+                }
+            }
+            Changes::Everything => {
+                self.everything = last;
+                self.subscribers.change_everything(before);
+            }
+        }
+        let (aging, weight) = (&mut self.aging, changes.weight());
+        aging.changes += weight;
+        if aging.changes >= MAX_BEHIND {
+            (aging.floor, aging.changes) = (mem::replace(&mut aging.mark, last), 0);
+        }
+        aging.credit = match first_before(&self.narrow, aging.floor) {
+            Some(_) => (aging.credit + weight).min(self.narrow.len()),
+            None => 0,
+        };
+    }
+
+    /// Marks a stream as up to date. Returns the newest publication up to which nothing affected it.
+    pub(super) fn load(
+        &mut self,
+        slot: Slot,
+        current: Current<'_>,
+        last: Generation,
+    ) -> Option<Arc<Publication>> {
+        if self.seat(slot).seen == last {
+            return None;
+        }
+        self.end_sleep(slot, current);
+        let seat = self.seat(slot);
+        seat.seen = last;
+        let (skipped, is_narrow) = (seat.skipped.take(), seat.is_narrow);
+        self.sleepers(is_narrow).insert((last, slot));
+        skipped
+    }
+
+    /// Sets the kind of a stream. Returns its waker if it may have missed a publication.
+    pub(super) fn set_narrow(
+        &mut self,
+        slot: Slot,
+        is_narrow: bool,
+        last: Generation,
+    ) -> Option<Arc<Waker>> {
+        let seat = self.seat(slot);
+        let is_current = seat.seen == last;
+        if seat.is_narrow == is_narrow || (is_narrow && !is_current) {
+            return None;
+        }
+        let slept = self.end_sleep(slot, None);
+        self.seat(slot).is_narrow = is_narrow;
+        self.narrow_len = self.narrow_len + usize::from(is_narrow) - usize::from(!is_narrow);
+        if is_current {
+            self.sleepers(is_narrow).insert((last, slot));
+        }
+        (slept && !is_current).then(|| Arc::clone(&self.seat(slot).waker))
+    }
+
+    /// Returns the waker of a narrow stream that is behind, because a name may have changed before the stream subscribed to it.
+    pub(super) fn catch_up(&mut self, slot: Slot, current: Current<'_>) -> Option<Arc<Waker>> {
+        let seat = self.seat(slot);
+        let is_behind = seat.is_narrow && seat.seen < current?.generation();
+        is_behind.then(|| self.wake(slot, current))?
+    }
+
+    pub(super) fn settle(&mut self, slot: Slot, settlement: Settlement) {
+        let (settled, generation) = (&mut self.seat(slot).settled, settlement.generation());
+        let is_known = |(since, known): (Generation, Settlement)| {
+            (since, known.is_rejecting()) == (generation, settlement.is_rejecting())
+        };
+        if !settled.is_some_and(is_known) {
+            *settled = Some((generation, settlement));
+        }
+    }
+
+    /// See [`Standing::settled`](portolan_core::Standing::settled).
+    pub(super) fn settled(
+        &self,
+        (slot, view): (Slot, ViewId),
+        current: Current<'_>,
+    ) -> Option<(Generation, Settlement)> {
+        let seat = self.seats[slot].as_ref().filter(|seat| seat.view == view)?;
+        match self.subscribers.announced(current) {
+            Some(announced) if self.narrow.contains(&(seat.seen, slot)) => {
+                seat.settled_through(announced.generation())
+            }
+            _ => seat.settled,
+        }
+    }
+
+    /// Whether [`next_outdated`](Self::next_outdated) has work.
+    pub(super) fn has_outdated(&self, last: Generation) -> bool {
+        first_before(&self.broad, last).is_some()
+            || self.subscribers.has_queued()
+            || self.aged().is_some()
+    }
+
+    /// Takes one step, which may yield an outdated stream. The caller drops `unused` without a lock.
+    pub(super) fn next_outdated(
+        &mut self,
+        current: &Arc<Publication>,
+        unused: &mut Vec<Arc<Publication>>,
+    ) -> Option<Arc<Waker>> {
+        for _ in 0..3 {
+            self.turn = (self.turn + 1) % 3;
+            let slot = match self.turn {
+                0 => first_before(&self.broad, current.generation()),
+                1 => self.next_affected(unused),
+                _ => self.aged().inspect(|_| self.aging.credit -= 1),
+            };
+            if let Some(slot) = slot {
+                return self.wake(slot, Some(current));
+            }
+        }
+        None
+    }
+
+    fn next_affected(&mut self, unused: &mut Vec<Arc<Publication>>) -> Option<Slot> {
+        let slot = match self.subscribers.visit() {
+            Visit::Stream(slot, changed) => {
+                return (self.seat(slot).seen < changed).then_some(slot);
+            }
+            Visit::Everything => first_before(&self.narrow, self.everything),
+            Visit::Done => None,
+        };
+        if slot.is_none() {
+            unused.extend(self.subscribers.pop());
+        }
+        slot
+    }
+
+    fn aged(&self) -> Option<Slot> {
+        (self.aging.credit > 0).then(|| first_before(&self.narrow, self.aging.floor))?
+    }
+
+    /// Returns the waker of a stream, unless it was already woken since it last loaded.
+    fn wake(&mut self, slot: Slot, current: Current<'_>) -> Option<Arc<Waker>> {
+        let slept = self.end_sleep(slot, current);
+        slept.then(|| Arc::clone(&self.seat(slot).waker))
+    }
+
+    /// Returns whether the stream slept. With `current`, a narrow stream notes the publications that did not affect it.
+    fn end_sleep(&mut self, slot: Slot, current: Current<'_>) -> bool {
+        let seat = self.seat(slot);
+        let (seen, is_narrow) = (seat.seen, seat.is_narrow);
+        let slept = self.sleepers(is_narrow).remove(&(seen, slot));
+        let announced = current.and_then(|_| self.subscribers.announced(current));
+        let skipped = announced.filter(|last| slept && is_narrow && last.generation() > seen);
+        if let Some(skipped) = skipped.cloned() {
+            let seat = self.seat(slot);
+            seat.settled = seat.settled_through(skipped.generation());
+            seat.skipped = Some(skipped);
+        }
+        slept
+    }
+
+    fn sleepers(&mut self, is_narrow: bool) -> &mut BTreeSet<(Generation, Slot)> {
+        match is_narrow {
+            true => &mut self.narrow,
+            false => &mut self.broad,
+        }
+    }
+
+    fn seat(&mut self, slot: Slot) -> &mut Seat {
+        let seat = self.seats[slot].as_mut();
+        seat.expect("a stream ends its subscriptions before it leaves")
+    }
+}
+
+impl Seat {
+    /// The settlement, given that no publication after the loaded one and up to `through` affects the stream.
+    fn settled_through(&self, through: Generation) -> Option<(Generation, Settlement)> {
+        let (since, settlement) = self.settled?;
+        Some(match since == self.seen && through > since {
+            true => (since, Settlement::new(through, settlement.is_rejecting())),
+            false => (since, settlement),
+        })
+    }
+}
+
+/// The stream with the oldest load, if this was before `generation`.
+fn first_before(sleepers: &BTreeSet<(Generation, Slot)>, generation: Generation) -> Option<Slot> {
+    let (seen, slot) = sleepers.first()?;
+    (*seen < generation).then_some(*slot)
+}

@@ -1,0 +1,42 @@
+//! Decides when the cache may wake only the streams that a publication affects.
+//!
+//! Rollouts and the quarantine judge the answers of nodes to a whole configuration, and a publisher waits until nodes have its
+//! model. So all streams load after a change of either. Between such changes, the cache alone wakes the streams that have its
+//! snapshot.
+
+use portolan_core::{Snapshot, ValueId};
+
+use crate::config::ConfigId;
+
+#[derive(Debug, Default)]
+pub(super) struct Waking {
+    /// The newest model, the served configuration and its content. `None` if no decision depends on them.
+    configs: Option<[Option<ConfigId>; 3]>,
+    /// Counts the changes of `configs`.
+    epoch: u64,
+    /// The last snapshot for the cache.
+    cached: Option<ValueId>,
+}
+
+impl Waking {
+    /// Whether the cache wakes a stream if this offer affects it. The stream loaded the cache's snapshot in `epoch`.
+    pub(super) fn is_left_to_cache(&self, epoch: Option<u64>, offer: &Snapshot) -> bool {
+        epoch == Some(self.epoch) && self.cached == Some(offer.id())
+    }
+
+    /// Notes the next snapshot of the cache. Returns whether a new epoch starts.
+    pub(super) fn note(
+        &mut self,
+        configs: Option<[Option<ConfigId>; 3]>,
+        cached: Option<&Snapshot>,
+    ) -> bool {
+        self.cached = cached.map(Snapshot::id);
+        let has_changed = std::mem::replace(&mut self.configs, configs) != configs;
+        self.epoch += u64::from(has_changed);
+        has_changed
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.epoch
+    }
+}
