@@ -45,6 +45,9 @@ mod call;
 mod problem;
 mod request;
 
+/// The version of `axum` whose types are in the API of this crate.
+#[doc(no_inline)]
+pub use axum;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};

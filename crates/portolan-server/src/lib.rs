@@ -139,6 +139,9 @@ pub use portolan_engine::{
     ProtocolError, Reason, RemovalDelay, RemovalDelayEnd, SafeTimes, SessionConfig, Transitions,
     TtlPolicy, Variant,
 };
+/// The versions of `http` and `tonic` whose types are in the API of this crate.
+#[doc(no_inline)]
+pub use {http, tonic};
 
 pub use crate::admission::{Admission, AdmissionRequest};
 pub use crate::callbacks::{Callbacks, RequestInfo, ResponseInfo};

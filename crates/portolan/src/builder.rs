@@ -2,7 +2,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_cache::SnapshotCache;
-use portolan_core::{GroupKey, NodeHash, ResourceType, SnapshotWriter, Source};
+use portolan_core::{GroupKey, NodeHash, ResourceType, SnapshotWriter, Source, TypeUrl};
 use portolan_server::{Admission, Callbacks, SessionConfig, XdsServer, XdsServerBuilder};
 use portolan_translator::{
     DeliveryTracker, Gate, GroupWatch, IncrementalTranslator, PublishLoop, PublishLoopBuilder,
@@ -12,6 +12,9 @@ use portolan_translator::{
 use crate::ControlPlane;
 #[cfg(feature = "consistency")]
 use crate::default_checks::with_default_checks;
+#[cfg(not(feature = "consistency"))]
+use crate::sources::ExternalTypes;
+use crate::sources::Sources;
 
 /// Configures and starts a [`ControlPlane`]. Created by [`ControlPlane::builder`].
 ///
@@ -56,6 +59,7 @@ pub struct ControlPlaneBuilder<M, H: NodeHash, D = ()> {
     cache: SnapshotCache<H>,
     publish_loop: Box<BuildLoop<M, H::Key, D>>,
     server: Box<dyn FnOnce(XdsServerBuilder) -> XdsServerBuilder + Send>,
+    sources: Sources,
     #[cfg(feature = "steering")]
     steering: Option<crate::steering::SteeringBuilder>,
 }
@@ -76,11 +80,18 @@ impl<M: Send + Sync + 'static, H: NodeHash> ControlPlaneBuilder<M, H> {
         cache: SnapshotCache<H>,
         translator: impl Translator<M, H::Key>,
     ) -> Self {
+        let sources = Sources::default();
+        let external = sources.external_types();
         Self {
             cache,
-            publish_loop: Box::new(|writer, groups, xds| {
-                with_default_checks(PublishLoop::builder(translator, writer, groups), xds)
+            publish_loop: Box::new(move |writer, groups, xds| {
+                with_default_checks(
+                    PublishLoop::builder(translator, writer, groups),
+                    xds,
+                    &external,
+                )
             }),
+            sources,
             server: Box::new(|server| server),
             #[cfg(feature = "steering")]
             steering: None,
@@ -108,6 +119,7 @@ where
                 before(writer, groups, xds).with_incremental_translator(incremental)
             }),
             server: self.server,
+            sources: self.sources,
             #[cfg(feature = "steering")]
             steering: self.steering,
         }
@@ -120,7 +132,60 @@ where
     /// [`PublishLoopBuilder::without_checks`].
     #[cfg(feature = "consistency")]
     pub fn with_checks(self, checks: crate::consistency::Checks) -> Self {
-        self.with_publish_loop(|publish_loop| publish_loop.with_checks(checks))
+        let external = self.sources.external_types();
+        self.with_publish_loop(move |publish_loop| {
+            publish_loop.with_checks(external.declare(checks))
+        })
+    }
+
+    /// Serves these types from `source` instead of the translator, for example endpoints from a
+    /// [`LinearCache`](portolan_cache::LinearCache). A later call for a type replaces an earlier one.
+    ///
+    /// The fleet page, the metrics and transitions include the resources of the source. Gates, steering and
+    /// [`Publisher::wait`](crate::translator::Publisher::wait) only act on those of the translator. If the translator adds a
+    /// resource of one of these types, no client receives it, and the checks have a finding.
+    ///
+    /// ```
+    /// use portolan::cache::LinearCache;
+    /// use portolan::prelude::*;
+    ///
+    /// fn translate(_: &(), _: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
+    ///     out.add(&build::eds_cluster("web")).map(drop)
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let (endpoints, reader) = LinearCache::new(well_known::ENDPOINT).split();
+    /// let plane = ControlPlane::builder(NodeId::default(), translate)
+    ///     .with_source([well_known::ENDPOINT], reader)
+    ///     .start();
+    /// endpoints.replace_all([build::assignment("web", ["10.0.0.1:80".parse()?]).to_resource()])?;
+    /// plane.publish(()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn with_source(
+        mut self,
+        types: impl IntoIterator<Item = TypeUrl>,
+        source: impl Source + 'static,
+    ) -> Self {
+        self.sources.replace_translator(types, Arc::new(source));
+        self
+    }
+
+    /// Serves these types from both the translator and `source`, for example clusters that an
+    /// [`OnDemandCache`](portolan_cache::OnDemandCache) looks up. If both have a name, the translator's resource is sent. A later
+    /// call for a type replaces an earlier one, also one of [`with_source`](Self::with_source).
+    ///
+    /// Clients receive such a type when both have published, so give an on-demand cache a
+    /// [base](portolan_cache::OnDemandCache::with_base). The checks do not know the resources of the source.
+    pub fn with_fallback_source(
+        mut self,
+        types: impl IntoIterator<Item = TypeUrl>,
+        source: impl Source + 'static,
+    ) -> Self {
+        self.sources.follow_translator(types, Arc::new(source));
+        self
     }
 
     /// Adds a gate, which can deny a snapshot before it is published. Default: only the
@@ -238,6 +303,7 @@ where
             }
             None => (None, writer, source),
         };
+        let source = self.sources.around(source);
         let xds = change_server((self.server)(XdsServer::builder(source))).build();
         let publish_loop = change_loop((self.publish_loop)(writer, groups, &xds));
         #[cfg(feature = "metrics")]
@@ -255,7 +321,7 @@ where
 }
 
 #[cfg(not(feature = "consistency"))]
-fn with_default_checks<B>(publish_loop: B, _: &XdsServer) -> B {
+fn with_default_checks<B>(publish_loop: B, _: &XdsServer, _: &ExternalTypes) -> B {
     publish_loop
 }
 

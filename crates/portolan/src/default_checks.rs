@@ -4,11 +4,14 @@ use portolan_core::{Facts, GroupKey, References, TypeUrl};
 use portolan_server::XdsServer;
 use portolan_translator::PublishLoopBuilder;
 
+use crate::sources::ExternalTypes;
+
 pub(crate) fn with_default_checks<M, G: GroupKey>(
     publish_loop: PublishLoopBuilder<M, G>,
     xds: &XdsServer,
+    external: &ExternalTypes,
 ) -> PublishLoopBuilder<M, G> {
-    publish_loop.with_checks(Checks::new(ServersReferences(xds.clone())))
+    publish_loop.with_checks(external.declare(Checks::new(ServersReferences(xds.clone()))))
 }
 
 /// Reads references as the server does. A resource stores the result of its first reader, and the checks read before

@@ -200,6 +200,7 @@ mod compat;
 mod control_plane;
 #[cfg(feature = "consistency")]
 mod default_checks;
+mod sources;
 mod tokio_clock;
 
 pub use builder::ControlPlaneBuilder;
@@ -217,6 +218,8 @@ pub use portolan_engine as engine;
 pub use portolan_envoy_gate as envoy_gate;
 pub use portolan_resources as resources;
 pub use portolan_server as server;
+#[doc(no_inline)]
+pub use portolan_server::{http, tonic};
 #[cfg(feature = "steering")]
 pub use portolan_steering as steering;
 pub use portolan_translator as translator;

@@ -4,4 +4,5 @@ mod change_times;
 mod compat;
 mod released;
 mod secrets;
+mod sparse;
 mod stuck;
