@@ -6,6 +6,9 @@ mod readme {}
 #[doc = include_str!("../../docs/guide/access-rules.md")]
 mod access_rules {}
 
+#[doc = include_str!("../../docs/guide/caches.md")]
+mod caches {}
+
 #[doc = include_str!("../../docs/guide/clients.md")]
 mod clients {}
 
@@ -23,6 +26,9 @@ mod rollback {}
 
 #[doc = include_str!("../../docs/operate/rollouts.md")]
 mod rollouts {}
+
+#[doc = include_str!("../../docs/guide/tls-and-admission.md")]
+mod tls_and_admission {}
 
 #[doc = include_str!("../../docs/operate/transitions.md")]
 mod transitions {}
