@@ -103,21 +103,21 @@ impl Collection {
         snapshot.referrers(&SameName, &ENDPOINT, &name).count()
     }
 
-    /// Opens the view of a stream.
+    /// Opens the view of a stream, as the server does.
     ///
     /// # Panics
     /// Never, because the node has an id.
     #[must_use]
-    pub fn open(&self) -> Box<dyn View> {
+    pub fn open(&self, waker: Waker) -> Box<dyn View> {
         let node = Arc::new(Node::new(GROUP));
-        let waker = Waker::noop().clone();
         let view = self.reader.open(&node, &Peer::unknown(), waker);
-        view.expect("the node has an id")
+        let mut view = view.expect("the node has an id");
+        view.wake_selectively();
+        view
     }
 
     fn publish(&self, snapshot: Snapshot) {
         let _ = self.writer.set(&GROUP.to_owned(), snapshot);
-        // The benchmarks load explicitly, so no stream has to be woken.
         let _ = self.reader.announce(usize::MAX);
     }
 }

@@ -7,6 +7,7 @@ mod clusters;
 mod collection;
 mod linear;
 mod mux;
+mod sparse;
 mod stream;
 
 pub use client::{Client, Wants};
@@ -14,4 +15,5 @@ pub use clusters::{Clusters, cluster};
 pub use collection::Collection;
 pub use linear::Linear;
 pub use mux::Mux;
+pub use sparse::Sparse;
 pub use stream::Stream;

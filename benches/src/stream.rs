@@ -1,9 +1,12 @@
 use std::hint::black_box;
 use std::sync::{Arc, LazyLock};
+use std::task::Waker;
 use std::time::Duration;
 
-use portolan_core::View;
-use portolan_engine::{Request, Response, Scope, Session, SessionConfig, Transitions, Variant};
+use portolan_core::{SubscriptionChange, View};
+use portolan_engine::{
+    Event, Request, Response, Scope, Session, SessionConfig, Transitions, Variant,
+};
 
 use crate::Collection;
 use crate::collection::SameName;
@@ -19,8 +22,12 @@ impl Stream {
     /// Creates a stream without requests.
     #[must_use]
     pub fn open(collection: &Collection, variant: Variant) -> Self {
+        Self::open_with(collection, variant, Waker::noop().clone())
+    }
+
+    pub(crate) fn open_with(collection: &Collection, variant: Variant, waker: Waker) -> Self {
         static CONFIG: LazyLock<Arc<SessionConfig>> = LazyLock::new(|| Arc::new(config()));
-        Self::with(collection, variant, &CONFIG)
+        Self::with(collection.open(waker), variant, &CONFIG)
     }
 
     /// Creates a stream that sends types in order, without safe transitions.
@@ -28,13 +35,13 @@ impl Stream {
     pub fn open_ordered(collection: &Collection, variant: Variant) -> Self {
         static CONFIG: LazyLock<Arc<SessionConfig>> =
             LazyLock::new(|| Arc::new(config().with_transitions(Transitions::Ordered)));
-        Self::with(collection, variant, &CONFIG)
+        Self::with(collection.open(Waker::noop().clone()), variant, &CONFIG)
     }
 
-    fn with(collection: &Collection, variant: Variant, config: &Arc<SessionConfig>) -> Self {
+    fn with(view: Box<dyn View>, variant: Variant, config: &Arc<SessionConfig>) -> Self {
         Self {
             session: Session::new(variant, Scope::Aggregated, Arc::clone(config)),
-            view: collection.open(),
+            view,
         }
     }
 
@@ -94,6 +101,16 @@ impl Stream {
 
     fn tell_events(&mut self) {
         while let Some(event) = self.session.poll_event() {
+            if let Event::SubscriptionChanged {
+                type_url,
+                added,
+                removed,
+                wildcard,
+            } = &event
+            {
+                let change = SubscriptionChange::new(type_url, added, removed, *wildcard);
+                self.view.subscription_changed(&change);
+            }
             drop(black_box(event));
         }
     }

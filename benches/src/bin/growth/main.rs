@@ -10,7 +10,7 @@ mod shapes;
 use std::hint::black_box;
 use std::process::ExitCode;
 
-use portolan_benches::{Collection, Linear, Mux};
+use portolan_benches::{Collection, Linear, Mux, Sparse};
 
 fn main() -> ExitCode {
     let size = std::env::args().nth(1).and_then(|size| size.parse().ok());
@@ -26,6 +26,7 @@ fn main() -> ExitCode {
     shapes::referrers(&mut Collection::new(size));
     shapes::linear(&mut Linear::new(size));
     shapes::union(&mut Mux::new(size));
+    shapes::sparse(&mut Sparse::new(size / 10));
     consistency::run(size);
     reconnect::run(size);
     // The largest size would double the time of the gate.

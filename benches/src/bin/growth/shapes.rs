@@ -1,7 +1,7 @@
 //! The kinds of streams, and the measured steps for each.
 
 use bytes::Bytes;
-use portolan_benches::{Client, Collection, Linear, Mux, Stream, Wants};
+use portolan_benches::{Client, Collection, Linear, Mux, Sparse, Stream, Wants};
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_engine::{Request, Variant};
@@ -119,6 +119,17 @@ pub(crate) fn linear(linear: &mut Linear) {
         announce,
     );
     assert_eq!(linear.look(), 10, "streams were woken");
+}
+
+/// Changes the endpoints of ten streams. Here the number of the other streams grows, and not that of the resources.
+pub(crate) fn sparse(sparse: &mut Sparse) {
+    sparse.change();
+    let what = "sparse: a change and its ACKs, for 10 of n/10 streams";
+    assert_eq!(
+        count(what, Growth::Flat, || sparse.change()),
+        10,
+        "resources were sent"
+    );
 }
 
 /// Changes one resource in a part of a union with two streams.
