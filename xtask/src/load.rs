@@ -2,12 +2,18 @@
 
 use anyhow::Result;
 
-use crate::go;
+use crate::program::{self, Profile};
 use crate::workspace::{Workspace, succeed};
+use crate::{go, grpc, interop};
 
-/// Runs a program of `benches/load`. Without Go or its modules, its table does not include go-control-plane.
+/// Runs a program of `benches/load`. Without Go or its modules, its table does not include go-control-plane. With
+/// `--release` as the first argument, the build has no link-time optimization.
 pub(crate) fn run(workspace: &Workspace, program: &str, arguments: &[&str]) -> Result<()> {
-    let package = ["--quiet", "--profile=lto", "-p", "portolan-load"];
+    let (profile, arguments) = match arguments {
+        ["--release", rest @ ..] => ("--release", rest),
+        all => ("--profile=lto", all),
+    };
+    let package = ["--quiet", profile, "-p", "portolan-load"];
     // The program starts other ones of the package.
     succeed(workspace.cargo(["build"]).args(package))?;
     let mut cargo = workspace.cargo(["run"]);
@@ -19,4 +25,13 @@ pub(crate) fn run(workspace: &Workspace, program: &str, arguments: &[&str]) -> R
         Err(error) => eprintln!("go-control-plane is skipped: {error:#}"),
     }
     succeed(cargo.args(arguments))
+}
+
+/// Runs the program `scale` with a real Envoy and a real gRPC client.
+pub(crate) fn scale(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+    let python = grpc::grpcio(workspace, "grpcio", "requirements.txt")?;
+    let program = program::binary(workspace, "scale", Profile::Release)?;
+    let mut scale = workspace.command(&program.to_string_lossy());
+    scale.arg("--envoy").arg(interop::envoy(workspace)?);
+    succeed(scale.arg("--python").arg(python).args(arguments))
 }

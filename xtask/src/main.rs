@@ -86,6 +86,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest),
         ["traffic", "--steering"] => traffic::steering(&workspace).map(drop),
         [program @ ("compare" | "storm"), rest @ ..] => load::run(&workspace, program, rest),
+        ["scale", rest @ ..] => load::scale(&workspace, rest),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
         ["validate-diff", rest @ ..] => validate_diff::run(&workspace, rest),
         _ => match (
@@ -143,7 +144,11 @@ fn usage() -> String {
         ),
         (
             "compare",
-            "measure pushes beside go-control-plane, plain tonic and raw TCP",
+            "measure pushes beside go-control-plane, plain tonic and raw TCP; --release builds faster",
+        ),
+        (
+            "scale",
+            "find the rate of changes that 50,000 streams with 10 of 100,000 assignments can follow",
         ),
         (
             "storm",

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::program::{Profile, binary};
 use crate::workspace::{Workspace, succeed};
 use crate::{go, interop};
 
@@ -12,21 +13,21 @@ use crate::{go, interop};
 const RATE: &str = "400";
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
-    succeed(program(workspace)?.args(["--gate", "--rate", RATE]))
+    succeed(program(workspace, Profile::Test)?.args(["--gate", "--rate", RATE]))
         .context("requests were lost, or none where some must be: see above")?;
     Ok(String::new())
 }
 
 /// Gate: quarantine, rollouts, a rollback and restarts with a small fleet.
 pub(crate) fn steering(workspace: &Workspace) -> Result<String> {
-    succeed(program(workspace)?.arg("--steering"))?;
+    succeed(program(workspace, Profile::Test)?.arg("--steering"))?;
     Ok(String::new())
 }
 
 /// Runs all scenarios, or the ones that the arguments select, and prints a table. Without Go or its modules, the table
-/// does not include go-control-plane.
+/// does not include go-control-plane. Both servers are release builds.
 pub(crate) fn table(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
-    let mut program = program(workspace)?;
+    let mut program = program(workspace, Profile::Release)?;
     match go::build(workspace, "benches/peers/go", "go-control-plane") {
         Ok(peer) => {
             program.arg("--peer").arg(peer);
@@ -36,9 +37,9 @@ pub(crate) fn table(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
     succeed(program.args(arguments))
 }
 
-fn program(workspace: &Workspace) -> Result<Command> {
+fn program(workspace: &Workspace, profile: Profile) -> Result<Command> {
     let envoy = interop::envoy(workspace)?;
-    let mut traffic = crate::program::command(workspace, "traffic")?;
+    let mut traffic = workspace.command(&binary(workspace, "traffic", profile)?.to_string_lossy());
     traffic.arg("--envoy").arg(envoy);
     Ok(traffic)
 }

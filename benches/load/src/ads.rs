@@ -1,36 +1,44 @@
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use portolan::server::Variant;
 use tokio::io::Interest;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpSocket;
 use tokio::task::coop::consume_budget;
+use tokio_rustls::rustls::ClientConfig;
 
-use crate::http2::Call;
+use crate::http2::Calls;
 use crate::response::{Response, ResponseReader};
+use crate::tls::Socket;
 
 thread_local! {
     /// All connections share this buffer, so that it stays in the processor's cache.
     pub(crate) static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; 256 << 10]);
 }
 
-/// An ADS stream with a connection of its own.
+/// A connection with ADS streams.
 #[derive(Debug)]
-pub(crate) struct AdsStream {
-    socket: TcpStream,
-    call: Call,
-    pub(crate) responses: ResponseReader,
+pub(crate) struct AdsStreams {
+    socket: Socket,
+    calls: Calls,
+    /// One for each stream.
+    pub(crate) readers: Vec<ResponseReader>,
+    complete: VecDeque<Response>,
     /// The bytes that were written since the owner reset this number.
     pub(crate) written: usize,
 }
 
-impl AdsStream {
+impl AdsStreams {
     pub(crate) async fn open(
         from: Ipv4Addr,
         server: SocketAddr,
         variant: Variant,
+        streams: usize,
+        tls: Option<&Arc<ClientConfig>>,
     ) -> io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((from, 0).into())?;
@@ -42,21 +50,22 @@ impl AdsStream {
         };
         let path = format!("/envoy.service.discovery.v3.AggregatedDiscoveryService/{method}");
         Ok(Self {
-            socket,
-            call: Call::new(&path),
-            responses: ResponseReader::default(),
+            socket: Socket::new(socket, tls)?,
+            calls: Calls::new(&path, streams),
+            readers: (0..streams).map(|_| ResponseReader::default()).collect(),
+            complete: VecDeque::new(),
             written: 0,
         })
     }
 
     /// Sends a request. It consists of encoded fields of its own, and of fields that streams share.
-    pub(crate) fn send(&mut self, own: &[u8], shared: &Bytes) -> io::Result<()> {
+    pub(crate) fn send(&mut self, stream: usize, own: &[u8], shared: &Bytes) -> io::Result<()> {
         let mut head = vec![0];
         head.put_u32((own.len() + shared.len()) as u32);
         head.extend(own);
-        self.call.send(head.into());
+        self.calls.send(stream, head.into());
         if !shared.is_empty() {
-            self.call.send(shared.clone());
+            self.calls.send(stream, shared.clone());
         }
         self.write().map(drop)
     }
@@ -64,31 +73,34 @@ impl AdsStream {
     /// Waits for the next response. Dropping the future loses no data.
     pub(crate) async fn next(&mut self) -> io::Result<Response> {
         loop {
-            if let Some(response) = self.responses.complete.pop_front() {
+            if let Some(response) = self.complete.pop_front() {
                 return Ok(response);
             }
             consume_budget().await;
             let interest = self.write()?;
-            self.socket.ready(interest).await?;
-            BUFFER.with_borrow_mut(|buffer| match self.socket.try_read(buffer) {
-                Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
-                Ok(len) => self
-                    .call
-                    .receive(&buffer[..len], |data| self.responses.read(data)),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
-                Err(error) => Err(error),
-            })?;
+            self.socket.tcp.ready(interest).await?;
+            let receive = |bytes: &[u8]| {
+                self.calls.receive(bytes, |stream, data| {
+                    self.readers[stream].read(data);
+                    for mut response in self.readers[stream].complete.drain(..) {
+                        response.stream = stream;
+                        self.complete.push_back(response);
+                    }
+                })
+            };
+            match BUFFER.with_borrow_mut(|buffer| self.socket.read(buffer, receive)) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                read => read?,
+            }
         }
     }
 
     /// Writes as much as possible, and returns the events to wait for.
     fn write(&mut self) -> io::Result<Interest> {
         loop {
-            let output = self.call.output();
-            if output.is_empty() {
-                return Ok(Interest::READABLE);
-            }
-            match self.socket.try_write(output) {
+            let output = self.calls.output();
+            match self.socket.write(output) {
+                Ok(0) => return Ok(Interest::READABLE),
                 Ok(len) => {
                     output.advance(len);
                     self.written += len;

@@ -1,4 +1,4 @@
-//! An HTTP/2 connection with one call, without I/O: the client's side, and prepared frames for a server.
+//! An HTTP/2 connection with calls of one method, without I/O: the client's side, and prepared frames for a server.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,6 +17,7 @@ const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
 const CONNECTION: u32 = 0;
+/// The stream of the first call. Each further one has the next odd number.
 const STREAM: u32 = 1;
 
 const HEAD: usize = 9;
@@ -28,27 +29,27 @@ const DEFAULT_WINDOW: u32 = 65_535;
 const WINDOW: u32 = 16 << 20;
 
 #[derive(Debug)]
-pub(crate) struct Call {
+pub(crate) struct Calls {
     /// The head of the current frame, and its payload unless it is a DATA frame.
     frame: Vec<u8>,
     payload_left: usize,
-    /// Bytes of DATA frames since the last WINDOW_UPDATE.
-    consumed: u32,
-    /// The server's windows for the connection and the stream.
-    windows: [i64; 2],
+    /// Bytes of DATA frames since the last WINDOW_UPDATE, for the connection and then for each call.
+    consumed: Vec<u32>,
+    /// The server's windows, in the same order.
+    windows: Vec<i64>,
     initial_window: i64,
-    body: VecDeque<Bytes>,
+    body: VecDeque<(usize, Bytes)>,
     output: BytesMut,
 }
 
-impl Call {
-    /// Starts a gRPC call. The path has less than 127 bytes.
-    pub(crate) fn new(path: &str) -> Self {
+impl Calls {
+    /// Starts gRPC calls. The path has less than 127 bytes.
+    pub(crate) fn new(path: &str, calls: usize) -> Self {
         let mut call = Self {
             frame: Vec::new(),
             payload_left: 0,
-            consumed: 0,
-            windows: [DEFAULT_WINDOW.into(); 2],
+            consumed: vec![0; 1 + calls],
+            windows: vec![DEFAULT_WINDOW.into(); 1 + calls],
             initial_window: DEFAULT_WINDOW.into(),
             body: VecDeque::new(),
             output: BytesMut::from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
@@ -74,13 +75,15 @@ impl Call {
                 headers.extend(text.as_bytes());
             }
         }
-        call.put(HEADERS, END_HEADERS, STREAM, &headers);
+        for at in 1..=calls {
+            call.put(HEADERS, END_HEADERS, stream_of(at), &headers);
+        }
         call
     }
 
-    /// Appends to the body of the request.
-    pub(crate) fn send(&mut self, data: Bytes) {
-        self.body.push_back(data);
+    /// Appends to the body of a call's request.
+    pub(crate) fn send(&mut self, call: usize, data: Bytes) {
+        self.body.push_back((1 + call, data));
     }
 
     /// The next bytes for the socket. The caller removes the written ones.
@@ -89,24 +92,26 @@ impl Call {
             self.output = BytesMut::new();
         }
         while self.output.len() < 4 * MAX_FRAME
-            && let Ok(room @ 1..) = usize::try_from(self.windows[0].min(self.windows[1]))
-            && let Some(mut rest) = self.body.pop_front()
+            && let Some((at, _)) = self.body.front()
+            && let Ok(room @ 1..) = usize::try_from(self.windows[0].min(self.windows[*at]))
+            && let Some((at, mut rest)) = self.body.pop_front()
         {
             let data = rest.split_to(rest.len().min(room).min(MAX_FRAME));
             if !rest.is_empty() {
-                self.body.push_front(rest);
+                self.body.push_front((at, rest));
             }
-            self.windows = self.windows.map(|window| window - data.len() as i64);
-            self.put(DATA, 0, STREAM, &data);
+            self.windows[0] -= data.len() as i64;
+            self.windows[at] -= data.len() as i64;
+            self.put(DATA, 0, stream_of(at), &data);
         }
         &mut self.output
     }
 
-    /// Processes bytes from the socket, and passes those of the response to `body`. Fails at the end of the call.
+    /// Processes bytes from the socket, and passes those of a response to `body`, with its call. Fails at the end of a call.
     pub(crate) fn receive(
         &mut self,
         mut input: &[u8],
-        mut body: impl FnMut(&[u8]),
+        mut body: impl FnMut(usize, &[u8]),
     ) -> io::Result<()> {
         while !input.is_empty() {
             if self.frame.len() < HEAD {
@@ -120,8 +125,10 @@ impl Call {
             let payload = take(&mut input, self.payload_left);
             self.payload_left -= payload.len();
             if self.frame[3] == DATA {
-                self.consumed += payload.len() as u32;
-                body(payload);
+                let at = index_of((&self.frame[5..]).get_u32());
+                self.consume(0, payload.len());
+                self.consume(at, payload.len());
+                body(at - 1, payload);
             } else {
                 self.frame.extend(payload);
             }
@@ -129,12 +136,15 @@ impl Call {
                 self.end_frame()?;
             }
         }
-        if self.consumed > WINDOW / 2 {
-            let consumed = std::mem::take(&mut self.consumed);
-            self.widen(CONNECTION, consumed);
-            self.widen(STREAM, consumed);
-        }
         Ok(())
+    }
+
+    fn consume(&mut self, at: usize, len: usize) {
+        self.consumed[at] += len as u32;
+        if self.consumed[at] > WINDOW / 2 {
+            let consumed = std::mem::take(&mut self.consumed[at]);
+            self.widen(stream_of(at), consumed);
+        }
     }
 
     fn end_frame(&mut self) -> io::Result<()> {
@@ -148,16 +158,15 @@ impl Call {
                 for mut setting in rest.chunks(6) {
                     if setting.get_u16() == INITIAL_WINDOW_SIZE {
                         let window = i64::from(setting.get_u32());
-                        self.windows[1] += window - self.initial_window;
+                        let more = window - self.initial_window;
+                        self.windows[1..].iter_mut().for_each(|own| *own += more);
                         self.initial_window = window;
                     }
                 }
                 self.put(SETTINGS, ACK, CONNECTION, &[]);
             }
             PING if flags & ACK == 0 => self.put(PING, ACK, CONNECTION, rest),
-            WINDOW_UPDATE => {
-                self.windows[usize::from(stream == STREAM)] += i64::from(rest.get_u32())
-            }
+            WINDOW_UPDATE => self.windows[index_of(stream)] += i64::from(rest.get_u32()),
             _ => {}
         }
         frame.clear();
@@ -172,6 +181,15 @@ impl Call {
     fn put(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
         put_frame(&mut self.output, kind, flags, stream, payload);
     }
+}
+
+/// The stream with this index in the windows.
+fn stream_of(at: usize) -> u32 {
+    (2 * at as u32).saturating_sub(1)
+}
+
+fn index_of(stream: u32) -> usize {
+    stream.div_ceil(2) as usize
 }
 
 /// The first frames of a server, with windows that last for a whole run.

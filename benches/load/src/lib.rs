@@ -11,6 +11,8 @@ mod proxy;
 mod resources;
 mod response;
 mod server;
+mod sparse;
+mod tls;
 
 pub use fleet::{Fleet, Progress};
 pub use floor::{FloorResponses, floor_response, run_floor};
@@ -19,6 +21,8 @@ pub use proxy::{Proxy, ProxyStream};
 pub use resources::{assignment, cluster};
 pub use response::Response;
 pub use server::Server;
+pub use sparse::Sparse;
+pub use tls::Certificates;
 
 /// The error of a measurement.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;

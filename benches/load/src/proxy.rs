@@ -1,7 +1,9 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use portolan::core::TypeUrl;
 use portolan::core::well_known::{CLUSTER, ENDPOINT};
 use portolan::server::Variant;
 use portolan::types::envoy::config::core::v3::Node;
@@ -9,11 +11,12 @@ use portolan::types::envoy::service::discovery::v3::{
     DeltaDiscoveryRequest, DiscoveryRequest, Resource,
 };
 use prost::Message;
+use tokio_rustls::rustls::ClientConfig;
 
-use crate::ads::AdsStream;
-use crate::{Response, resource_name};
+use crate::ads::AdsStreams;
+use crate::{Certificates, Response, Sparse, resource_name};
 
-/// A kind of client. It subscribes to all clusters, and ACKs each response.
+/// A kind of client. By default, it has one stream that subscribes to all clusters. It ACKs each response.
 #[derive(Clone, Debug)]
 pub struct Proxy {
     variant: Variant,
@@ -21,6 +24,10 @@ pub struct Proxy {
     versions: Bytes,
     /// The encoded names of endpoints.
     names: Bytes,
+    /// The names and types that replace the subscription to all clusters.
+    sparse: Option<(Sparse, Vec<TypeUrl>)>,
+    streams: usize,
+    tls: Option<Arc<ClientConfig>>,
 }
 
 impl Proxy {
@@ -32,20 +39,33 @@ impl Proxy {
             variant,
             versions,
             names: Bytes::new(),
+            sparse: None,
+            streams: 1,
+            tls: None,
         }
+    }
+
+    /// A delta client with this number of streams on its connection. Each subscribes to its own names of these types.
+    #[must_use]
+    pub fn sparse(names: Sparse, types: &[TypeUrl], streams: usize) -> Self {
+        Self {
+            sparse: Some((names, types.to_vec())),
+            streams,
+            ..Self::new(Variant::Delta)
+        }
+    }
+
+    /// Connects with mutual TLS.
+    #[must_use]
+    pub fn with_tls(mut self, certificates: &Certificates) -> Self {
+        self.tls = Some(Arc::clone(&certificates.client));
+        self
     }
 
     /// Also subscribes to the endpoints of this number of clusters. Like Envoy, the client does not sort the names.
     #[must_use]
     pub fn with_endpoints(mut self, clusters: usize) -> Self {
-        // The field has the same number in both variants.
-        let request = DiscoveryRequest {
-            resource_names: (0..clusters)
-                .map(|i| resource_name(i * 7919 % clusters))
-                .collect(),
-            ..DiscoveryRequest::default()
-        };
-        self.names = request.encode_to_vec().into();
+        self.names = encode_names((0..clusters).map(|i| i * 7919 % clusters));
         self
     }
 
@@ -60,7 +80,7 @@ impl Proxy {
     ) -> io::Result<Self> {
         let mut proxy = Self::new(Variant::Delta);
         let mut stream = proxy.connect(server, 0, group).await?;
-        stream.ads.responses.keeps_bodies = true;
+        stream.keep_bodies();
         let mut request = DeltaDiscoveryRequest::default();
         let versions = &mut request.initial_resource_versions;
         while versions.len() < clusters {
@@ -73,7 +93,7 @@ impl Proxy {
         Ok(proxy)
     }
 
-    /// Opens a stream. Each number has its own node id and loopback address.
+    /// Connects. Each number has its own loopback address, and each stream its own node id.
     ///
     /// # Errors
     /// The error of the connection.
@@ -85,32 +105,59 @@ impl Proxy {
     ) -> io::Result<ProxyStream> {
         let from = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number as u32);
         let mut stream = ProxyStream {
-            ads: AdsStream::open(from, server, self.variant).await?,
+            ads: AdsStreams::open(from, server, self.variant, self.streams, self.tls.as_ref())
+                .await?,
             variant: self.variant,
             names: self.names.clone(),
             needs_endpoints: !self.names.is_empty(),
         };
-        let node = Node {
-            id: format!("{group}-{number}"),
-            cluster: group.to_owned(),
-            ..Node::default()
-        };
-        let request = stream.request(CLUSTER.as_str(), Some(node), &Response::default());
-        stream.ads.send(&request, &self.versions)?;
+        for at in 0..self.streams {
+            let number = number * self.streams + at;
+            let mut node = Some(Node {
+                id: format!("{group}-{number}"),
+                cluster: group.to_owned(),
+                ..Node::default()
+            });
+            let (types, rest) = match &self.sparse {
+                Some((sparse, types)) => (types.clone(), encode_names(sparse.of(number))),
+                None => (vec![CLUSTER], self.versions.clone()),
+            };
+            for url in types {
+                let request = stream.request(url.as_str(), node.take(), &Response::default());
+                stream.ads.send(at, &request, &rest)?;
+            }
+        }
         Ok(stream)
     }
 }
 
-/// The stream of a [`Proxy`].
+/// The field has the same number in both variants.
+fn encode_names(indexes: impl IntoIterator<Item = usize>) -> Bytes {
+    let request = DiscoveryRequest {
+        resource_names: indexes.into_iter().map(resource_name).collect(),
+        ..DiscoveryRequest::default()
+    };
+    request.encode_to_vec().into()
+}
+
+/// The connection of a [`Proxy`].
 #[derive(Debug)]
 pub struct ProxyStream {
-    pub(crate) ads: AdsStream,
+    pub(crate) ads: AdsStreams,
     variant: Variant,
     names: Bytes,
     needs_endpoints: bool,
 }
 
 impl ProxyStream {
+    /// Stores the resources of further responses.
+    pub fn keep_bodies(&mut self) {
+        self.ads
+            .readers
+            .iter_mut()
+            .for_each(|reader| reader.keeps_bodies = true);
+    }
+
     /// Waits for the next response, and ACKs it.
     ///
     /// # Errors
@@ -119,12 +166,12 @@ impl ProxyStream {
         let response = self.ads.next().await?;
         if std::mem::take(&mut self.needs_endpoints) {
             let request = self.request(ENDPOINT.as_str(), None, &Response::default());
-            self.ads.send(&request, &self.names)?;
+            self.ads.send(response.stream, &request, &self.names)?;
         }
         let ack = self.request(&response.type_url, None, &response);
         match self.variant == Variant::Sotw && response.type_url == ENDPOINT.as_str() {
-            true => self.ads.send(&ack, &self.names)?,
-            false => self.ads.send(&ack, &Bytes::new())?,
+            true => self.ads.send(response.stream, &ack, &self.names)?,
+            false => self.ads.send(response.stream, &ack, &Bytes::new())?,
         }
         Ok(response)
     }

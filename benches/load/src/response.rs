@@ -16,6 +16,8 @@ const GRPC_HEADER: usize = 5;
 /// The parts of a response that a client needs for its ACK.
 #[derive(Debug, Default)]
 pub struct Response {
+    /// The index of the stream in its connection.
+    pub stream: usize,
     /// The type.
     pub type_url: String,
     /// The number of resources.
@@ -24,8 +26,8 @@ pub struct Response {
     pub len: usize,
     pub(crate) version: String,
     pub(crate) nonce: String,
-    /// The encoded resources, if the reader keeps them.
-    pub(crate) bodies: Vec<Vec<u8>>,
+    /// The encoded resources, if the client [keeps them](crate::ProxyStream::keep_bodies).
+    pub bodies: Vec<Vec<u8>>,
 }
 
 #[derive(Debug, Default)]

@@ -19,8 +19,9 @@ const TICK: Duration = Duration::from_millis(10);
 
 /// The process of a control plane, until it is dropped: `load-server`, or its twin in `benches/peers/go/load`.
 ///
-/// The program listens on the address in its argument, and prints the address. Then it reads commands, one per line,
-/// and answers `ok`:
+/// The program listens on the address in its first argument, and prints the address. With `--tls=DIRECTORY`, it requires
+/// mutual TLS with these [`Certificates`](crate::Certificates). With `--linear`, the twin uses its `LinearCache`. Then the
+/// program reads commands, one per line, and answers `ok`:
 ///
 /// | command | effect |
 /// |---|---|
@@ -43,8 +44,21 @@ impl Server {
     /// # Errors
     /// The program does not start.
     pub async fn start(program: &Path, port: u16) -> Result<Self, Error> {
+        Self::start_with(program, port, &[]).await
+    }
+
+    /// Like [`start`](Self::start), with further arguments.
+    ///
+    /// # Errors
+    /// The program does not start.
+    pub async fn start_with(
+        program: &Path,
+        port: u16,
+        arguments: &[String],
+    ) -> Result<Self, Error> {
         let mut process = Command::new(program)
             .arg(format!("127.0.0.1:{port}"))
+            .args(arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
@@ -78,12 +92,21 @@ impl Server {
     /// # Errors
     /// The server has ended.
     pub async fn command(&self, command: &str) -> Result<(), Error> {
-        let mut answers = self.answers.lock().await;
-        self.input().write_all(format!("{command}\n").as_bytes())?;
-        match answers.next_line().await?.as_deref() {
-            Some("ok") => Ok(()),
+        match &*self.query(command).await? {
+            "ok" => Ok(()),
             answer => Err(format!("the server failed at `{command}`: {answer:?}").into()),
         }
+    }
+
+    /// Sends a command, and returns its answer.
+    ///
+    /// # Errors
+    /// The server has ended.
+    pub async fn query(&self, command: &str) -> Result<String, Error> {
+        let mut answers = self.answers.lock().await;
+        self.input().write_all(format!("{command}\n").as_bytes())?;
+        let answer = answers.next_line().await?;
+        answer.ok_or_else(|| format!("the server ended at `{command}`").into())
     }
 
     /// The processor time of all threads so far.

@@ -18,7 +18,8 @@ fn each_server_of_a_small_comparison_sends_all_responses() {
         .args([
             "--clients=3",
             "--runs=1",
-            "--only=full,eds,groups-delta,publish",
+            "--changes=20",
+            "--only=full,full-tls,eds,sparse,groups-delta,publish",
         ])
         .output()
         .expect("the program was built");

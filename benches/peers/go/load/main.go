@@ -5,10 +5,14 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"flag"
 	"fmt"
 	"log"
 	"net"
 	"os"
+	"path/filepath"
 
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
@@ -16,6 +20,7 @@ import (
 	"github.com/envoyproxy/go-control-plane/pkg/cache/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/server/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 )
 
 func main() {
@@ -23,9 +28,18 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	isLinear := flag.Bool("linear", false, "use a LinearCache for each group and type")
+	directory := flag.String("tls", "", "require mutual TLS with the files in this directory")
+	check(flag.CommandLine.Parse(os.Args[2:]))
 	p := &plane{cache: cache.NewSnapshotCache(true, byCluster{}, nil)}
-	transport := grpc.NewServer()
-	discovery.RegisterAggregatedDiscoveryServiceServer(transport, server.NewServer(context.Background(), p.cache, nil))
+	var served cache.Cache = p.cache
+	var commands commander = p
+	if *isLinear {
+		l := newLinear()
+		served, commands = l.mux, l
+	}
+	transport := grpc.NewServer(tlsOptions(*directory)...)
+	discovery.RegisterAggregatedDiscoveryServiceServer(transport, server.NewServer(context.Background(), served, nil))
 	go func() { log.Fatal(transport.Serve(listener)) }()
 	fmt.Println(listener.Addr())
 
@@ -36,17 +50,42 @@ func main() {
 		_, _ = fmt.Sscan(lines.Text(), &command, &first, &second)
 		switch command {
 		case "load":
-			p.load(first, second)
+			commands.load(first, second)
 		case "cluster":
-			go p.change(first)
+			go commands.change(first)
 		case "endpoints":
-			p.changeEndpoints(first)
+			commands.changeEndpoints(first)
 		case "bystander":
 			p.publish("bystander", first, []types.Resource{makeCluster(0, first)})
 		default:
 			log.Fatal("unknown command: ", command)
 		}
 	}
+}
+
+type commander interface {
+	load(groups, size int)
+	change(revision int)
+	changeEndpoints(revision int)
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func tlsOptions(directory string) []grpc.ServerOption {
+	if directory == "" {
+		return nil
+	}
+	own, err := tls.LoadX509KeyPair(filepath.Join(directory, "server.pem"), filepath.Join(directory, "server.key"))
+	check(err)
+	authority, err := os.ReadFile(filepath.Join(directory, "ca.pem"))
+	check(err)
+	config := &tls.Config{Certificates: []tls.Certificate{own}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool()}
+	config.ClientCAs.AppendCertsFromPEM(authority)
+	return []grpc.ServerOption{grpc.Creds(credentials.NewTLS(config))}
 }
 
 // byCluster puts nodes into the group of their cluster.

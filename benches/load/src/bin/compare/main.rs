@@ -1,4 +1,4 @@
-//! Compares Portolan with go-control-plane, a plain tonic server and raw TCP. `docs/benchmarks.md` has the results.
+//! Compares Portolan with both caches of go-control-plane, a plain tonic server and raw TCP. `docs/benchmarks.md` has the results.
 
 mod run;
 mod scenario;
@@ -43,7 +43,7 @@ async fn main() -> Result<(), Error> {
             .server
             .clone()
             .or_else(|| Some(own.with_file_name("load-server"))),
-        Contender::Go => args.peer.clone(),
+        Contender::GoSnapshot | Contender::GoLinear => args.peer.clone(),
         Contender::Tonic => Some(own.with_file_name("tonic-server")),
         Contender::Tcp => Some(own.with_file_name("tcp-server")),
     };

@@ -5,7 +5,8 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use portolan_load::{Error, Fleet, Proxy, Server, floor_response};
+use portolan::core::well_known::ENDPOINT;
+use portolan_load::{Certificates, Error, Fleet, Proxy, Server, Sparse, floor_response};
 use tokio::time::{sleep, timeout};
 
 use crate::scenario::{Contender, Kind, Scenario};
@@ -15,7 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) struct Sample {
     /// Processor time per client, including its first responses and their ACKs.
     pub(crate) connect: Duration,
-    /// Processor time per client and change, including the publication and the ACK.
+    /// Processor time per change, including the publication and the ACKs.
+    pub(crate) change: Duration,
+    /// The same per response.
     pub(crate) push: Duration,
     /// The times from a command to the last response, sorted.
     pub(crate) delays: Vec<Duration>,
@@ -32,16 +35,33 @@ pub(crate) async fn measure(
     let Scenario {
         clients, clusters, ..
     } = *scenario;
-    let server = Server::start(program, 0).await?;
+    let certificates = (scenario.kind == Kind::Tls)
+        .then(Certificates::new)
+        .transpose()?;
+    let server = Server::start_with(program, 0, &options(contender, certificates.as_ref())).await?;
     server
         .command(&format!("load {} {clusters}", scenario.groups()))
         .await?;
-    let proxy = Proxy::new(scenario.variant);
-    let (proxy, types, change) = if scenario.kind == Kind::Endpoints {
+    let (mut proxy, sparse) = (Proxy::new(scenario.variant), Sparse::among(clusters));
+    if let Some(certificates) = &certificates {
+        proxy = proxy.with_tls(certificates);
+    }
+    let (proxy, types, names, change) = match scenario.kind {
+        Kind::Endpoints => (proxy.with_endpoints(clusters), 2, clusters, "endpoints"),
+        Kind::Sparse => (
+            Proxy::sparse(sparse, &[ENDPOINT], 1),
+            1,
+            Sparse::NAMES,
+            "endpoints",
+        ),
+        _ => (proxy, 1, clusters, "cluster"),
+    };
+    if change == "endpoints" {
         server.command("endpoints 0").await?;
-        (proxy.with_endpoints(clusters), 2, "endpoints")
-    } else {
-        (proxy, 1, "cluster")
+    }
+    let subscribers = match scenario.kind {
+        Kind::Sparse => sparse.subscribers(clients),
+        _ => vec![clients; clusters],
     };
     let mut clock = Clock::default();
     let loaded = clock.when_idle(&server).await?;
@@ -55,15 +75,18 @@ pub(crate) async fn measure(
     receive(&fleet, types * clients).await?;
     let connected = clock.when_idle(&server).await?;
     let first = fleet.progress();
-    if contender != Contender::Tcp && first.resources != types * clients * clusters {
+    if contender != Contender::Tcp && first.resources != types * clients * names {
         return Err(format!("unexpected first responses: {first:?}").into());
     }
 
-    let mut delays = Vec::new();
+    let (mut delays, mut pushes) = (Vec::new(), 0);
     for revision in 1..=changes {
         fleet.reset();
+        // The servers choose the same resource.
+        let responses = subscribers[revision * 7919 % clusters];
         let (command, start) = (format!("{change} {revision}"), Instant::now());
-        let ((), end) = tokio::try_join!(server.command(&command), receive(&fleet, clients))?;
+        let ((), end) = tokio::try_join!(server.command(&command), receive(&fleet, responses))?;
+        pushes += responses;
         delays.push(end - start);
         match scenario.kind {
             Kind::Latency | Kind::Publish => sleep(Duration::from_millis(2)).await,
@@ -71,12 +94,20 @@ pub(crate) async fn measure(
         }
     }
     delays.sort_unstable();
+    let used = clock.when_idle(&server).await? - connected;
     Ok(Sample {
         connect: (connected - loaded) / clients as u32,
-        push: (clock.when_idle(&server).await? - connected) / (clients * delays.len()) as u32,
+        change: used / changes as u32,
+        push: used / pushes.max(1) as u32,
         delays,
         memory: server.peak_memory()?,
     })
+}
+
+fn options(contender: Contender, certificates: Option<&Certificates>) -> Vec<String> {
+    let tls = certificates.map(|of| format!("--tls={}", of.directory().display()));
+    let linear = (contender == Contender::GoLinear).then(|| "--linear".to_owned());
+    tls.into_iter().chain(linear).collect()
 }
 
 /// Returns the time of the last response.

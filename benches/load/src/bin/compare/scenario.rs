@@ -14,6 +14,10 @@ pub(crate) struct Scenario {
 pub(crate) enum Kind {
     /// The clients share a group, and a cluster changes.
     Shared,
+    /// The same with mutual TLS.
+    Tls,
+    /// Each client subscribes to ten endpoints and nothing else, and endpoints change.
+    Sparse,
     /// The clients also subscribe to all endpoints by name, and endpoints change.
     Endpoints,
     /// Each client has a group of its own.
@@ -24,11 +28,13 @@ pub(crate) enum Kind {
     Publish,
 }
 
-pub(crate) const SCENARIOS: [Scenario; 9] = [
+pub(crate) const SCENARIOS: [Scenario; 11] = [
     Scenario::new("full", Variant::Sotw, 500, 1_000, Kind::Shared),
+    Scenario::new("full-tls", Variant::Sotw, 500, 1_000, Kind::Tls),
     Scenario::new("delta", Variant::Delta, 500, 1_000, Kind::Shared),
     Scenario::new("eds", Variant::Sotw, 100, 2_000, Kind::Endpoints),
     Scenario::new("eds-delta", Variant::Delta, 100, 2_000, Kind::Endpoints),
+    Scenario::new("sparse", Variant::Delta, 2_000, 2_000, Kind::Sparse),
     Scenario::new("groups", Variant::Sotw, 1_000, 100, Kind::GroupPerNode),
     Scenario::new(
         "groups-delta",
@@ -59,13 +65,13 @@ impl Scenario {
         }
     }
 
-    /// The servers without xDS only repeat SotW responses, and raw TCP reads no requests.
+    /// The servers without xDS only repeat SotW responses without TLS, and raw TCP reads no requests.
     pub(crate) fn includes(&self, contender: Contender) -> bool {
         match (contender, self.kind) {
             (Contender::Portolan, _) => true,
             (_, Kind::Publish) | (Contender::Tcp, Kind::Endpoints) => false,
-            (Contender::Go, _) => true,
-            _ => self.variant == Variant::Sotw,
+            (Contender::GoSnapshot | Contender::GoLinear, _) => true,
+            _ => self.variant == Variant::Sotw && self.kind != Kind::Tls,
         }
     }
 
@@ -80,7 +86,9 @@ impl Scenario {
         match (self.kind, contender) {
             (Kind::Latency | Kind::Publish, _) => 300,
             // Each change takes seconds.
-            (Kind::Shared | Kind::Endpoints, Contender::Go) => 2,
+            (Kind::Shared | Kind::Tls | Kind::Endpoints | Kind::Sparse, Contender::GoSnapshot) => 2,
+            // The number of subscribers varies.
+            (Kind::Sparse, _) => 100,
             // More than the history of the cache stores.
             _ => 10,
         }
@@ -90,12 +98,19 @@ impl Scenario {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contender {
     Portolan,
-    Go,
+    GoSnapshot,
+    GoLinear,
     Tonic,
     Tcp,
 }
 
 impl Contender {
     /// In the order of the columns.
-    pub(crate) const ALL: [Self; 4] = [Self::Portolan, Self::Go, Self::Tonic, Self::Tcp];
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Portolan,
+        Self::GoSnapshot,
+        Self::GoLinear,
+        Self::Tonic,
+        Self::Tcp,
+    ];
 }

@@ -1,6 +1,7 @@
 //! Portolan with its default limits. [`portolan_load::Server`] describes the commands.
 
 use std::io::stdin;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use portolan::core::node_hash::NodeCluster;
 use portolan::core::{ResourceError, Snapshot, SnapshotBuilder};
 use portolan::resources::{AddTyped, TypedResource};
 use portolan::server::XdsServer;
-use portolan::server::transport::Incoming;
+use portolan::server::transport::{Incoming, TlsFiles};
 use portolan_load::{Error, assignment, cluster};
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
@@ -25,7 +26,13 @@ fn main() -> Result<(), Error> {
         .build();
     let drain = Arc::new(Notify::new());
     let signal = Arc::clone(&drain);
-    runtime.spawn(async move { answer(xds.serve(incoming).until(signal.notified()).await) });
+    let mut serve = xds.serve(incoming);
+    if let Some(option) = std::env::args().nth(2) {
+        let directory = Path::new(option.strip_prefix("--tls=").ok_or("unknown option")?);
+        let files = TlsFiles::new(directory.join("server.pem"), directory.join("server.key"));
+        serve = serve.with_tls(files.with_client_ca(directory.join("ca.pem")).load()?);
+    }
+    runtime.spawn(async move { answer(serve.until(signal.notified()).await) });
 
     let mut plane = Plane {
         writer,
