@@ -1,11 +1,21 @@
-//! Gate: the tests of the workspace `adapters/`. Other commands run its slow tests.
+//! Gates: the tests of the workspace `adapters/`. Another command injects faults.
 
 use std::process::Command;
 
 use anyhow::Result;
 
+use crate::metadata::Metadata;
 use crate::workspace::{Workspace, succeed};
 use crate::{interop, tools};
+
+pub(crate) const DIRECTORY: &str = "adapters";
+
+/// The option of cargo that `portolan-kubernetes` needs without a program, which would select a version of the API.
+pub(crate) const OLDEST_KUBERNETES: &str = "--features=k8s-openapi/earliest";
+
+pub(crate) fn metadata(workspace: &Workspace) -> Result<Metadata> {
+    Metadata::load_in(workspace, DIRECTORY)
+}
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     tools::require(workspace, "protoc")?;
@@ -15,12 +25,14 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     Ok(String::new())
 }
 
-/// Runs the tests that need `kube-apiserver`.
-pub(crate) fn kubernetes(workspace: &Workspace) -> Result<()> {
-    succeed(&mut cargo(
-        workspace,
-        "test --quiet --tests -- --ignored --nocapture",
-    ))
+/// Runs the tests that need `kube-apiserver` and Envoy.
+pub(crate) fn kubernetes(workspace: &Workspace) -> Result<String> {
+    tools::require(workspace, "protoc")?;
+    tools::require(workspace, "etcd")?;
+    let version = tools::require(workspace, "kube-apiserver")?;
+    let mut test = cargo(workspace, "test --quiet --tests -- --ignored --nocapture");
+    succeed(test.env("ENVOY_BIN", interop::envoy(workspace)?))?;
+    Ok(version)
 }
 
 /// Injects faults into replicas with real Envoys.
@@ -30,8 +42,8 @@ pub(crate) fn faults(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
     succeed(faults.arg(envoy).args(arguments))
 }
 
-fn cargo(workspace: &Workspace, arguments: &str) -> Command {
+pub(crate) fn cargo(workspace: &Workspace, arguments: &str) -> Command {
     let mut cargo = workspace.cargo(arguments.split(' '));
-    cargo.current_dir(workspace.path("adapters"));
+    cargo.current_dir(workspace.path(DIRECTORY));
     cargo
 }

@@ -56,6 +56,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("schema", "schema validation agrees with the reference implementation", validate_diff::gate),
     gate("codegen", "generated code is up to date", codegen::check),
     gate("adapters", "the tests of adapters/, with a real etcd", adapters::run),
+    gate("kubernetes", "the tests of adapters/ with a real kube-apiserver and Envoy", adapters::kubernetes),
     gate("features", "each feature of each library compiles alone", features::run),
     gate("package", "each library builds from its package", package::run),
     gate("growth", "the cost of a stream does not grow with the number of resources", growth::run),

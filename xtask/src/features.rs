@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 
+use crate::adapters;
 use crate::metadata::{Metadata, Package};
 use crate::workspace::{Workspace, succeed};
 
@@ -14,21 +15,7 @@ const TESTS: [&str; 2] = [
 ];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
-    let metadata = Metadata::load(workspace)?;
-    let mut count = 0;
-    for (package, feature) in combinations(&metadata.packages) {
-        let arguments = [
-            "check",
-            "--quiet",
-            "--package",
-            package,
-            "--no-default-features",
-            "--features",
-            &feature,
-        ];
-        succeed(&mut workspace.cargo(arguments)).with_context(|| format!("{package}/{feature}"))?;
-        count += 1;
-    }
+    let count = check_each(workspace, ".")? + check_adapters(workspace)?;
     for arguments in TESTS {
         succeed(
             workspace
@@ -39,12 +26,34 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     Ok(format!("{count} combinations"))
 }
 
+/// Returns the number of combinations.
+fn check_each(workspace: &Workspace, directory: &str) -> Result<usize> {
+    let metadata = Metadata::load_in(workspace, directory)?;
+    let mut count = 0;
+    for (package, feature) in combinations(&metadata.packages) {
+        let mut check = workspace.cargo(["check", "--quiet", "--no-default-features"]);
+        check.args(["--package", package, "--features", &feature]);
+        succeed(check.current_dir(workspace.path(directory)))
+            .with_context(|| format!("{package}/{feature}"))?;
+        count += 1;
+    }
+    Ok(count)
+}
+
+/// The other gates use the oldest version of the Kubernetes API, and the types of its fields differ between versions.
+fn check_adapters(workspace: &Workspace) -> Result<usize> {
+    let latest = "check --quiet --package portolan-kubernetes --features k8s-openapi/latest";
+    succeed(&mut adapters::cargo(workspace, latest))?;
+    Ok(check_each(workspace, adapters::DIRECTORY)? + 1)
+}
+
 /// Each library that has features with none of them, and with each alone. The features that it only forwards are one
 /// combination, because the dependency is checked with each of them.
 fn combinations(packages: &[Package]) -> impl Iterator<Item = (&str, String)> {
     packages
         .iter()
-        .filter(|package| package.directory.starts_with("crates/") && !package.features.is_empty())
+        .filter(|package| package.is_library || package.directory.starts_with("crates/"))
+        .filter(|package| !package.features.is_empty())
         .flat_map(|package| {
             let features = package
                 .features

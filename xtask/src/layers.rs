@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
+use crate::adapters;
 use crate::metadata::{Metadata, Package};
 use crate::workspace::Workspace;
 
@@ -39,6 +40,25 @@ const LAYERS: &[(&str, &[&str])] = &[
         "portolan-envoy-gate",
         &[
             "portolan-core",
+            "portolan-resources",
+            "portolan-translator",
+            "portolan-types",
+        ],
+    ),
+    (
+        "portolan-etcd",
+        &[
+            "portolan-admin",
+            "portolan-core",
+            "portolan-replicas",
+            "portolan-server",
+            "portolan-steering",
+            "portolan-translator",
+        ],
+    ),
+    (
+        "portolan-kubernetes",
+        &[
             "portolan-resources",
             "portolan-translator",
             "portolan-types",
@@ -115,6 +135,8 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// Packages that can use all libraries.
 const LEAVES: &[&str] = &[
+    "portolan-adapter-examples",
+    "portolan-adapter-tests",
     "portolan-benches",
     "portolan-cli",
     "portolan-examples",
@@ -140,7 +162,10 @@ const PURE: &[&str] = &["portolan-core", "portolan-engine", "portolan-references
 const IMPURE: &[&str] = &["hyper", "prost", "tokio", "tonic"];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
-    let metadata = Metadata::load(workspace)?;
+    let mut metadata = Metadata::load(workspace)?;
+    metadata
+        .packages
+        .extend(adapters::metadata(workspace)?.packages);
     let mut findings = wrong_arrows(&metadata.packages);
     for package in PURE {
         findings.extend(impure_path(package, &metadata.normal).map(|path| {

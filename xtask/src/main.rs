@@ -72,7 +72,6 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["ci", rest @ ..] => ci::run(&workspace, ci::CI, rest),
         ["nightly", rest @ ..] => ci::run(&workspace, ci::NIGHTLY, rest),
         ["faults", rest @ ..] => adapters::faults(&workspace, rest),
-        ["kubernetes"] => adapters::kubernetes(&workspace),
         ["quick"] => ci::run(&workspace, ci::QUICK, &["--fail-fast"]),
         ["codegen"] => codegen::write(&workspace),
         ["api", "--bless"] => api::bless(&workspace),
@@ -120,7 +119,6 @@ fn usage() -> String {
             "faults",
             "kill replicas and etcd under load; --help lists the options",
         ),
-        ("kubernetes", "test the adapter with a real kube-apiserver"),
         ("api --bless", "rewrite the listings in docs/internals/api"),
         (
             "api --release",

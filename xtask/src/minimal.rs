@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
+use crate::adapters;
 use crate::workspace::{Workspace, succeed};
 
 /// A workspace with only the libraries, because the tools in this repository need newer dependencies.
@@ -12,30 +13,62 @@ const DIRECTORY: &str = "target/minimal-versions";
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let directory = workspace.path(DIRECTORY);
-    let manifest = fs::read_to_string(workspace.path("Cargo.toml"))?;
-    fs::create_dir_all(&directory)?;
-    fs::write(directory.join("Cargo.toml"), libraries_only(&manifest)?)?;
+    copy_manifest(&workspace.path("."), &directory, "crates/*")?;
     link(&workspace.path("crates"), &directory.join("crates"))?;
-    for arguments in [
-        &["update", "--quiet"][..],
-        &["check", "--quiet", "--workspace"][..],
-    ] {
-        let mut cargo = workspace.cargo(["-Z", "direct-minimal-versions"]);
-        cargo.current_dir(&directory).args(arguments);
-        // This only enables the unstable option.
-        succeed(cargo.env("RUSTC_BOOTSTRAP", "1"))?;
-    }
+    check(workspace, &directory, &[])?;
+    check_adapters(workspace, &directory.join(adapters::DIRECTORY))?;
     Ok(String::new())
 }
 
-/// The root manifest with only the libraries as members.
-fn libraries_only(manifest: &str) -> Result<String> {
+/// The adapters find the other libraries beside `directory`.
+fn check_adapters(workspace: &Workspace, directory: &Path) -> Result<()> {
+    let (source, metadata) = (
+        workspace.path(adapters::DIRECTORY),
+        adapters::metadata(workspace)?,
+    );
+    copy_manifest(&source, directory, "portolan-*")?;
+    for package in metadata.libraries() {
+        link(
+            &source.join(&package.directory),
+            &directory.join(&package.directory),
+        )?;
+    }
+    check(
+        workspace,
+        directory,
+        &["--all-features", adapters::OLDEST_KUBERNETES],
+    )
+}
+
+fn check(workspace: &Workspace, directory: &Path, features: &[&str]) -> Result<()> {
+    let check = [&["check", "--workspace"], features].concat();
+    for arguments in [&["update"][..], &check] {
+        let mut cargo = workspace.cargo(["-Z", "direct-minimal-versions", "--quiet"]);
+        cargo.current_dir(directory).args(arguments);
+        cargo.env("CARGO_TARGET_DIR", workspace.path(DIRECTORY).join("target"));
+        // This only enables the unstable option.
+        succeed(cargo.env("RUSTC_BOOTSTRAP", "1"))?;
+    }
+    Ok(())
+}
+
+fn copy_manifest(from: &Path, to: &Path, libraries: &str) -> Result<()> {
+    let manifest = fs::read_to_string(from.join("Cargo.toml"))?;
+    fs::create_dir_all(to)?;
+    Ok(fs::write(
+        to.join("Cargo.toml"),
+        libraries_only(&manifest, libraries)?,
+    )?)
+}
+
+/// The manifest of a workspace with only the members that match `libraries`.
+fn libraries_only(manifest: &str, libraries: &str) -> Result<String> {
     let is_members = |line: &&str| line.starts_with("members = ");
     let members = manifest
         .lines()
         .find(is_members)
         .context("Cargo.toml lists no members")?;
-    Ok(manifest.replacen(members, "members = [\"crates/*\"]", 1))
+    Ok(manifest.replacen(members, &format!("members = [\"{libraries}\"]"), 1))
 }
 
 #[cfg(unix)]
@@ -59,9 +92,9 @@ mod tests {
     fn the_workspace_contains_no_tools() {
         let manifest = "[workspace]\nmembers = [\"crates/*\", \"xtask\"]\n[workspace.package]\n";
         assert_eq!(
-            libraries_only(manifest).unwrap(),
+            libraries_only(manifest, "crates/*").unwrap(),
             "[workspace]\nmembers = [\"crates/*\"]\n[workspace.package]\n"
         );
-        assert!(libraries_only("[package]\n").is_err());
+        assert!(libraries_only("[package]\n", "crates/*").is_err());
     }
 }

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::adapters;
 use crate::metadata::Metadata;
 use crate::workspace::{Workspace, capture, succeed};
 
@@ -24,7 +25,35 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         "--target-dir=target/msrv",
     ]);
     succeed(&mut cargo)?;
+    check_adapters(workspace)?;
     Ok(version)
+}
+
+/// Each adapter has the version that its client library needs.
+fn check_adapters(workspace: &Workspace) -> Result<()> {
+    for package in adapters::metadata(workspace)?.libraries() {
+        let version = package.rust_version.as_deref();
+        let mut cargo = cargo(
+            workspace,
+            version.context("an adapter states no rust-version")?,
+        )?;
+        cargo.args([
+            "check",
+            "--quiet",
+            "--all-features",
+            "--package",
+            &package.name,
+        ]);
+        cargo.arg("--target-dir").arg(workspace.path("target/msrv"));
+        cargo.args(
+            package
+                .dependencies
+                .contains("k8s-openapi")
+                .then_some(adapters::OLDEST_KUBERNETES),
+        );
+        succeed(cargo.current_dir(workspace.path(adapters::DIRECTORY)))?;
+    }
+    Ok(())
 }
 
 /// The cargo of this version, from rustup or from `.ci/install`.

@@ -12,7 +12,14 @@ const CAP: usize = 600;
 /// Maximum median of all files.
 const MEDIAN: usize = 200;
 
-const ROOTS: &[&str] = &["benches/", "crates/", "examples/", "tests/", "xtask/"];
+const ROOTS: &[&str] = &[
+    "adapters/",
+    "benches/",
+    "crates/",
+    "examples/",
+    "tests/",
+    "xtask/",
+];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let mut sizes = Vec::new();
