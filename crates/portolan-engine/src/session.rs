@@ -119,22 +119,45 @@ impl Session {
             self.turns.abort();
         })?;
         if let Some((at, claim)) = new_type {
-            let state = &self.client.types[at];
-            let was_nacked =
-                |of: &UnackedResources| of.type_url() == state.url() && of.may_be_nacked();
-            let is_listed =
-                state.subscription.is_wildcard() && state.resource_type.resent_child().is_none();
-            let was_nacked = is_listed && self.client.unacked.iter().any(was_nacked);
-            if was_nacked {
-                self.planner.note_earlier_nack();
-            }
-            // A SotW client reports the version that it ACKed last, but applies the valid listeners of a NACKed response.
-            // Sending the ACKed version again would delete them.
-            let is_unknown = was_nacked && state.is_full_state();
-            self.planner
-                .add_type(state, if is_unknown { Claim::Unknown } else { claim });
+            let claim = self.correct_claim(at, claim);
+            self.planner.add_type(&self.client.types[at], claim);
         }
         Ok(())
+    }
+
+    /// A SotW client reports the version that it ACKed last, but applies the valid clusters and listeners of a NACKed response.
+    /// A transition from the reported version would delete them, or restore removed ones.
+    fn correct_claim(&mut self, at: usize, claim: Claim) -> Claim {
+        let state = &mut self.client.types[at];
+        if claim == Claim::Versions && state.subscription.is_wildcard() {
+            // A delta client does not list the valid resources of a NACKed response.
+            for name in self.planner.restored_removals(&state.url().clone()) {
+                state.delivered.assume_claim(name);
+            }
+        }
+        let mut unacked = self.client.unacked.iter();
+        let unacked = unacked.find(|of| of.type_url() == state.url());
+        let Some(unacked) = unacked.filter(|_| state.subscription.is_wildcard()) else {
+            return claim;
+        };
+        let applied = unacked.applied(&claim);
+        // The next stream has to know it too, if this one ends without an ACK.
+        state.nacked.applied = applied.as_ref().map(|_| "".into());
+        if state.resource_type.resent_child().is_some() {
+            return applied.unwrap_or(claim);
+        }
+        if matches!(&claim, Claim::Version(version) if !unacked.trusts_response(version)) {
+            // The permitted routes belong to listeners that the client did not receive.
+            self.planner.restore_routes(None);
+        }
+        if !unacked.may_be_nacked() {
+            return claim;
+        }
+        self.planner.note_earlier_nack();
+        match state.is_full_state() {
+            true => Claim::Unknown,
+            false => claim,
+        }
     }
 
     /// Handles a wake-up of the view, which may have a new publication.

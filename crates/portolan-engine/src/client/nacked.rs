@@ -1,7 +1,7 @@
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-use portolan_core::Name;
+use portolan_core::{Name, Version};
 
 use super::nack_retry::NackRetry;
 use super::substitutes::Substitutes;
@@ -20,6 +20,9 @@ pub(crate) struct NackedResources {
     /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this
     /// includes late NACKs and removed resources.
     pub(crate) unreplaced: NackedBatches,
+    /// SotW: the version of a NACKed response whose valid resources the client applied. Until its next ACK, the client reports
+    /// an older one.
+    pub(crate) applied: Option<Version>,
 }
 
 impl NackedResources {
@@ -30,6 +33,7 @@ impl NackedResources {
             substitutes: Substitutes::default(),
             retry: NackRetry::default(),
             unreplaced: NackedBatches::new(max_batches),
+            applied: None,
         }
     }
 
@@ -107,6 +111,14 @@ impl NackedBatches {
     /// Adds the names of a NACKed response that no later response replaced.
     pub(crate) fn add_rest(&mut self, names: ResponseNames) {
         self.add_batch(names, true);
+    }
+
+    /// Makes one batch of the names of a NACKed response and all earlier ones.
+    pub(crate) fn join(&mut self, names: &ResponseNames) {
+        let mut all = self.names();
+        all.extend(names.names().into_iter().cloned());
+        self.batches.clear();
+        self.add(ResponseNames::Names(all.into_iter().collect()));
     }
 
     fn add_batch(&mut self, names: ResponseNames, is_rest: bool) {

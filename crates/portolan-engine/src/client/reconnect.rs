@@ -1,10 +1,11 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 
 use portolan_core::{Name, ResourceSet, TypeUrl, Version};
 
 use super::{ResponseNames, TypeState};
-use crate::transition::Clocks;
+use crate::transition::{Claim, Clocks};
 
 /// Most names that are remembered one by one. If there are more, no version of the type is trusted.
 const MAX_NAMES: usize = 64;
@@ -21,6 +22,8 @@ pub struct UnackedResources {
     names: Option<BTreeMap<Name, Option<Version>>>,
     /// The version of the newest response, unless the client NACKed something.
     newest: Option<Version>,
+    /// What a SotW client has in place of the version that it reports, after it applied a part of a NACKed response.
+    applied: Option<Claim>,
     /// The version of the route configurations that the client could request. A reconnected client needs those that it did
     /// not receive, even if newer ones are delayed.
     pub(crate) routes: Option<Version>,
@@ -47,6 +50,14 @@ impl UnackedResources {
             type_url: state.url().clone(),
             names: is_few.then(|| names.iter().map(|n| ((*n).clone(), newest(n))).collect()),
             newest: newest_response.filter(|_| nacked.is_empty()).cloned(),
+            applied: nacked.applied.as_ref().map(|version| {
+                let rejected = Vec::from_iter(nacked.unreplaced.names());
+                // The client may also have applied a part of a response that it has not answered.
+                match newest_response.is_none() && rejected.len() <= MAX_NAMES {
+                    true => Claim::Applied(version.as_str().into(), rejected),
+                    false => Claim::Unknown,
+                }
+            }),
             routes: None,
             clocks: None,
         })
@@ -58,13 +69,20 @@ impl UnackedResources {
             type_url,
             names: Some(BTreeMap::new()),
             newest: None,
+            applied: None,
             routes: None,
             clocks: None,
         }
     }
 
     pub(crate) fn may_be_nacked(&self) -> bool {
-        self.newest.is_none()
+        self.newest.is_none() || self.applied.is_some()
+    }
+
+    /// The resources of a client that reconnects with `claim`, if they differ from it.
+    pub(crate) fn applied(&self, claim: &Claim) -> Option<Claim> {
+        let is_newest = matches!(claim, Claim::Version(version) if self.trusts_response(version));
+        self.applied.clone().filter(|_| !is_newest)
     }
 
     pub(crate) fn has_names(&self) -> bool {
@@ -87,7 +105,18 @@ impl UnackedResources {
             size_of::<(Name, Option<Version>)>() + name.len() + version
         };
         let clocks = self.clocks.as_deref().map_or(0, Clocks::size);
-        size_of::<Self>() + clocks + self.type_url.as_str().len() + names.map(len).sum::<usize>()
+        let applied = match &self.applied {
+            Some(Claim::Applied(version, rejected)) => {
+                let names = rejected.iter().map(|name| size_of::<Name>() + name.len());
+                version.len() + names.sum::<usize>()
+            }
+            _ => 0,
+        };
+        size_of::<Self>()
+            + clocks
+            + applied
+            + self.type_url.as_str().len()
+            + names.map(len).sum::<usize>()
     }
 
     /// The part that is still unknown after the client was sent `set`: names whose lookup has not ended.
@@ -101,6 +130,7 @@ impl UnackedResources {
             type_url: self.type_url.clone(),
             names: Some(names),
             newest: None,
+            applied: None,
             routes: None,
             clocks: None,
         })
@@ -109,6 +139,7 @@ impl UnackedResources {
     /// Adds the names of an earlier stream.
     pub(crate) fn add(&mut self, earlier: &Self) {
         self.newest = None;
+        self.applied = self.applied.take().or_else(|| earlier.applied.clone());
         self.names = match (self.names.take(), &earlier.names) {
             (Some(mut names), Some(more)) => {
                 names.extend(more.keys().map(|name| (name.clone(), None)));
@@ -151,6 +182,7 @@ mod tests {
             type_url: "type".into(),
             names: Some([("abc".into(), Some("12345".into()))].into()),
             newest: None,
+            applied: None,
             routes: None,
             clocks: None,
         };

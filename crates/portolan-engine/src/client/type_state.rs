@@ -150,6 +150,10 @@ impl ClientState for TypeState {
         self.in_flight.awaits_name(name, None)
     }
 
+    fn is_unlisted(&self, name: &Name) -> bool {
+        self.subscription.variant() == Variant::Delta && self.nacked.batches.contains(name)
+    }
+
     fn newest_response(&self) -> Option<Nonce> {
         self.in_flight.newest()
     }

@@ -1,6 +1,8 @@
 //! Reads ACKs and NACKs. A request with an error is a NACK, whatever the error's code and the request's version are (C-099 to
 //! C-101).
 
+use portolan_core::Draining;
+
 use super::blame::Blame;
 use super::escape::escape;
 use crate::client::{Client, NackCause, ResponseId, ResponseNames, SentResponse, TypeState};
@@ -72,6 +74,7 @@ impl TypeState {
     fn acked_sotw(&mut self, nonce: Nonce) -> Option<ResponseId> {
         let response = self.in_flight.settle_through(nonce)?;
         self.nacked.suspects.acked(|sent| sent <= nonce);
+        self.nacked.applied = None;
         if self.is_complete()
             && let ResponseNames::Selected(resources) = response.names
         {
@@ -95,6 +98,9 @@ impl TypeState {
                 true => self.ttls.clear(),
                 false => self.ttls.require_bodies(),
             }
+        }
+        if is_full_state && blame.as_ref().is_some_and(Blame::has_names) {
+            self.nacked.applied = Some(id.version.clone());
         }
         if let Some(blame) = blame.filter(|_| !(is_full_state && is_overtaken)) {
             let all = response.names.len();
@@ -123,19 +129,22 @@ impl TypeState {
         if nacked.is_heartbeat() {
             self.ttls.require_bodies();
         }
+        // A rejected listener keeps its old port, which can be the reason to reject another one. So they are re-sent together.
+        let may_collide = self.resource_type.draining() == Draining::KeepsVersion
+            && blame.as_ref().is_some_and(Blame::has_names);
         if let Some(blame) = blame {
             self.note_unreplaced(&nacked.names, all, &blame);
-            // A later response has replaced the invalid resources. The others count as NACKed until the client ACKs them.
+            // A later response has replaced an invalid resource, which may have been the reason to reject others too, such as a
+            // listener with its port. The rest counts as NACKed until the client ACKs it.
             let rest = nacked.names.names();
-            if blame.has_names()
-                && rest.len() < all
-                && !rest.iter().any(|name| blame.concerns(name))
-            {
+            let blamed = rest.iter().filter(|name| blame.concerns(name)).count();
+            if rest.len() < all && blamed < blame.len() {
                 rest.into_iter().for_each(|name| self.resend(name));
             }
         }
         match self.isolates_nacked() {
             true => self.nacked.suspects.nacked(&nacked.names, all),
+            false if may_collide => self.nacked.batches.join(&nacked.names),
             false => self.nacked.batches.add(nacked.names),
         }
         Some(nacked.id)

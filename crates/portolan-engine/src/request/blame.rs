@@ -44,6 +44,10 @@ impl Blame {
         !self.0.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn concerns(&self, name: &str) -> bool {
         self.0.contains(name)
     }

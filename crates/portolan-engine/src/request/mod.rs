@@ -91,7 +91,10 @@ impl Client {
         let state = &self.types[at];
         let type_url = state.url();
         let subscription = &state.subscription;
-        self.read_progress.subscribed(type_url, &change.added);
+        // A reconnecting client requests the names of its previous stream, whether it has read a response or not.
+        if !state.replies.resumes() && !state.delivered.claims_anything() {
+            self.read_progress.subscribed(type_url, &change.added);
+        }
         if change.legacy_dropped && !subscription.names().is_empty() {
             let type_url = type_url.clone();
             self.events.push_back(Event::WildcardDropped { type_url });

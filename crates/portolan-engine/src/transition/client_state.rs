@@ -18,6 +18,11 @@ pub(crate) trait ClientState {
     /// Whether the newest response with the resource or its removal has neither an ACK nor a NACK.
     fn awaits(&self, name: &Name) -> bool;
 
+    /// Whether a delta client may have the resource from a NACKed response. It does not list such a one when it reconnects.
+    fn is_unlisted(&self, _: &Name) -> bool {
+        false
+    }
+
     fn newest_response(&self) -> Option<Nonce>;
 
     /// The oldest response with neither an ACK nor a NACK.

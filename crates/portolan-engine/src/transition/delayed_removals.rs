@@ -14,6 +14,9 @@ use super::plan::{Key, Plan};
 use super::waits::RemovalClock;
 use crate::{RemovalDelay, RemovalDelayEnd};
 
+/// How often a removed cluster is re-sent. The client NACKs it again if the response also has a new invalid cluster.
+const MAX_RESENDS: u8 = 4;
+
 /// The removed clusters and load assignments that the client keeps.
 #[derive(Debug, Default)]
 pub(super) struct DelayedRemovals {
@@ -28,6 +31,8 @@ struct Removal {
     is_held: bool,
     /// `None` while a holder or a NACK delays the removal.
     deadline: Option<Duration>,
+    /// How often the cluster was re-sent so that the client lists it.
+    resends: u8,
 }
 
 /// The resources that the client keeps although the publication changes or removes them.
@@ -122,6 +127,12 @@ impl DelayedRemovals {
             if let Some(end) = end {
                 ends.insert(name, end);
             } else if !self.clusters.contains_key(name) {
+                // No later stream would know that it has to remove a cluster that the client does not list.
+                let is_unlisted = change.client.is_some_and(|of| of.is_unlisted(name));
+                if is_unlisted && removal.resends < MAX_RESENDS {
+                    removal.resends += 1;
+                    plan.resends.push(change.key(name));
+                }
                 self.clusters.insert(name.clone(), removal);
                 reasons.insert(name, reason(usage, holders));
                 // The members of an aggregate cluster stay as long as it does.

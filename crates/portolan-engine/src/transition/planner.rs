@@ -17,9 +17,9 @@ use super::plan::Plan;
 use super::resume::{Delayable, Resume};
 use super::routes_first::RoutesFirst;
 use super::size::is_oversized;
-use super::units::{self, Knowledge, replaced};
+use super::units::{self, replaced};
 use super::{Claim, ClientState, Clocks, empty_clusters, resumed_resources};
-use crate::{Event, Nonce, RemovalDelayEnd, Scope, SessionConfig, Variant};
+use crate::{Event, Nonce, RemovalDelayEnd, Scope, SessionConfig};
 
 /// The progress of one stream from one publication to the next.
 #[derive(Debug, Default)]
@@ -242,7 +242,7 @@ impl Planner {
         client: &[impl ClientState],
         read: Option<Nonce>,
     ) -> Option<Version> {
-        if !self.updates.warming.is_proven(read) {
+        if !self.updates.warming.is_proven(client, read) {
             return None;
         }
         let url = self
@@ -280,6 +280,12 @@ impl Planner {
     /// Sets the [clocks](Self::clocks) of the client's previous stream.
     pub(crate) fn restore_clocks(&mut self, clocks: Option<Box<Clocks>>) {
         self.restored = clocks.filter(|_| self.config.is_some());
+    }
+
+    /// The resources whose removal the previous stream delayed.
+    pub(crate) fn restored_removals(&self, url: &TypeUrl) -> impl Iterator<Item = &Name> {
+        let keys = self.restored.iter().flat_map(|of| of.removals.keys());
+        keys.filter_map(move |(of, name)| (of == url).then_some(name))
     }
 
     /// The snapshot of the last plan.
@@ -437,17 +443,7 @@ impl Planner {
                 .clusters()
                 .filter(|_| delayable == Delayable::IntactUnits)
                 .unwrap_or(&clusters.from);
-            let is_missing = |(url, set): (&TypeUrl, &ResourceSet)| {
-                !set.is_empty() && cx.is_unrequested_referrer(url)
-            };
-            let is_arriving = resume.is_running(cx.now) || cx.clusters().is_none();
-            let knowledge = if cx.referrers().any(|of| resume.is_unknown(of)) {
-                Knowledge::UnknownType
-            } else if is_arriving && cx.target.sets().any(is_missing) {
-                Knowledge::Arriving
-            } else {
-                Knowledge::Complete
-            };
+            let knowledge = resume.knowledge(cx, changes);
             units::divide(
                 cx,
                 changes,
@@ -506,14 +502,8 @@ impl Planner {
                 self.removals
                     .plan_endpoints(cx, clusters, &endpoints, resumes, plan);
             }
-        } else if let Some((client, to)) = cx.endpoints().zip(cx.target.set(cx.endpoint_type))
-            && client.subscription().variant() == Variant::Delta
-        {
-            // After the removal of its load assignment, a warming cluster would become active without endpoints.
-            plan.permit(
-                client.url(),
-                resumed_resources::without_removals(client, to),
-            );
+        } else if holders.is_changing && !self.updates.has_given_up {
+            resumed_resources::keep_endpoints(cx, plan);
         }
         self.restored = restored;
         let is_over = clusters.client.is_some()

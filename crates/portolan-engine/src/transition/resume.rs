@@ -7,7 +7,9 @@ use core::time::Duration;
 use portolan_core::{Name, Resource, ResourceSet, TypeUrl, Version, View};
 
 use super::ClientState;
+use super::changes::Change;
 use super::context::{Context, is_cluster};
+use super::units::Knowledge;
 use super::{other_replica, resumed_resources};
 
 /// The time that a reconnecting client has to request all its types. The server removes none of its clusters earlier.
@@ -21,6 +23,8 @@ pub(crate) enum Claim {
     Versions,
     /// SotW: `version_info`, the version of the last set that the client ACKed.
     Version(String),
+    /// SotW: the client NACKed the response with this version, and applied all but these resources.
+    Applied(String, Vec<Name>),
     /// The server cannot determine the resources.
     Unknown,
 }
@@ -99,6 +103,28 @@ impl Resume {
     /// Whether the client's resources of this type are unknown, and the client has not requested clusters yet.
     pub(super) fn is_unknown(&self, client: &dyn ClientState) -> bool {
         self.claim(client) == Some(&Claim::Unknown) && client.delivered().base().is_none()
+    }
+
+    /// How much the server knows of the client's previous resources.
+    pub(super) fn knowledge(&self, cx: &Context<'_>, changes: &[Change<'_>]) -> Knowledge {
+        if cx.referrers().any(|of| self.is_unknown(of)) {
+            return Knowledge::UnknownType;
+        }
+        if !self.is_running(cx.now) && cx.clusters().is_some() {
+            return Knowledge::Complete;
+        }
+        // The client will request the published types, and those to which only its previous resources refer.
+        let mut published = cx.target.sets().filter(|(_, set)| !set.is_empty());
+        let mut is_missing = published.any(|(url, _)| cx.is_unrequested_referrer(url));
+        for Change { from, to, .. } in changes {
+            to.for_each_dropped_reference(from, cx.config.references(), |of| {
+                is_missing |= cx.is_unrequested_referrer(of.target());
+            });
+        }
+        match is_missing {
+            true => Knowledge::Arriving,
+            false => Knowledge::Complete,
+        }
     }
 
     /// Whether the client has resources from an earlier stream, but has not requested clusters yet.

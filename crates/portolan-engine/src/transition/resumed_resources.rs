@@ -10,7 +10,9 @@ use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, Version, View}
 
 use super::context::{Context, is_cluster};
 use super::other_replica::with_delayed_removals;
+use super::plan::Plan;
 use super::{Claim, ClientState};
+use crate::Variant;
 use crate::response::version;
 
 /// By how many names a client may exceed the largest known set. Each unknown name costs a hash, and several lookups in each
@@ -37,6 +39,9 @@ pub(super) fn reconstruct(
         return None;
     }
     let of_version = |text: &str| known().find_map(|set| set.of_version(version::of_set(text)));
+    let of_clusters = |text: &str| {
+        of_version(text).or_else(|| with_delayed_removals(known(), version::of_set(text)))
+    };
     let mut had = Reconstruction::new(client, to);
     let by_name = cx.is_referrer(client.resource_type()) && !client.is_wildcard();
     if by_name {
@@ -58,8 +63,16 @@ pub(super) fn reconstruct(
         (Claim::Version(text), true) => had.add_subscribed(&of_version(text).unwrap_or_default()),
         (Claim::Unknown, true) => had.add_subscribed(&ResourceSet::empty()),
         (Claim::Version(text), false) if is_cluster(client.resource_type()) => {
-            return of_version(text)
-                .or_else(|| with_delayed_removals(known(), version::of_set(text)));
+            return of_clusters(text);
+        }
+        (Claim::Applied(text, rejected), _) => {
+            // The client may use an earlier version of a rejected cluster, which the server could not keep in a response.
+            let is_known = rejected.iter().all(|name| to.contains(name));
+            let mut applied = of_clusters(text).filter(|_| is_known)?.edit();
+            for name in rejected {
+                applied.remove(name);
+            }
+            return Some(applied.finish());
         }
         (Claim::Version(text), false) => return of_version(text),
         (Claim::Unknown, false) => return None,
@@ -70,18 +83,25 @@ pub(super) fn reconstruct(
     Some(same.cloned().unwrap_or(had))
 }
 
-/// The published set, with missing resources as pending if the client has them or is subscribed to them. The server does not
-/// report pending resources as removed.
-pub(super) fn without_removals(client: &dyn ClientState, to: &ResourceSet) -> ResourceSet {
-    let mut had = Reconstruction::new(client, to);
-    if !is_implausible(client, to.len()) {
-        let claimed = client.delivered().claimed_names();
-        let claimed = claimed.filter(|name| to.held(name).is_none());
-        for name in claimed.chain(&client.subscription().names().missing_in(to)) {
-            had.add(name, None);
-        }
+/// Delays the removal of the load assignments that a delta client has, before it requests clusters. One of its clusters is
+/// warming, and would become active without endpoints while delayed units still use it.
+///
+/// Envoy requests clusters only when none is warming, so the delay also holds back all changes of clusters. It is therefore
+/// limited to the time in which units wait anyway.
+pub(super) fn keep_endpoints(cx: &Context<'_>, plan: &mut Plan) {
+    let Some((client, to)) = cx.endpoints().zip(cx.target.set(cx.endpoint_type)) else {
+        return;
+    };
+    if client.subscription().variant() != Variant::Delta || is_implausible(client, to.len()) {
+        return;
     }
-    had.edit.finish()
+    let mut had = Reconstruction::new(client, to);
+    let claimed = client.delivered().claimed_names();
+    // The server does not report pending resources as removed.
+    for name in claimed.filter(|name| to.held(name).is_none()) {
+        had.add(name, None);
+    }
+    plan.permit(client.url(), had.edit.finish());
 }
 
 /// Whether the client lists so many more names than a set has that its resources count as unknown.

@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 
 use portolan_core::{Name, ReadyWhen, Reference, Resource};
 
-use super::context::Context;
+use super::context::{Context, is_cluster};
 use super::times::Limit;
 use super::{ClientState, Status};
 use crate::Nonce;
@@ -22,6 +22,8 @@ pub(super) struct Warming {
     timed_out: Option<Nonce>,
     /// The newest response with clusters when a delay ended without an ACK. The client may never receive it.
     assumed: Option<Nonce>,
+    /// The last plan ended such a delay. Its turn may send clusters, so `assumed` is not final yet.
+    is_assuming: bool,
 }
 
 impl Warming {
@@ -29,6 +31,9 @@ impl Warming {
     pub(super) fn begin(&mut self, cx: &Context<'_>) {
         let clusters = cx.clusters();
         self.planned = clusters.and_then(ClientState::newest_response);
+        if core::mem::take(&mut self.is_assuming) {
+            self.assumed = self.planned;
+        }
         let is_in_flight = |sent: &Nonce| clusters.is_some_and(|of| of.is_in_flight(*sent));
         self.timed_out = self.timed_out.filter(is_in_flight);
     }
@@ -45,15 +50,17 @@ impl Warming {
 
     /// Notes that a unit is sent although a cluster may not be active. These time limits were reached.
     pub(super) fn assume(&mut self, limits: impl IntoIterator<Item = Limit>) {
-        self.assumed = self.planned;
+        self.is_assuming = true;
         if limits.into_iter().any(|limit| limit >= Limit::Short) {
             self.timed_out = self.planned;
         }
     }
 
     /// Whether a client that has read the responses up to `read` has the clusters of all permitted resources.
-    pub(super) fn is_proven(&self, read: Option<Nonce>) -> bool {
-        self.assumed <= read
+    pub(super) fn is_proven(&self, client: &[impl ClientState], read: Option<Nonce>) -> bool {
+        let clusters = client.iter().find(|of| is_cluster(of.resource_type()));
+        let newest = clusters.and_then(ClientState::newest_response);
+        self.assumed.max(newest.filter(|_| self.is_assuming)) <= read
     }
 
     /// Whether clusters were sent after the last plan. Some clusters are active as soon as they are sent.
