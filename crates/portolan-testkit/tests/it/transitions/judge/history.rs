@@ -47,6 +47,10 @@ pub(super) struct Published {
     pub(super) bodies: Bodies,
     /// Whether the events showed a delay just before the next publication.
     pub(super) shows_delay: bool,
+    /// The same one round trip earlier. A delay that ended since has not reached Envoy yet.
+    pub(super) showed_delay: bool,
+    /// Whether it is the first that a new stream reads. For this stream, it includes the publications since the reconnect.
+    pub(super) is_on_new_stream: bool,
 }
 
 /// A history that was played with one kind of transitions.
@@ -56,7 +60,10 @@ pub(super) struct Run {
     /// Whether the client has ACKed everything of the last publication.
     pub(super) is_settled: bool,
     source: TestSource,
-    delayed: BTreeSet<Key>,
+    delayed_updates: BTreeSet<Key>,
+    delayed_removals: BTreeSet<Key>,
+    latency: Duration,
+    connected: Duration,
 }
 
 impl Run {
@@ -70,7 +77,10 @@ impl Run {
             published: Vec::new(),
             is_settled: false,
             source,
-            delayed: BTreeSet::new(),
+            delayed_updates: BTreeSet::new(),
+            delayed_removals: BTreeSet::new(),
+            latency: history.latency,
+            connected: Duration::ZERO,
         };
         let mut config = Config::new();
         let first = history.first.iter().copied().chain([Edit::Repair]);
@@ -124,45 +134,53 @@ impl Run {
             How::Reconnect => self.pair.connect(),
             How::Restart => self.pair.connect_to(&self.source),
         }
-        if matches!(how, How::Reconnect | How::Restart) {
-            self.delayed.clear();
-        }
         let at = self.pair.now();
-        self.is_settled = false;
-        self.pair.advance(time - MOMENT);
-        for event in self.pair.take_events() {
-            self.note(event);
+        if matches!(how, How::Reconnect | How::Restart) {
+            (self.delayed_updates, self.delayed_removals) = Default::default();
+            self.connected = at;
         }
+        self.is_settled = false;
+        let round_trip = (self.latency * 2).min(time - MOMENT);
+        let showed_delay = self.advance(time - MOMENT - round_trip);
+        let shows_delay = self.advance(round_trip);
+        self.advance(MOMENT);
         self.published.push(Published {
             at,
             how,
             bodies,
-            shows_delay: !self.delayed.is_empty(),
+            shows_delay,
+            showed_delay,
+            is_on_new_stream: !self.connected.is_zero() && at <= self.connected + self.latency,
         });
-        self.pair.advance(MOMENT);
+    }
+
+    /// Returns whether the events then show a delay.
+    fn advance(&mut self, time: Duration) -> bool {
+        self.pair.advance(time);
         for event in self.pair.take_events() {
             self.note(event);
         }
+        !self.delayed_updates.is_empty() || !self.delayed_removals.is_empty()
     }
 
     fn note(&mut self, event: Event) {
         match event {
             Event::UpdateDelayed { type_url, name, .. } => {
-                self.delayed.insert((type_url, name));
+                self.delayed_updates.insert((type_url, name));
             }
             Event::UpdateDelayEnded { type_url, name, .. } => {
-                self.delayed.remove(&(type_url, name));
+                self.delayed_updates.remove(&(type_url, name));
             }
             Event::RemovalDelayed {
                 type_url, names, ..
             } => {
-                self.delayed
+                self.delayed_removals
                     .extend(names.into_iter().map(|name| (type_url.clone(), name)));
             }
             Event::RemovalDelayEnded {
                 type_url, names, ..
             } => {
-                self.delayed
+                self.delayed_removals
                     .retain(|(url, name)| *url != type_url || !names.contains(name));
             }
             Event::Settled { rejecting, .. } => self.is_settled = !rejecting,

@@ -15,6 +15,7 @@ mod config;
 mod history;
 mod known;
 mod probe;
+mod reconnects;
 mod verdict;
 
 use std::time::Duration;

@@ -31,6 +31,13 @@ pub(super) struct Outcome {
     end: String,
 }
 
+impl Outcome {
+    /// Whether the request is lost, because the port is closed or a resource on the way is missing.
+    pub(super) fn is_failure(&self) -> bool {
+        ["refused", "unavailable"].contains(&self.end.as_str())
+    }
+}
+
 pub(super) fn values<'a>(body: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
     let pairs = body.split(' ').filter_map(|word| word.split_once('='));
     pairs.filter_map(move |(of, value)| (of == key).then_some(value))

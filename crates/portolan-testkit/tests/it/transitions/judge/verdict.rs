@@ -102,8 +102,9 @@ impl<'a> Court<'a> {
         let (mut invented, mut behind) = ([Duration::ZERO; PROBES], [Duration::ZERO; PROBES]);
         for period in self.periods() {
             let (newest, time) = (period.newest, period.to - period.from);
-            let is_followed = |at: &usize| self.expected[*at] == period.safe.outcomes;
-            oldest = (oldest..=newest).find(is_followed).unwrap_or(oldest);
+            let is_reached =
+                |at: &usize| (0..PROBES).all(|probe| self.has_reached(period.safe, *at, probe));
+            oldest = (oldest..=newest).find(is_reached).unwrap_or(oldest);
             if period.from == self.safe.published[newest].at {
                 // The round trips start again.
                 (invented, behind) = Default::default();
@@ -127,7 +128,7 @@ impl<'a> Court<'a> {
                         return finding("invented");
                     }
                 }
-                if period.ordered.outcomes[probe] != self.expected[newest][probe] {
+                if !self.has_reached(period.ordered, newest, probe) {
                     continue;
                 }
                 behind[probe] += time;
@@ -140,7 +141,7 @@ impl<'a> Court<'a> {
                     .published
                     .get(newest + 1)
                     .is_some_and(|next| next.at == period.to);
-                if is_sampled && behind[probe] > slack && !self.safe.published[newest].shows_delay {
+                if is_sampled && behind[probe] > slack && !self.safe.published[newest].is_shown() {
                     return finding("invisible");
                 }
             }
@@ -148,14 +149,24 @@ impl<'a> Court<'a> {
         Ok(())
     }
 
-    /// Whether ordered transitions have the same outcome, or the outcome depends on a resource that Envoy rejects with both.
-    /// In that case it keeps the last valid version that it received, and a delay can skip a version.
+    /// Whether Envoy has the outcome of a publication. Requests fail for many reasons, so a failure only counts if it has the
+    /// same cause.
+    fn has_reached(&self, envoy: &Moment, at: usize, probe: usize) -> bool {
+        let (outcome, published) = (&envoy.outcomes[probe], &self.safe.published[at].bodies);
+        self.expected[at][probe] == *outcome
+            && (!outcome.is_failure() || published.probe(probe).1 == envoy.bodies.probe(probe).1)
+    }
+
+    /// Whether ordered transitions have the same outcome or lose the request too, or the outcome depends on a resource that Envoy
+    /// rejects with both. In that case it keeps the last valid version that it received, and a delay can skip a version.
     fn is_as_ordered(&self, period: &Period<'_>, probe: usize) -> bool {
         let (safe, ordered) = (period.safe, period.ordered);
         let newest = &self.safe.published[period.newest].bodies;
         let visited = safe.bodies.probe(probe).1;
         let is_rejected = |key| safe.rejected.contains(key) && ordered.rejected.contains(key);
-        safe.outcomes[probe] == ordered.outcomes[probe]
+        let outcomes = [&safe.outcomes[probe], &ordered.outcomes[probe]];
+        outcomes[0] == outcomes[1]
+            || outcomes.iter().all(|outcome| outcome.is_failure())
             || newest.listener(probe).is_some_and(is_rejected)
             || visited
                 .iter()
@@ -177,7 +188,7 @@ impl<'a> Court<'a> {
             return true;
         }
         let mut later = published[..=period.newest].iter().skip(at + 1);
-        let has_reconnected = later.any(Published::is_on_new_stream);
+        let has_reconnected = later.any(|of| of.is_on_new_stream);
         let mut bodies = published[at].bodies.clone();
         for (key, body) in &period.safe.bodies.0 {
             let own = bodies.0.get(key);
@@ -217,14 +228,14 @@ impl<'a> Court<'a> {
                 .any(|key| is_dropped(key) && used.contains(key));
         if published.is_overridden() {
             Duration::ZERO
-        } else if changes_outcome && !needs_cluster && !published.is_on_new_stream() {
+        } else if changes_outcome && !needs_cluster && !published.is_on_new_stream {
             // A later change does not inherit a wait.
             secs(2)
         } else if uses_invalid_cluster(new) {
             Duration::MAX
         } else if self.safe.published[..=at]
             .iter()
-            .any(Published::is_on_new_stream)
+            .any(|of| of.is_on_new_stream)
         {
             // The limit starts again when a reconnected Envoy requests clusters.
             times().max_update_delay() * 2
@@ -261,8 +272,8 @@ impl Published {
         matches!(self.how, How::Urgent | How::Overridden)
     }
 
-    fn is_on_new_stream(&self) -> bool {
-        matches!(self.how, How::Reconnect | How::Restart)
+    fn is_shown(&self) -> bool {
+        self.shows_delay || self.showed_delay
     }
 }
 
