@@ -5,12 +5,12 @@ use portolan_core::{Node, NodeHash, Peer, References};
 
 use crate::archive::Secrets;
 use crate::cache::SteeredCache;
-use crate::driver::Stores;
 use crate::groups::Groups;
 use crate::plan::RolloutPlan;
-use crate::settings::Settings;
+use crate::settings::{Settings, Sharing};
 use crate::steering::Steering;
 use crate::store::{ArchiveStore, DecisionStore, MemoryStore, Records};
+use crate::stores::Stores;
 
 /// Configures [`Steering`]. Rollbacks need no settings. All replicas should have the same ones.
 #[derive(Debug)]
@@ -60,6 +60,16 @@ impl SteeringBuilder {
     /// client can stop changes for its group.
     pub fn with_quorum(mut self, nodes: usize) -> Self {
         self.settings.quorum = nodes.max(1);
+        self
+    }
+
+    /// Sets which groups share a rollout. Default: [`Sharing::SmallGroups`].
+    ///
+    /// The changes of these groups that arrive within seconds form one rollout. Its steps select from the nodes of all affected groups,
+    /// and its verdict holds for all of them. Unless this is [`Sharing::Never`], the quorum of the quarantine also counts the nodes of
+    /// other groups that NACK the same content.
+    pub fn with_sharing(mut self, sharing: Sharing) -> Self {
+        self.settings.sharing = sharing;
         self
     }
 
@@ -134,6 +144,6 @@ impl SteeringBuilder {
         let groups = Groups::start(Arc::new(self.settings), Arc::new(stores));
         #[cfg(feature = "metrics")]
         groups.spawn_task(crate::metrics::record(Arc::downgrade(&groups)));
-        SteeredCache::new(Steering { groups }, writer, reader)
+        SteeredCache::new(Steering::new(groups), writer, reader)
     }
 }

@@ -29,6 +29,9 @@ pub(crate) static STEERED: [TypeUrl; 7] = [
 pub struct ConfigId(pub(crate) u64);
 
 impl ConfigId {
+    /// The earlier configuration of a group on a replica that never had it. Earlier releases treat it as a lost one.
+    pub(crate) const UNKNOWN: Self = Self(0);
+
     /// The id of the configuration in a snapshot.
     #[must_use]
     pub fn of(snapshot: &Snapshot) -> Self {
@@ -101,6 +104,8 @@ pub(crate) struct Config {
     pub(crate) id: ConfigId,
     pub(crate) snapshot: Snapshot,
     pub(crate) since: SystemTime,
+    /// The label with which the model changed to this configuration. `snapshot` has that of the last change of endpoints.
+    pub(crate) label: Option<String>,
     /// The versions of the resources that a store left out, by type. Earlier releases stored none.
     pub(crate) omitted: BTreeMap<TypeUrl, Omitted>,
 }
@@ -111,6 +116,7 @@ impl Config {
     pub(crate) fn new(snapshot: Snapshot, since: SystemTime) -> Self {
         Self {
             id: ConfigId::of(&snapshot),
+            label: label_of(&snapshot),
             snapshot,
             since,
             omitted: BTreeMap::new(),
@@ -135,6 +141,12 @@ pub(crate) struct Target {
     /// Whether a first model is recorded, so that a process without a disk can start a rollout from it.
     #[serde(default)]
     pub(crate) is_recorded: bool,
+}
+
+/// The label of the first type that has one.
+pub(crate) fn label_of(snapshot: &Snapshot) -> Option<String> {
+    let label = snapshot.sets().find_map(|(url, _)| snapshot.label(url));
+    label.map(ToString::to_string)
 }
 
 /// The resources of a type; none if the snapshot does not cover it.

@@ -17,6 +17,9 @@
 //! *Start* leads to `Rollback` if the model is denied, to `Rollout` if there is a plan and the model differs from `base`, and
 //! otherwise to `Follow`. `Rollback` and `Fail` deny the model, and `Release` permits it again. The quarantine is independent of
 //! the phase. A phase of a newer release counts as a rollback until released.
+//!
+//! The changes that come from the fleet name their cause. `FleetRollback` acts as `Rollback` once for each order. `FleetRelease` and
+//! `Retry` act as `Release`, but only on the rollback that their cause started.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -25,11 +28,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{ConfigId, Target};
 use crate::event::{Event, EventKind, StoredEvent};
+use crate::order::Order;
 use crate::quarantine::{Quarantine, QuarantineChange};
 use crate::rollout::{Rollout, RolloutChange};
 
 const MAX_DENIED: usize = 64;
 const MAX_EVENTS: usize = 16;
+/// The start of the reason marks a rollback that ends with that of the fleet. An earlier release would drop a field when it writes.
+const WITH_FLEET: &str = "all groups were rolled back to";
 
 /// The end of a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +63,12 @@ pub(crate) struct Decisions {
     /// The start of the phase. An overtaken rollout passes it on.
     #[serde(default)]
     since: Option<SystemTime>,
+    /// The cohort whose failure started the rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    failed_in: Option<ConfigId>,
+    /// The last rollback of the fleet that the group took, even if the group was released since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    order: Option<Order>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -89,6 +101,29 @@ pub(crate) enum Change {
     /// Has no effect unless this configuration is being rolled out.
     Rollout(ConfigId, RolloutChange),
     Quarantine(QuarantineChange),
+    /// The first model of the group is in a cohort, so the nodes may have a configuration that this replica never had.
+    Enter(ConfigId),
+    /// This failed cohort was released.
+    Retry(ConfigId, Target),
+    FleetRollback {
+        order: Order,
+        from: ConfigId,
+        to: ConfigId,
+    },
+    /// The orders up to this id were released.
+    FleetRelease(u64, Target),
+    /// A command with its author and reason.
+    Requested(String, Box<Self>),
+}
+
+impl Change {
+    /// The change without its author.
+    pub(crate) fn bare(&self) -> &Self {
+        match self {
+            Self::Requested(_, change) => change,
+            _ => self,
+        }
+    }
 }
 
 impl Decisions {
@@ -121,6 +156,28 @@ impl Decisions {
         self.base
     }
 
+    pub(crate) fn failed_in(&self) -> Option<ConfigId> {
+        self.failed_in
+    }
+
+    pub(crate) fn order(&self) -> Option<&Order> {
+        self.order.as_ref()
+    }
+
+    pub(crate) fn is_held_by_fleet(&self) -> bool {
+        self.rollback()
+            .is_some_and(|(_, reason)| reason.starts_with(WITH_FLEET))
+    }
+
+    /// Whether these decisions, which were never stored, are better than the record that another replica has created.
+    pub(crate) fn outrank(&self, stored: &Self) -> bool {
+        let lacks_base = |it: &Self| it.base == Some(ConfigId::UNKNOWN);
+        let has_better_base =
+            lacks_base(stored) && !lacks_base(self) && stored.rollback().is_none();
+        self.decided().is_some()
+            && (stored.decided().is_none() || (has_better_base && stored.model == self.model))
+    }
+
     /// The start of the phase. Earlier releases only recorded the events.
     pub(crate) fn since(&self) -> Option<SystemTime> {
         self.since.or_else(|| self.decided())
@@ -143,7 +200,7 @@ impl Decisions {
         let overtaken = self.rollout().into_iter().flat_map(Rollout::overtaken);
         self.quarantine
             .fallbacks()
-            .chain(self.base)
+            .chain(self.base.filter(|base| *base != ConfigId::UNKNOWN))
             .chain(overtaken)
             .collect()
     }
@@ -160,7 +217,11 @@ impl Decisions {
             .and_then(|last| last.checked_add(Duration::from_nanos(1)));
         let at = earliest.map_or(at, |earliest| earliest.max(at));
         let phase = std::mem::discriminant(&self.phase);
-        let events = match change {
+        let requester = match change {
+            Change::Requested(requester, _) => Some(requester.as_str()),
+            _ => None,
+        };
+        let events = match change.bare() {
             Change::Model(target) => self.model_changed(*target),
             Change::Rollback {
                 from,
@@ -168,31 +229,95 @@ impl Decisions {
                 until,
                 warning,
             } => {
-                // The replica that got the command may not have the bad model yet.
-                let model = *self.model.get_or_insert(*from);
-                self.base = Some(*to);
-                self.deny(model);
-                self.denied.retain(|id| id != to);
-                self.since = Some(at);
-                let mut reason = "requested by an operator".to_owned();
+                self.return_to(*from, *to, at);
+                let mut reason = format!("requested by {}", requester.unwrap_or("an operator"));
                 reason.extend(warning.iter().flat_map(|warning| ["; ", warning]));
                 vec![self.hold(*until, reason)]
             }
             Change::Release(target) => self.release(*target),
             Change::Rollout(to, change) => self.change_rollout(*to, change),
             Change::Quarantine(change) => self.quarantine.apply(change, at),
+            Change::Enter(to) => self.enter(*to),
+            Change::FleetRollback { order, from, to } => self.follow_order(order, *from, *to, at),
+            Change::Retry(cohort, target) if self.failed_in == Some(*cohort) => {
+                self.resume(*target)
+            }
+            Change::FleetRelease(id, target)
+                if self.is_held_by_fleet() && self.order.as_ref().is_none_or(|it| it.id <= *id) =>
+            {
+                self.resume(*target)
+            }
+            Change::Retry(..) | Change::FleetRelease(..) | Change::Requested(..) => Vec::new(),
         };
         if phase != std::mem::discriminant(&self.phase) {
             self.since = Some(at);
         }
         let events: Vec<_> = events
             .into_iter()
-            .map(|(kind, text)| Event { at, kind, text })
+            .map(|(kind, text)| Event { at, kind, text }.requested(requester))
             .collect();
         self.events.extend(events.iter().map(StoredEvent::of));
         self.events
             .drain(..self.events.len().saturating_sub(MAX_EVENTS));
         events
+    }
+
+    fn return_to(&mut self, from: ConfigId, to: ConfigId, at: SystemTime) {
+        // The replica that got the command may not have the bad model yet.
+        let model = *self.model.get_or_insert(from);
+        (self.base, self.since) = (Some(to), Some(at));
+        self.deny(model);
+        self.denied.retain(|id| *id != to);
+    }
+
+    fn follow_order(
+        &mut self,
+        order: &Order,
+        from: ConfigId,
+        to: ConfigId,
+        at: SystemTime,
+    ) -> Vec<(EventKind, String)> {
+        let known = self.order.as_ref().map_or(0, |order| order.id);
+        // Another replica may have the configuration that the first one lacked.
+        let is_better = self.is_held_by_fleet()
+            && self.base == Some(ConfigId::UNKNOWN)
+            && to != ConfigId::UNKNOWN;
+        if order.id < known || (order.id == known && !is_better) {
+            return Vec::new();
+        }
+        self.order = Some(order.clone());
+        let mut reason = format!("{WITH_FLEET} {}", order.revision());
+        reason.extend(
+            order
+                .requester
+                .iter()
+                .flat_map(|it| ["; requested by ", it]),
+        );
+        // The release of the fleet must not end a rollback that an operator requested for this group.
+        if matches!(self.rollback(), Some((Until::Released, _))) && !self.is_held_by_fleet() {
+            if to == ConfigId::UNKNOWN {
+                return Vec::new();
+            }
+            reason = format!("the group has its own rollback, and then {reason}");
+        }
+        self.return_to(from, to, at);
+        vec![self.hold(Until::Released, reason)]
+    }
+
+    fn enter(&mut self, to: ConfigId) -> Vec<(EventKind, String)> {
+        if self.decided().is_some() || self.model.is_some_and(|model| model != to) {
+            return Vec::new();
+        }
+        (self.model, self.base) = (Some(to), Some(ConfigId::UNKNOWN));
+        self.phase = Phase::Rollout(Rollout::new(to));
+        let text = format!("the group started while {to} was withheld from other groups");
+        vec![(EventKind::RolloutStarted, text)]
+    }
+
+    /// Releases the newest model of all replicas. The replica that is first to follow the fleet may lag behind.
+    fn resume(&mut self, target: Target) -> Vec<(EventKind, String)> {
+        let id = self.model.unwrap_or(target.id);
+        self.release(Target { id, ..target })
     }
 
     fn model_changed(&mut self, target: Target) -> Vec<(EventKind, String)> {
@@ -227,6 +352,7 @@ impl Decisions {
             ..
         } = target;
         let is_denied = self.denied.contains(&id);
+        self.failed_in = None;
         let (mut events, mut next) = (Vec::new(), Rollout::new(id));
         match std::mem::take(&mut self.phase) {
             Phase::Rollout(rollout) => {
@@ -284,13 +410,16 @@ impl Decisions {
                     format!("rollout of {to} completed"),
                 )];
             }
-            RolloutChange::Fail(reason) => {
+            RolloutChange::Fail(reason) | RolloutChange::FailShared(_, reason) => {
                 let reason = format!(
                     "rollout of {to} failed in step {}: {reason}",
                     rollout.step + 1
                 );
                 self.deny(to);
                 let (_, text) = self.hold(Until::ModelChanges, reason);
+                if let RolloutChange::FailShared(cohort, _) = change {
+                    self.failed_in = Some(*cohort);
+                }
                 return vec![(EventKind::RolloutFailed, text)];
             }
             RolloutChange::Replace(target) => return self.head_for(*target),
@@ -302,7 +431,11 @@ impl Decisions {
 
     fn hold(&mut self, until: Until, reason: String) -> (EventKind, String) {
         let base = self.base.map(String::from).unwrap_or_default();
-        let text = format!("rolled back to {base}: {reason}");
+        let text = match self.base {
+            Some(ConfigId::UNKNOWN) => format!("the model is withheld: {reason}"),
+            _ => format!("rolled back to {base}: {reason}"),
+        };
+        self.failed_in = None;
         self.phase = Phase::Rollback { until, reason };
         (EventKind::RolledBack, text)
     }

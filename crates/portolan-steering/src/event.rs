@@ -14,6 +14,16 @@ pub struct Event {
     pub text: String,
 }
 
+impl Event {
+    /// Adds the author and the reason of a command, unless the text has them.
+    pub(crate) fn requested(mut self, requester: Option<&str>) -> Self {
+        if let Some(requester) = requester.filter(|it| !self.text.contains(it)) {
+            self.text = format!("{}; requested by {requester}", self.text);
+        }
+        self
+    }
+}
+
 /// The kind of an [`Event`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -12,7 +12,9 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::archive::Archive;
-use crate::driver::{Driver, RETRY, Stores};
+use crate::coordinator::Coordinator;
+use crate::driver::Driver;
+use crate::fleet::Fleet;
 use crate::group::Group;
 use crate::hold::{Hold, HoldCause};
 use crate::key::{self, fingerprint, with_suffix};
@@ -20,6 +22,7 @@ use crate::lock::lock;
 use crate::settings::Settings;
 use crate::store::Removal;
 use crate::store_error::StoreError;
+use crate::stores::{RETRY, Stores};
 
 /// The least time between two listings of the store. It grows with the records, because a listing has all of them.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -34,6 +37,8 @@ const EXPIRY: u32 = 30 * 24;
 pub(crate) struct Groups {
     pub(crate) settings: Arc<Settings>,
     pub(crate) runtime: Handle,
+    pub(crate) fleet: Arc<Fleet>,
+    pub(crate) coordinator: Arc<Coordinator>,
     stores: Arc<Stores>,
     state: Mutex<State>,
 }
@@ -58,13 +63,19 @@ struct Entry {
 
 impl Groups {
     pub(crate) fn start(settings: Arc<Settings>, stores: Arc<Stores>) -> Arc<Self> {
+        let fleet = Arc::new(Fleet::new(Arc::clone(&settings), Arc::clone(&stores)));
         let groups = Arc::new(Self {
+            fleet: Arc::clone(&fleet),
+            coordinator: Arc::new(Coordinator::new(Arc::clone(&fleet))),
             settings,
             runtime: Handle::current(),
             stores,
             state: Mutex::default(),
         });
         groups.restore();
+        groups.spawn_task(fleet.keep_synced());
+        let (coordinator, weak) = (Arc::clone(&groups.coordinator), Arc::downgrade(&groups));
+        groups.spawn_task(coordinator.keep_steering(move || Some(weak.upgrade()?.all())));
         groups.spawn_task(watch(Arc::downgrade(&groups), Arc::clone(&groups.stores)));
         groups.spawn_task(expire(Arc::downgrade(&groups)));
         groups
@@ -117,7 +128,7 @@ impl Groups {
                 let revision = state
                     .listed
                     .as_ref()
-                    .filter(|listed| !is_listed(listed))
+                    .filter(|listed| !is_listed(listed) && self.fleet.is_read())
                     .map(|_| 0);
                 let entry = self.spawn(
                     &unique,
@@ -161,6 +172,7 @@ impl Groups {
             archive,
             revision,
             wait.unwrap_or_default(),
+            Arc::clone(&self.fleet),
             Arc::clone(&self.settings),
         );
         let driver = Arc::new(Driver::new(
@@ -245,7 +257,10 @@ impl Groups {
             let is_used = groups
                 .iter()
                 .filter_map(|group| self.get(group))
-                .any(|driver| driver.has_record(name));
+                // A small group among many lets its idle record expire, and needs no writes from then on.
+                .any(|driver| {
+                    driver.has_record(name) && (!is_idle || driver.group().wants_record())
+                });
             if is_used && age >= HOUR * RENEWAL {
                 record.written = now;
                 records.write(name, revision, &mut record, None).await?;
@@ -326,7 +341,7 @@ async fn watch(groups: Weak<Groups>, stores: Arc<Stores>) {
             lock(&groups.state).listed = current.map(|(_, listed)| Arc::clone(listed));
             for driver in groups.all() {
                 if current.is_none_or(|(_, listed)| driver.is_behind(listed)) {
-                    driver.needs_sync.notify_one();
+                    driver.expect_record();
                 }
             }
         }

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Hold {
-    /// The name of the group. Empty for [`HoldCause::StoreDamaged`], which concerns the whole store.
+    /// The name of the group. Empty for a damage or an error that concerns the whole store.
     pub group: String,
     /// The kind of the hold.
     pub cause: HoldCause,
@@ -42,6 +42,9 @@ pub enum HoldCause {
     SmallGroup,
     /// Another group key has the same name, so the name of this group has a suffix. This is a warning.
     NameClash,
+    /// The group is rolled back together with others, but this replica has no earlier configuration for it. Running nodes keep their
+    /// configuration, and new nodes get none.
+    NoEarlierConfig,
 }
 
 impl HoldCause {
@@ -51,6 +54,7 @@ impl HoldCause {
         Self::StoreSlow,
         Self::StoreDamaged,
         Self::Restored,
+        Self::NoEarlierConfig,
         Self::Rollback,
         Self::ReplicasDiffer,
         Self::MissingSecret,
@@ -77,6 +81,7 @@ impl HoldCause {
             Self::Quarantine => "quarantine",
             Self::SmallGroup => "small_group",
             Self::NameClash => "name_clash",
+            Self::NoEarlierConfig => "no_earlier_config",
         }
     }
 }

@@ -30,6 +30,9 @@ pub(crate) struct Ledger {
     /// The time of the last known write of the record.
     #[serde(default)]
     written: Option<SystemTime>,
+    /// Whether the group has no record, so that `decisions` follow from the fleet and from this replica alone.
+    #[serde(default)]
+    is_local: bool,
     /// The number of pending changes from an earlier process.
     #[serde(skip)]
     inherited: usize,
@@ -43,6 +46,8 @@ pub(crate) struct Ledger {
 pub(crate) struct Proposal {
     pub(crate) decisions: Decisions,
     pub(crate) events: Vec<Event>,
+    /// Whether the group stays without a record.
+    pub(crate) is_local: bool,
     /// The number of pending changes that it includes.
     count: usize,
 }
@@ -63,6 +68,17 @@ impl Ledger {
 
     pub(crate) fn is_alone(&self) -> bool {
         self.is_alone
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        self.is_local
+    }
+
+    /// Whether the decisions include all pending changes.
+    pub(crate) fn is_current(&self) -> bool {
+        self.pending
+            .iter()
+            .all(|(change, _)| self.anticipates(change))
     }
 
     pub(crate) fn set_alone(&mut self, is_alone: bool) {
@@ -87,21 +103,31 @@ impl Ledger {
         self.pending.push((change, at));
     }
 
-    /// The store has these decisions. Returns whether it has lost newer ones, which the next proposal then restores.
+    /// The store has these decisions, or no record. Returns whether it has lost newer ones, which the next proposal then restores.
     pub(crate) fn read(
         &mut self,
-        stored: &Decisions,
+        stored: Option<&Decisions>,
         written: SystemTime,
         now: SystemTime,
     ) -> bool {
         let is_recent = |at: SystemTime| now.duration_since(at).unwrap_or_default() < MAX_AGE;
         let known = self.base();
-        let is_lost = known.outdates(stored)
+        let stays_local = self.is_local && stored.is_none_or(|stored| known.outrank(stored));
+        let none = Decisions::default();
+        let stored = stored.unwrap_or(&none);
+        let is_lost = !self.is_local
+            && known.outdates(stored)
             && self
                 .written
                 .or_else(|| known.decided())
                 .is_some_and(is_recent);
-        let base = if is_lost { known } else { stored }.clone();
+        let base = if is_lost || stays_local {
+            known
+        } else {
+            stored
+        }
+        .clone();
+        self.is_local = stays_local;
         if !is_lost {
             self.written = Some(written);
         }
@@ -127,12 +153,14 @@ impl Ledger {
         Proposal {
             decisions,
             events,
+            is_local: false,
             count,
         }
     }
 
-    /// The store has taken a proposal.
+    /// The store has taken a proposal, or else the proposal is final without a record.
     pub(crate) fn accepted(&mut self, proposal: Proposal, written: SystemTime) {
+        self.is_local = proposal.is_local;
         self.pending.drain(..proposal.count);
         self.written = Some(written);
         self.replay(proposal.decisions);
@@ -168,11 +196,18 @@ impl Ledger {
     pub(crate) fn restarted(&mut self) {
         self.pending.retain(|(change, _)| {
             matches!(
-                change,
+                change.bare(),
                 Change::Model(_)
+                    | Change::Enter(_)
+                    | Change::FleetRollback { .. }
                     | Change::Rollback { .. }
                     | Change::Release(_)
-                    | Change::Rollout(_, RolloutChange::Complete | RolloutChange::Fail(_))
+                    | Change::Rollout(
+                        _,
+                        RolloutChange::Complete
+                            | RolloutChange::Fail(_)
+                            | RolloutChange::FailShared(..)
+                    )
             )
         });
         self.inherited = self.pending.len();
@@ -181,13 +216,26 @@ impl Ledger {
     /// The configurations that the decisions need now, or may need after the pending changes.
     pub(crate) fn configs(&self) -> BTreeSet<ConfigId> {
         let mut ids = self.decisions.configs();
+        ids.extend(
+            self.decisions
+                .quarantine
+                .0
+                .iter()
+                .filter_map(|it| it.proposed),
+        );
         ids.extend(self.stored.iter().flat_map(Decisions::configs));
-        ids.extend(self.pending.iter().filter_map(|(change, _)| match change {
-            Change::Model(target) => target.previous,
-            Change::Rollback { to, .. } | Change::Rollout(to, _) => Some(*to),
-            Change::Quarantine(QuarantineChange::Vote(vote)) => Some(vote.fallback),
-            _ => None,
-        }));
+        ids.extend(
+            self.pending
+                .iter()
+                .filter_map(|(change, _)| match change.bare() {
+                    Change::Model(target) => target.previous,
+                    Change::Rollback { to, .. }
+                    | Change::FleetRollback { to, .. }
+                    | Change::Rollout(to, _) => Some(*to),
+                    Change::Quarantine(QuarantineChange::Vote(vote)) => Some(vote.fallback),
+                    _ => None,
+                }),
+        );
         ids
     }
 

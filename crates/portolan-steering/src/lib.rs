@@ -4,6 +4,7 @@
 //! | task | see |
 //! |---|---|
 //! | return to an earlier configuration | [`Steering::rollback`] |
+//! | return all groups to an earlier label or time | [`Steering::rollback_fleet`] |
 //! | send each change to some nodes first | [`RolloutPlan`] |
 //! | publish all changes except the NACKed ones | [`SteeringBuilder::with_quarantine`] |
 //! | restart while the source of the model is unreachable | `DiskStore`, with the feature `disk` |
@@ -44,9 +45,12 @@ mod builder;
 mod cache;
 mod compose;
 mod config;
+mod coordinator;
 mod decisions;
 mod driver;
 mod event;
+mod fleet;
+mod fleet_commands;
 mod group;
 mod groups;
 mod hold;
@@ -55,6 +59,7 @@ mod ledger;
 mod lock;
 #[cfg(feature = "metrics")]
 mod metrics;
+mod order;
 mod plan;
 mod quarantine;
 mod rollout;
@@ -63,6 +68,7 @@ mod status;
 mod steering;
 mod store;
 mod store_error;
+mod stores;
 mod view;
 
 pub use crate::builder::SteeringBuilder;
@@ -70,8 +76,13 @@ pub use crate::cache::SteeredCache;
 pub use crate::config::{ConfigId, InvalidConfigId};
 pub use crate::decisions::Until;
 pub use crate::event::{Event, EventKind};
+pub use crate::fleet::{
+    FleetRollbackPreview, FleetRollbackStatus, FleetStatus, GroupRollback, SharedRollout,
+};
 pub use crate::hold::{Hold, HoldCause};
+pub use crate::order::Revision;
 pub use crate::plan::{Canary, RolloutPlan, Step};
+pub use crate::settings::Sharing;
 pub use crate::status::{
     GroupStatus, PastConfig, QuarantineStatus, RollbackPreview, RollbackStatus, RolloutStatus,
 };

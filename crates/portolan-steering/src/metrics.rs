@@ -38,20 +38,28 @@ pub(crate) async fn record(groups: Weak<Groups>) {
     describe_gauge!(HOLD_AGE, "The age of the oldest hold, by its cause");
     while let Some(groups) = groups.upgrade() {
         let now = groups.settings.clock.time();
-        let mut steps = vec![
-            0;
-            groups
-                .settings
-                .plan
-                .as_ref()
-                .map_or(0, |plan| plan.steps.len())
-        ];
-        let steering = Steering { groups };
+        let mut steps = vec![0; groups.settings.steps()];
+        let steering = Steering::new(groups);
         let holds = steering.holds();
         record_holds(&holds, now);
-        for group in groups_with(&holds, HoldCause::Rollout) {
-            let rollout = steering.status(group).and_then(|status| status.rollout);
-            if let Some(rollouts) = rollout.and_then(|rollout| steps.get_mut(rollout.step - 1)) {
+        let view = steering.groups.fleet.view();
+        let own = groups_with(&holds, HoldCause::Rollout)
+            .into_iter()
+            .filter_map(|name| {
+                let driver = steering.groups.get(name)?;
+                let group = driver.group();
+                Some(
+                    group
+                        .decisions()
+                        .rollout()
+                        .filter(|_| !group.shares_rollout(&view))?
+                        .step
+                        + 1,
+                )
+            });
+        let shared = steering.fleet_status().rollouts.into_iter();
+        for step in own.chain(shared.filter(|it| it.failure.is_none()).map(|it| it.step)) {
+            if let Some(rollouts) = steps.get_mut(step - 1) {
                 *rollouts += 1_u32;
             }
         }

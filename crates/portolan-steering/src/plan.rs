@@ -12,7 +12,7 @@ use crate::config::ConfigId;
 /// A step adds nodes to the *canaries*, and a last step adds all others. A step passes when the canaries have ACKed, its soak
 /// time is over, and the health check has succeeded afterwards. The group is rolled back if a
 /// [quorum](crate::SteeringBuilder::with_quorum) of canaries NACKs, if the health check fails, or after the timeout. A newer
-/// configuration replaces the rollout, and starts with the first step.
+/// configuration replaces the rollout, and starts with the first step. Small groups [share](crate::Sharing) their rollouts.
 ///
 /// ```
 /// use std::time::Duration;
@@ -171,12 +171,18 @@ impl fmt::Debug for Step {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Canary {
-    /// The name of the group.
+    /// The name of the group. In a shared rollout, the first of `groups`.
     pub group: String,
-    /// The configuration that is being rolled out.
+    /// The configuration that is being rolled out in this group.
     pub config: ConfigId,
     /// The number of the step, from 1.
     pub step: usize,
     /// The ids of the nodes on this replica that ACKed the configuration, sorted. Never empty.
     pub nodes: Vec<String>,
+    /// The names of the groups of these nodes, sorted.
+    pub groups: Vec<String>,
+    /// The ids of the nodes on this replica that a later step will reach, sorted. Compare the canaries with them.
+    pub others: Vec<String>,
+    /// The id of the rollout if groups [share](crate::Sharing) it.
+    pub shared: Option<ConfigId>,
 }

@@ -10,12 +10,26 @@ use tokio::time::Instant;
 use crate::config::{ConfigId, Target};
 use crate::plan::RolloutPlan;
 
+/// The groups that share their rollouts, see [`SteeringBuilder::with_sharing`](crate::SteeringBuilder::with_sharing).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Sharing {
+    /// Groups with fewer nodes than the quorum share a rollout. Each other group has its own rollout and verdict.
+    #[default]
+    SmallGroups,
+    /// All groups share a rollout.
+    AllGroups,
+    /// Each group has its own rollout, and only its own nodes count towards the quorum of its quarantine.
+    Never,
+}
+
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) history: usize,
     pub(crate) plan: Option<RolloutPlan>,
     pub(crate) quarantines: bool,
     pub(crate) quorum: usize,
+    pub(crate) sharing: Sharing,
     pub(crate) voter: fn(&Node, &Peer) -> String,
     pub(crate) references: Box<dyn References>,
     /// Whether the user set a decision store, which other replicas may use.
@@ -29,6 +43,14 @@ impl Settings {
     /// Whether decisions depend on the answers of nodes.
     pub(crate) fn counts_nodes(&self) -> bool {
         self.quarantines || self.plan.is_some()
+    }
+
+    pub(crate) fn shares_rollouts(&self) -> bool {
+        self.plan.is_some() && self.sharing != Sharing::Never
+    }
+
+    pub(crate) fn steps(&self) -> usize {
+        self.plan.as_ref().map_or(0, |plan| plan.steps.len())
     }
 
     pub(crate) fn target(&self, id: ConfigId, previous: Option<ConfigId>) -> Target {
@@ -48,6 +70,7 @@ impl Default for Settings {
             plan: None,
             quarantines: false,
             quorum: 3,
+            sharing: Sharing::default(),
             voter: |node, _| node.id().to_owned(),
             references: Box::new(EnvoyReferences::default()),
             is_shared: false,

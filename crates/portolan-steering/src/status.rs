@@ -15,7 +15,7 @@ pub struct GroupStatus {
     pub name: String,
     /// The configuration of the newest model.
     pub model: ConfigId,
-    /// The configuration of all nodes except canaries.
+    /// The configuration of all nodes except canaries. All its digits are 0 if this replica never had it.
     pub served: ConfigId,
     /// Whether the model is from the disk, because the source has not provided one since the start.
     pub is_restored: bool,
@@ -43,6 +43,8 @@ pub struct RollbackStatus {
     pub until: Until,
     /// The cause of the rollback.
     pub reason: String,
+    /// The [shared rollout](crate::SharedRollout) whose failure caused the rollback.
+    pub shared: Option<ConfigId>,
 }
 
 /// The effects of a rollback, see [`Steering::preview_rollback`](crate::Steering::preview_rollback). Each entry names a resource, for
@@ -76,6 +78,10 @@ pub struct RolloutStatus {
     pub waiting: usize,
     /// The configurations of overtaken rollouts, which some nodes keep until this rollout reaches them. Newest first.
     pub overtaken: Vec<ConfigId>,
+    /// The [rollout](crate::SharedRollout) that the group shares. The numbers of canaries then include the other groups.
+    pub shared: Option<ConfigId>,
+    /// Whether the group waits to join a shared rollout. That takes up to 2 s if the store works and the group has a model.
+    pub is_joining: bool,
 }
 
 /// A quarantined resource or virtual host.
@@ -108,7 +114,7 @@ pub struct PastConfig {
     pub id: ConfigId,
     /// When the model last changed to this configuration.
     pub since: SystemTime,
-    /// The label of the first type that has one.
+    /// The label of the first type that had one when the model changed to this configuration.
     pub label: Option<String>,
     /// Whether it was rolled back. Nodes do not get it again unless an operator decides so.
     pub is_denied: bool,

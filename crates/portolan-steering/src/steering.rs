@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use portolan_core::Resource;
+use portolan_core::{Resource, Snapshot};
 
 use crate::archive::has_inline_secret;
 use crate::config::{ConfigId, STEERED, Target, changed, describe, set_of};
@@ -8,7 +8,8 @@ use crate::decisions::{Change, Decisions, Until};
 use crate::driver::Driver;
 use crate::group::Group;
 use crate::groups::Groups;
-use crate::hold::Hold;
+use crate::hold::{Hold, HoldCause};
+use crate::order::Revision;
 use crate::quarantine::QuarantineChange;
 use crate::rollout::RolloutChange;
 use crate::status::{GroupStatus, RollbackPreview};
@@ -16,18 +17,52 @@ use crate::store_error::StoreError;
 
 /// The number of resources that the warning of a rollback names.
 const MAX_NAMED: usize = 3;
+const MAX_REQUESTER: usize = 640;
 
 /// The commands of an operator, and the status of the groups. Clones share the state.
 ///
 /// The methods take the [name](portolan_cache::SnapshotCache::with_group_names) of a group. A command takes effect on this replica at
-/// once, and returns when the [`DecisionStore`](crate::DecisionStore) has it. A release succeeds if there is nothing left to
+/// once, and returns when the [`DecisionStore`](crate::DecisionStore) has it. The release of a group succeeds if there is nothing left to
 /// release.
+///
+/// If the group [shares](crate::Sharing) its rollout, a command that cancels, completes or repeats the rollout applies to all its groups.
 #[derive(Clone, Debug)]
 pub struct Steering {
     pub(crate) groups: Arc<Groups>,
+    /// The author and the reason of the commands.
+    pub(crate) requester: Option<Arc<str>>,
 }
 
 impl Steering {
+    pub(crate) fn new(groups: Arc<Groups>) -> Self {
+        Self {
+            groups,
+            requester: None,
+        }
+    }
+
+    /// Returns a handle whose commands record their author and reason in the [events](GroupStatus::events), and in the reason of a
+    /// rollback. Both texts together are cut after 640 characters, and control characters become spaces.
+    #[must_use]
+    pub fn on_behalf_of(&self, author: &str, reason: &str) -> Self {
+        let separator = if reason.is_empty() { "" } else { ": " };
+        let text = [author, separator, reason].into_iter().flat_map(str::chars);
+        let text = text
+            .take(MAX_REQUESTER)
+            .map(|c| if c.is_control() { ' ' } else { c });
+        Self {
+            groups: Arc::clone(&self.groups),
+            requester: Some(text.collect::<String>().into()),
+        }
+    }
+
+    /// A configuration from the [history](GroupStatus::history) of a group, in the last snapshot that had it. The snapshot can
+    /// contain secrets.
+    #[must_use]
+    pub fn configuration(&self, group: &str, id: ConfigId) -> Option<Snapshot> {
+        self.groups.get(group)?.group().archive.filled(id)
+    }
+
     /// The status of a group, or `None` if it has no snapshot.
     #[must_use]
     pub fn status(&self, group: &str) -> Option<GroupStatus> {
@@ -48,7 +83,23 @@ impl Steering {
     pub fn holds(&self) -> Vec<Hold> {
         let drivers = self.groups.all().into_iter();
         let of_groups = drivers.flat_map(|driver| driver.group().holds(&driver.name));
-        self.groups.damage().into_iter().chain(of_groups).collect()
+        let mut holds: Vec<_> = self.groups.damage().into_iter().chain(of_groups).collect();
+        let is_reported = holds
+            .iter()
+            .any(|hold| hold.cause == HoldCause::StoreFailed);
+        if let Some((reason, since)) = self.groups.fleet.error().filter(|_| !is_reported) {
+            let (group, cause) = (String::new(), HoldCause::StoreFailed);
+            holds.insert(
+                0,
+                Hold {
+                    group,
+                    cause,
+                    reason,
+                    since,
+                },
+            );
+        }
+        holds
     }
 
     /// Reports the effects of a [`rollback`](Self::rollback) without changing anything. The time grows with the change.
@@ -140,8 +191,16 @@ impl Steering {
     /// # Errors
     /// The group is unknown, or the store failed.
     pub async fn release(&self, group: &str) -> Result<(), SteeringError> {
-        self.command(group, |_, model| Ok(vec![Change::Release(model)]))
-            .await
+        self.release_now(group).await.map(drop)
+    }
+
+    /// Like [`release`](Self::release), but returns whether there was anything to release.
+    ///
+    /// # Errors
+    /// The group is unknown, or the store failed.
+    pub async fn try_release(&self, group: &str) -> Result<bool, SteeringError> {
+        self.read(group).await?;
+        self.release_now(group).await
     }
 
     /// Stops a rollout, and rolls the canaries back until the model changes.
@@ -149,11 +208,8 @@ impl Steering {
     /// # Errors
     /// The group is unknown or has no rollout, another replica has completed it, or the store failed.
     pub async fn cancel_rollout(&self, group: &str) -> Result<(), SteeringError> {
-        self.end_rollout(
-            group,
-            RolloutChange::Fail("cancelled by an operator".to_owned()),
-        )
-        .await
+        self.end_rollout(group, RolloutChange::Fail(self.cancellation()))
+            .await
     }
 
     /// Skips the remaining steps and checks of a rollout.
@@ -171,12 +227,20 @@ impl Steering {
     /// # Errors
     /// The group is unknown, or the store failed.
     pub async fn release_quarantine(&self, group: &str) -> Result<(), SteeringError> {
-        // Another replica may have added a suspect. If the store fails, the command reports it.
-        let driver = self.driver(group)?;
-        if driver.group().store_error.is_none() {
-            let _ = self.sync(driver).await;
-        }
+        self.try_release_quarantine(group).await.map(drop)
+    }
+
+    /// Like [`release_quarantine`](Self::release_quarantine), but returns whether the group had a quarantine or a search.
+    ///
+    /// # Errors
+    /// The group is unknown, or the store failed.
+    pub async fn try_release_quarantine(&self, group: &str) -> Result<bool, SteeringError> {
+        self.read(group).await?;
+        let mut has_effect = false;
         self.command(group, |state, _| {
+            let mut holds = state.holds(group).into_iter();
+            has_effect =
+                holds.any(|it| matches!(it.cause, HoldCause::Quarantine | HoldCause::Probing));
             state.end_searches();
             let findings = state
                 .decisions()
@@ -189,11 +253,87 @@ impl Steering {
                 .map(Change::Quarantine)
                 .collect())
         })
-        .await
+        .await?;
+        Ok(has_effect)
+    }
+
+    pub(crate) fn cancellation(&self) -> String {
+        format!(
+            "cancelled by {}",
+            self.requester.as_deref().unwrap_or("an operator")
+        )
+    }
+
+    /// Reads the decisions of other replicas. If the store fails, the command reports it.
+    async fn read(&self, group: &str) -> Result<(), SteeringError> {
+        let driver = self.driver(group)?;
+        if driver.group().store_error.is_none() {
+            let _ = self.sync(driver).await;
+        }
+        Ok(())
+    }
+
+    async fn release_now(&self, group: &str) -> Result<bool, SteeringError> {
+        let (has_effect, cohort) = {
+            let (driver, view) = (self.driver(group)?, self.groups.fleet.view());
+            let state = driver.group();
+            // The group would take the verdict on its model again.
+            let listed = state
+                .target()
+                .and_then(|model| view.state.cohort_of(model.id));
+            let listed = listed
+                .filter(|it| it.failure().is_some() && state.would_share())
+                .map(|it| it.id);
+            let has_effect = state.is_releasable();
+            (
+                has_effect,
+                state
+                    .decisions()
+                    .failed_in()
+                    .or(listed)
+                    .filter(|_| has_effect),
+            )
+        };
+        let retried = match cohort {
+            Some(cohort) => self.retry_cohort(cohort).await,
+            None => Ok(()),
+        };
+        self.command(group, |_, model| Ok(vec![Change::Release(model)]))
+            .await?;
+        retried.map(|()| has_effect)
+    }
+
+    /// The running cohort of a group's rollout.
+    async fn cohort(&self, driver: &Driver) -> Option<ConfigId> {
+        let find = || {
+            let (view, group) = (self.groups.fleet.view(), driver.group());
+            let rollout = group
+                .decisions()
+                .rollout()
+                .filter(|_| group.shares_rollout(&view))?;
+            let cohort = view
+                .state
+                .cohort_of(rollout.to)
+                .filter(|it| it.verdict.is_none());
+            Some(cohort.map(|cohort| cohort.id))
+        };
+        if find()?.is_none() {
+            self.join_cohorts().await;
+        }
+        find()?
     }
 
     async fn end_rollout(&self, group: &str, change: RolloutChange) -> Result<(), SteeringError> {
         let (completes, mut ended) = (matches!(change, RolloutChange::Complete), None);
+        let driver = self.driver(group)?;
+        if let Some(cohort) = self.cohort(&driver).await {
+            driver.change(Group::note_command);
+            match completes {
+                true => self.complete_shared_rollout(cohort).await?,
+                false => self.cancel_shared_rollout(cohort).await?,
+            }
+            return self.sync(driver).await.map_err(SteeringError::NotStored);
+        }
         self.command(group, |state, _| {
             let to = state
                 .decisions()
@@ -212,7 +352,6 @@ impl Steering {
             true => decisions.base() == Some(to),
             false => decisions.denied.contains(&to),
         };
-        let driver = self.driver(group)?;
         let has_effect = ended.is_some_and(|to| has_effect(driver.group().decisions(), to));
         has_effect.then_some(()).ok_or(SteeringError::RolloutEnded)
     }
@@ -227,15 +366,19 @@ impl Steering {
             let target = group
                 .target()
                 .ok_or_else(|| SteeringError::UnknownGroup(name.to_owned()))?;
-            changes(group, target)?
-                .into_iter()
-                .for_each(|change| group.command(change));
+            for change in changes(group, target)? {
+                group.command(match &self.requester {
+                    Some(requester) => Change::Requested(requester.to_string(), Box::new(change)),
+                    None => change,
+                });
+            }
             Ok(())
         })?;
         self.sync(driver).await.map_err(SteeringError::NotStored)
     }
 
     async fn sync(&self, driver: Arc<Driver>) -> Result<(), StoreError> {
+        driver.expect_record();
         // A caller that drops this future must not interrupt a write.
         let stored = self
             .groups
@@ -284,4 +427,15 @@ pub enum SteeringError {
     /// Another replica ended or replaced the rollout first, so the command had no effect.
     #[error("the rollout ended before the command was stored; check the status of the group")]
     RolloutEnded,
+    /// The caller named a label or a time for which this replica has no configuration of any group. Nothing changed.
+    #[error(
+        "no group on this replica has a configuration for {0}; the history of a group lists its labels and times"
+    )]
+    UnknownRevision(Revision),
+    /// The caller tried to release the fleet or its quarantine, but neither withholds anything.
+    #[error("there is nothing to release")]
+    NothingToRelease,
+    /// Another replica stored a later rollback or release of the fleet, so the command had no effect.
+    #[error("another replica stored a later command; check the status of the fleet")]
+    Overruled,
 }

@@ -8,12 +8,17 @@ use crate::event::{Event, EventKind};
 use crate::lock::lock;
 use crate::store::{ArchiveStore, Records};
 
+/// The time after an error of a store.
+pub(crate) const RETRY: Duration = Duration::from_secs(1);
+/// Each conflict means that another replica made progress.
+pub(crate) const MAX_CONFLICTS: usize = 32;
+
 /// The stores and the limits for the log, which all groups share.
 #[derive(Debug)]
 pub(crate) struct Stores {
     pub(crate) records: Records,
     pub(crate) disk: Option<Box<dyn ArchiveStore>>,
-    pub(super) secrets: Secrets,
+    pub(crate) secrets: Secrets,
     /// An error of a store, or a setting, affects all groups.
     log: Mutex<LogLimit>,
     /// One model can cause an event in each group. Lines of level INFO and WARN have separate limits.
@@ -51,7 +56,7 @@ impl Stores {
         }
     }
 
-    pub(super) fn log_event(&self, group: &str, Event { kind, text, .. }: &Event, now: Duration) {
+    pub(crate) fn log_event(&self, group: &str, Event { kind, text, .. }: &Event, now: Duration) {
         #[cfg(feature = "metrics")]
         crate::event::count(*kind);
         let is_warning = matches!(

@@ -15,7 +15,7 @@ use prost::Message;
 
 use super::secrets::{Secrets, has_inline_secret};
 use super::state::Archive;
-use crate::config::{Config, ConfigId, Omitted};
+use crate::config::{Config, ConfigId, Omitted, label_of};
 use crate::store_error::StoreError;
 
 /// A change that earlier releases may ignore keeps the format.
@@ -44,6 +44,9 @@ struct StoredArchive {
     ledger: Vec<u8>,
     #[prost(fixed64, optional, tag = "6")]
     key: Option<u64>,
+    /// JSON. Earlier releases stored none.
+    #[prost(bytes = "vec", tag = "7")]
+    timeline: Vec<u8>,
 }
 
 #[derive(Message)]
@@ -93,6 +96,8 @@ struct StoredConfig {
     /// The well-known types without a set that are empty. Other types without a set are not published.
     #[prost(string, repeated, tag = "4")]
     empty: Vec<String>,
+    #[prost(string, optional, tag = "5")]
+    label: Option<String>,
 }
 
 /// Continues a log.
@@ -120,6 +125,7 @@ impl Encoder {
         let index = StoredArchive {
             sets: Vec::new(),
             key: archive.key,
+            timeline: Vec::new(),
             sent: archive
                 .sent
                 .iter()
@@ -138,10 +144,16 @@ impl Encoder {
             ledger: serde_json::to_vec(&archive.ledger)
                 .expect("the keys of all maps are texts or numbers"),
         };
+        // The ledger stays at the end, so that no part of an index is valid.
+        let timeline = StoredArchive {
+            timeline: serde_json::to_vec(&archive.timeline).expect("a period has no map"),
+            ..StoredArchive::default()
+        };
         [
             std::mem::take(&mut self.log).encode_to_vec(),
             [
                 Header { format: FORMAT }.encode_to_vec(),
+                timeline.encode_to_vec(),
                 index.encode_to_vec(),
             ]
             .concat(),
@@ -154,6 +166,7 @@ impl Encoder {
             id,
             snapshot,
             since,
+            label,
             omitted,
         }: &Config,
     ) -> StoredConfig {
@@ -175,6 +188,7 @@ impl Encoder {
             .filter(|url| is_stored(url) && snapshot.set(url).is_some_and(ResourceSet::is_empty));
         StoredConfig {
             id: id.0,
+            label: label.clone(),
             since_nanos: since.duration_since(UNIX_EPOCH).map_or(0, nanos),
             sets: sets.collect(),
             empty: empty.map(ToString::to_string).collect(),
@@ -255,9 +269,11 @@ impl StoredArchive {
                 }
             }
             let since = UNIX_EPOCH + Duration::from_nanos(stored.since_nanos);
+            let snapshot = snapshot.build();
             Ok(Config {
                 id: ConfigId(stored.id),
-                snapshot: snapshot.build(),
+                label: stored.label.or_else(|| label_of(&snapshot)),
+                snapshot,
                 since,
                 omitted,
             })
@@ -279,9 +295,14 @@ impl StoredArchive {
                 .map(|position| set(position).map(|(url, set, _)| (url, set)))
                 .collect::<Result<_, _>>()?,
             key: self.key,
+            timeline: Vec::new(),
             ledger: serde_json::from_slice(&self.ledger)?,
         };
         archive.ledger.restarted();
+        match serde_json::from_slice(&self.timeline) {
+            Ok(timeline) => archive.timeline = timeline,
+            Err(_) => archive.estimate_timeline(),
+        }
         Ok(archive)
     }
 }

@@ -3,10 +3,12 @@
 mod codec;
 mod secrets;
 mod state;
+mod timeline;
 
 pub(crate) use self::codec::{Encoder, decode};
 pub(crate) use self::secrets::Secrets;
 pub(crate) use self::state::Archive;
+pub(crate) use self::timeline::Period;
 
 /// Whether a resource contains a secret itself, and not only a reference to one.
 pub(crate) fn has_inline_secret(resource: &portolan_core::Resource) -> bool {

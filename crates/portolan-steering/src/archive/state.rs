@@ -1,7 +1,10 @@
 //! The configurations, sent sets and decisions of a group.
 
+use std::time::SystemTime;
+
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
+use super::timeline::Period;
 use crate::config::{Config, ConfigId, STEERED};
 use crate::decisions::Change;
 use crate::ledger::Ledger;
@@ -9,6 +12,7 @@ use crate::settings::Settings;
 
 /// The number of sent sets of each type.
 const MAX_SENT: usize = 16;
+const MAX_PERIODS: usize = 64;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Archive {
@@ -18,6 +22,8 @@ pub(crate) struct Archive {
     pub(crate) copies: Vec<Config>,
     /// The sets that streams sent last, oldest first. A SotW client reconnects with the version of such a set.
     pub(crate) sent: Vec<(TypeUrl, ResourceSet)>,
+    /// Oldest first.
+    pub(crate) timeline: Vec<Period>,
     pub(crate) ledger: Ledger,
     /// The [fingerprint](crate::key) of the group key. Earlier releases stored none.
     pub(crate) key: Option<u64>,
@@ -81,7 +87,7 @@ impl Archive {
             self.ledger.push(Change::Model(target), model.since);
         }
         if let Some(same) = self.model().filter(|previous| previous.id == model.id) {
-            model.since = same.since;
+            (model.since, model.label) = (same.since, same.label.clone().or(model.label));
         }
         self.history.retain(|config| config.id != model.id);
         self.history.push(model);
@@ -93,6 +99,39 @@ impl Archive {
     pub(crate) fn update_copies(&mut self) {
         let needed = self.ledger.configs().into_iter();
         self.copies = needed.filter_map(|id| self.config(id).cloned()).collect();
+    }
+
+    /// Returns whether this starts a period.
+    pub(crate) fn note_served(&mut self, id: ConfigId, now: SystemTime) -> bool {
+        if self.timeline.last().is_some_and(|last| last.config == id) {
+            return false;
+        }
+        let is_first = self.timeline.is_empty() && self.history.len() == 1;
+        let Some(period) = self.config(id).map(|it| Period::of(it, now, is_first)) else {
+            return false;
+        };
+        self.timeline.push(period);
+        self.timeline
+            .drain(..self.timeline.len().saturating_sub(MAX_PERIODS));
+        true
+    }
+
+    /// Earlier releases stored no timeline. The history is the best substitute, without the configurations that were withheld.
+    pub(super) fn estimate_timeline(&mut self) {
+        let decisions = self.ledger.decisions();
+        let is_following = decisions.rollout().is_none() && decisions.rollback().is_none();
+        let base = self
+            .history
+            .iter()
+            .position(|it| Some(it.id) == decisions.base());
+        let end = match is_following {
+            true => self.history.len(),
+            false => base.map_or(0, |at| at + 1),
+        };
+        let served = self.history[..end]
+            .iter()
+            .filter(|it| !decisions.denied.contains(&it.id));
+        self.timeline = served.map(|it| Period::of(it, it.since, false)).collect();
     }
 
     /// Returns whether the snapshot has a set of a requested type that was not sent before.

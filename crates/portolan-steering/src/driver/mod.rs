@@ -3,8 +3,7 @@
 mod passes;
 mod saving;
 mod state;
-mod stores;
 mod sync;
 
-pub(crate) use self::state::{Driver, RETRY};
-pub(crate) use self::stores::Stores;
+pub(crate) use self::passes::{IDLE_TICK, PAUSE, TICK};
+pub(crate) use self::state::Driver;

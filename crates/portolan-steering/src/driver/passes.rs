@@ -9,9 +9,9 @@ use tokio::time::sleep;
 use super::state::Driver;
 
 /// The time between two passes: during a rollout or a search, the same without streams, and at least.
-const TICK: Duration = Duration::from_millis(250);
-const IDLE_TICK: Duration = Duration::from_millis(2500);
-const PAUSE: Duration = Duration::from_millis(10);
+pub(crate) const TICK: Duration = Duration::from_millis(250);
+pub(crate) const IDLE_TICK: Duration = Duration::from_millis(2500);
+pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 /// The number of streams that are woken before other tasks run.
 const BATCH: usize = 64;
 

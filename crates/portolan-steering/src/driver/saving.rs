@@ -6,9 +6,10 @@ use std::time::Duration;
 use portolan_core::{Published, Snapshot};
 use tokio::time::sleep;
 
-use super::state::{Driver, RETRY};
+use super::state::Driver;
 use crate::group::Group;
 use crate::store::{Removal, Save};
+use crate::stores::RETRY;
 
 impl Driver {
     pub(crate) fn set_model(&self, snapshot: Snapshot) -> Published {

@@ -1,21 +1,18 @@
 //! A group with its lock, its outlet to the cache, and the signals for its tasks.
 
 use std::fmt;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::Duration;
 
 use portolan_core::{Published, Snapshot};
 use tokio::sync::Notify;
 
-use super::stores::Stores;
 use crate::group::Group;
 use crate::key;
 use crate::lock::lock;
 use crate::settings::Settings;
 use crate::store::{Receipt, Upload};
-
-/// The time after an error of a store.
-pub(crate) const RETRY: Duration = Duration::from_secs(1);
+use crate::stores::Stores;
 
 /// Sets or clears the group's snapshot in the cache. With `true`, the next publication wakes all streams.
 type Outlet = Box<dyn Fn(Option<Snapshot>, bool) -> Published + Send + Sync>;
@@ -30,11 +27,13 @@ pub(crate) struct Driver {
     pub(super) receipt: Arc<Receipt>,
     /// The name of the group's record, and the last known revisions of the names under which the record can be.
     pub(super) record: Mutex<(String, Vec<(String, u64)>)>,
+    /// Whether the store has no record for the group, as far as the last read and the listings since show.
+    pub(super) lacks_record: AtomicBool,
     /// Orders the exchanges with the store, and keeps the upload of a failed one.
     pub(super) syncing: tokio::sync::Mutex<Option<Upload>>,
     pub(super) needs_pass: Notify,
     pub(super) needs_save: Notify,
-    pub(crate) needs_sync: Notify,
+    pub(super) needs_sync: Notify,
 }
 
 impl Driver {
@@ -48,6 +47,7 @@ impl Driver {
         Self {
             record: Mutex::new((name.clone(), seen.into())),
             name,
+            lacks_record: AtomicBool::new(group.revision == Some(0)),
             group: Mutex::new(group),
             settings,
             stores,
@@ -85,7 +85,8 @@ impl Driver {
 
     /// Writes the snapshot of the group to the cache, and signals the work for the stores.
     pub(super) fn publish(&self, group: &mut Group) {
-        if group.store_error.is_none() && group.changes() > 0 {
+        group.follow_fleet();
+        if group.store_error.is_none() && (group.changes() > 0 || group.awaits_record()) {
             self.needs_sync.notify_one();
         }
         if group.is_unsaved && self.stores.disk.is_some() {

@@ -1,19 +1,20 @@
 //! Exchanges the decisions of a group with the store: read, apply the pending changes, compare and swap.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tokio::time::sleep;
 
-use super::state::{Driver, RETRY};
+use super::state::Driver;
 use crate::config::Config;
 use crate::decisions::Change;
+use crate::event::Event;
 use crate::key;
 use crate::lock::lock;
 use crate::store::{Found, Record, Upload};
 use crate::store_error::StoreError;
-
-/// Each conflict means that another replica made progress.
-const MAX_CONFLICTS: usize = 32;
+use crate::stores::{MAX_CONFLICTS, RETRY};
 
 impl Driver {
     pub(crate) async fn keep_synced(&self) {
@@ -25,6 +26,12 @@ impl Driver {
                 sleep(RETRY).await;
             }
         }
+    }
+
+    /// The next exchange reads the store, even if the group had no record.
+    pub(crate) fn expect_record(&self) {
+        self.lacks_record.store(false, Ordering::Relaxed);
+        self.needs_sync.notify_one();
     }
 
     pub(crate) fn has_record(&self, name: &str) -> bool {
@@ -50,8 +57,19 @@ impl Driver {
     }
 
     async fn exchange(&self, upload: &mut Option<Upload>) -> Result<(), StoreError> {
+        let fleet = Arc::clone(&self.group().fleet);
+        fleet.first_read().await?;
+        if self.lacks_record.load(Ordering::Relaxed) && self.settle() {
+            return Ok(());
+        }
         for _ in 0..MAX_CONFLICTS {
-            if self.try_exchange(upload).await? {
+            // A listing during the exchange resets this.
+            self.lacks_record.store(true, Ordering::Relaxed);
+            let result = self.try_exchange(upload).await;
+            if result.is_err() || !self.group().archive.ledger.is_local() {
+                self.lacks_record.store(false, Ordering::Relaxed);
+            }
+            if result? {
                 *upload = None;
                 return Ok(());
             }
@@ -59,6 +77,30 @@ impl Driver {
         Err(StoreError::new(
             "other replicas keep changing the decisions",
         ))
+    }
+
+    /// Makes the pending changes final without the store. Returns `false` if the group needs a record instead.
+    fn settle(&self) -> bool {
+        let now = self.settings.clock.time();
+        let events = self.change(|group| {
+            if group.wants_record() || group.read(0, None, now, Vec::new()) {
+                return None;
+            }
+            group.count_acks();
+            let mut proposal = group.archive.ledger.propose(group.changes());
+            proposal.is_local = true;
+            let events = proposal.events.clone();
+            group.accepted(proposal, now);
+            Some(events)
+        });
+        events.inspect(|events| self.log_events(events)).is_some()
+    }
+
+    fn log_events(&self, events: &[Event]) {
+        let now = self.settings.clock.elapsed();
+        events
+            .iter()
+            .for_each(|event| self.stores.log_event(&self.name, event, now));
     }
 
     /// Returns `false` after a conflict.
@@ -70,7 +112,7 @@ impl Driver {
             let mut pending = group.archive.ledger.pending().iter();
             (
                 group.archive.key,
-                pending.any(|(change, _)| matches!(change, Change::Release(_))),
+                pending.any(|(change, _)| matches!(change.bare(), Change::Release(_))),
             )
         };
         let Found {
@@ -97,13 +139,14 @@ impl Driver {
             };
             let is_lost = group.read(
                 revision,
-                &record.decisions,
+                Some(&record.decisions).filter(|_| revision > 0),
                 written,
                 downloaded.unwrap_or_default(),
             );
             // The ACKs of these nodes can outvote a new suspect, but only before they get its replacement.
             group.count_acks();
-            let proposal = group.archive.ledger.propose(group.changes());
+            let mut proposal = group.archive.ledger.propose(group.changes());
+            proposal.is_local = revision == 0 && !is_lost && !group.wants_record();
             let needed = proposal.decisions.configs().into_iter();
             let copies: Vec<_> = needed
                 .filter_map(|id| group.archive.config(id).cloned())
@@ -111,12 +154,9 @@ impl Driver {
             (is_lost, proposal, copies)
         });
         let ids: BTreeSet<_> = copies.iter().map(|config| config.id).collect();
-        let is_first_model = revision == 0
-            && proposal.decisions.decided().is_none()
-            && proposal.decisions.quarantine.0.is_empty();
         let is_news =
             is_damaged || proposal.decisions != record.decisions || ids != *record.configs();
-        if is_news && !(is_first_model && records.is_crowded()) {
+        if is_news && !proposal.is_local {
             if ids == *record.configs() {
                 *upload = None;
             } else if upload.as_ref().is_none_or(|upload| upload.configs != ids) {
@@ -136,10 +176,7 @@ impl Driver {
         self.warn(is_lost.then(|| {
             "the decision store had lost decisions; this replica restored them".to_owned()
         }));
-        proposal
-            .events
-            .iter()
-            .for_each(|event| self.stores.log_event(&self.name, event, clock.elapsed()));
+        self.log_events(&proposal.events);
         self.change(|group| group.accepted(proposal, record.written));
         Ok(true)
     }

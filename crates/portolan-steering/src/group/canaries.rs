@@ -1,6 +1,5 @@
 //! Connects the streams of a group with the judge of its rollout.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,25 +10,12 @@ use super::stream::Stream;
 use crate::config::{ConfigId, changed};
 use crate::decisions::Change;
 use crate::plan::Canary;
-use crate::rollout::{Judge, Observed, Rollout, RolloutChange};
-
-/// A voter has the greatest outcome of its streams.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Outcome {
-    Acked,
-    Waiting,
-    Nacked(String),
-}
+use crate::rollout::{Common, Judge, Outcome, Rollout, RolloutChange, Subscriber, Tally};
 
 impl Group {
-    fn is_canary(&self, stream: &Stream) -> bool {
-        let rollout = self.decisions().rollout().zip(self.settings.plan.as_ref());
-        rollout.is_some_and(|(rollout, plan)| rollout.selects(plan, &stream.node, stream.chosen_in))
-    }
-
-    /// Continues the rollout. Returns the input of a health check that must start.
+    /// Continues the rollout, unless the group shares it. Returns the input of a health check that must start.
     pub(crate) fn roll_out(&mut self, name: &str, now: Duration) -> Option<Canary> {
-        let settings = Arc::clone(&self.settings);
+        let (settings, view) = (Arc::clone(&self.settings), self.fleet.view());
         let Some(rollout) = self
             .decisions()
             .rollout()
@@ -40,17 +26,27 @@ impl Group {
             return None;
         };
         let target = self.target()?;
-        self.update_interests(&rollout);
-        let (observed, nodes) = self.observe(&rollout);
-        let judge = Judge::of(&mut self.judge, &rollout, now);
         let plan = settings.plan.as_ref().filter(|_| target.id == rollout.to);
+        // The replicas that judge a shared rollout write no reports into the record of the group.
+        let cohort = view.state.cohort_of(rollout.to);
+        let is_judged = cohort.is_some_and(|cohort| view.judged.contains(&cohort.id));
+        if self.shares_rollout(&view) && (plan.is_some() || is_judged) {
+            self.judge = None;
+            return None;
+        }
+        self.membership.own = plan.map(|_| rollout.to);
+        let mut tally = Tally::default();
+        self.observe(name, &rollout, None, &mut tally);
+        let mut observed = tally.observed(settings.quorum);
+        observed.is_isolated = self.store_error.is_some() && settings.is_shared;
+        let judge = Judge::of(&mut self.judge, &rollout, now);
         let change = match plan {
             Some(plan) => judge.judge(&rollout, observed, plan, &settings, now),
             None => (judge.is_abandoned(now) && self.store_error.is_none())
                 .then_some(RolloutChange::Replace(target)),
         };
         let checks = plan.is_some_and(|plan| plan.health_check.is_some())
-            && !nodes.is_empty()
+            && tally.has_acks()
             && judge.start_check(now);
         let ledger = &self.archive.ledger;
         let is_due = |change: &RolloutChange| match change {
@@ -62,117 +58,102 @@ impl Group {
         if let Some(change) = change.filter(is_due) {
             self.decide(Change::Rollout(rollout.to, change));
         }
-        checks.then(|| Canary {
-            group: name.to_owned(),
-            config: rollout.to,
-            step: rollout.step + 1,
-            nodes: nodes.into_iter().collect(),
-        })
+        checks.then(|| tally.canary(rollout.step, None))
     }
 
-    /// Finds the changed resources to which each stream subscribes. The ACK of a canary does not count for other resources.
-    fn update_interests(&mut self, rollout: &Rollout) {
-        let ids = [self.decisions().base().unwrap_or(rollout.to), rollout.to];
-        if self.streams.is_empty() {
-            return;
+    /// Adds the streams to the tally of a shared rollout. Canaries of a step that the group has not taken yet count as waiting.
+    pub(crate) fn observe_shared(
+        &mut self,
+        name: &str,
+        shared: &Rollout,
+        common: &Common,
+        tally: &mut Tally,
+    ) {
+        if let Some(rollout) = self.decisions().rollout().map(|own| own.following(shared)) {
+            self.observe(name, &rollout, Some(common), tally);
         }
+    }
+
+    /// The [names](Common::name) of the resources that the rollout changes.
+    pub(crate) fn changed_names(&mut self) -> Vec<u64> {
+        self.update_change();
+        let resources = self.change.iter().flat_map(|(_, resources)| resources);
+        resources.map(Common::name).collect()
+    }
+
+    fn update_change(&mut self) -> Option<[ConfigId; 2]> {
+        let to = self.decisions().rollout()?.to;
+        let ids = [self.decisions().base().unwrap_or(to), to];
         if self.change.as_ref().is_none_or(|(known, _)| *known != ids) {
             let [old, new] = ids.map(|id: ConfigId| self.archive.filled(id));
             self.change = old.zip(new).map(|(old, new)| (ids, changed(&new, &old)));
         }
-        let Some((_, resources)) = &self.change else {
+        Some(ids)
+    }
+
+    /// Finds the changed resources to which each stream subscribes. The ACK of a canary does not count for other resources.
+    fn update_interests(&mut self, common: Option<&Common>) {
+        let (Some([base, to]), Some((_, resources))) = (self.update_change(), &self.change) else {
             return self
                 .streams
                 .values_mut()
                 .for_each(|stream| stream.interest = None);
         };
+        let key = [base, ConfigId(to.0 ^ common.map_or(0, |common| common.key))];
         for stream in self.streams.values_mut() {
-            if stream.interest.is_none_or(|(known, _)| known != ids) {
-                let bit = |(at, resource): (usize, &Resource)| {
-                    u64::from(stream.subscriptions.includes(resource)) << (at % 64)
+            if stream.interest.is_none_or(|(known, _)| known != key) {
+                let bit = |(at, resource): (usize, &Resource)| match common {
+                    _ if !stream.subscriptions.includes(resource) => 0,
+                    Some(common) => common.bit(resource),
+                    None => 1 << (at % 64),
                 };
-                stream.interest = Some((
-                    ids,
-                    resources
-                        .iter()
-                        .enumerate()
-                        .map(bit)
-                        .fold(0, |bits, bit| bits | bit),
-                ));
+                let bits = resources.iter().enumerate().map(bit);
+                stream.interest = Some((key, bits.fold(0, |bits, bit| bits | bit)));
             }
         }
     }
 
-    /// Also returns the nodes that ACKed.
-    fn observe(&self, rollout: &Rollout) -> (Observed, BTreeSet<String>) {
-        let interest = |stream: &Stream| stream.interest.map_or(0, |(_, resources)| resources);
-        let streams = self.streams.values().filter(|stream| stream.is_steered());
-        let (canaries, others): (Vec<_>, Vec<_>) =
-            streams.partition(|stream| self.is_canary(stream));
-        let (mut outcomes, mut nodes) = (BTreeMap::new(), BTreeSet::new());
-        for stream in canaries {
-            let outcome = Outcome::of(stream, rollout.to);
-            nodes.extend((outcome == Outcome::Acked).then(|| stream.node.clone()));
-            let (greatest, resources) =
-                outcomes.entry(&stream.voter).or_insert((Outcome::Acked, 0));
-            *resources |= interest(stream);
-            if *greatest < outcome {
-                *greatest = outcome;
-            }
+    fn observe(
+        &mut self,
+        name: &str,
+        rollout: &Rollout,
+        common: Option<&Common>,
+        tally: &mut Tally,
+    ) {
+        if self.streams.is_empty() {
+            return;
         }
-        let mut observed = Observed {
-            is_isolated: self.store_error.is_some() && self.settings.is_shared,
-            ..Observed::default()
+        self.update_interests(common);
+        let Some(plan) = &self.settings.plan else {
+            return;
         };
-        let report = &mut observed.report;
-        for stream in others
-            .into_iter()
-            .filter(|stream| !outcomes.contains_key(&stream.voter))
-        {
-            report.coverage.others |= interest(stream);
-            let (rank, next) = (
-                rollout.rank(&stream.node),
-                observed.candidates.get(&interest(stream)),
-            );
-            if next.is_none_or(|(next, _)| rank < *next) {
-                observed
-                    .candidates
-                    .insert(interest(stream), (rank, stream.node.clone()));
+        for stream in self.streams.values().filter(|stream| stream.is_steered()) {
+            let subscriber = Subscriber {
+                node: &stream.node,
+                voter: &stream.voter,
+                resources: stream.interest.map_or(0, |(_, resources)| resources),
+            };
+            match rollout.selects(plan, &stream.node, stream.chosen_in) {
+                true => {
+                    tally.add_canary(&subscriber, outcome(stream, rollout.to), name, rollout.to)
+                }
+                false => tally.add_other(&subscriber, rollout.rank(&stream.node)),
             }
         }
-        for (voter, (outcome, resources)) in outcomes {
-            match outcome {
-                Outcome::Acked => {
-                    report.acked += 1;
-                    report.coverage.acked |= resources;
-                }
-                Outcome::Waiting => report.waiting += 1,
-                Outcome::Nacked(error) => {
-                    report.coverage.nacked |= resources;
-                    if report.nacked.len() < self.settings.quorum {
-                        report.nacked.insert(voter.clone());
-                        report.error = error;
-                    }
-                }
-            }
-        }
-        (observed, nodes)
     }
 }
 
-impl Outcome {
-    fn of(stream: &Stream, config: ConfigId) -> Self {
-        let is_loaded = stream
-            .loaded
-            .as_ref()
-            .is_some_and(|loaded| loaded.origin == config);
-        let Some(answer) = stream.answer.as_ref().filter(|_| is_loaded) else {
-            return Self::Waiting;
-        };
-        match answer.first_nacked() {
-            Some(url) => Self::Nacked(stream.error(url)),
-            None if answer.delayed.is_empty() => Self::Acked,
-            None => Self::Waiting,
-        }
+fn outcome(stream: &Stream, config: ConfigId) -> Outcome {
+    let is_loaded = stream
+        .loaded
+        .as_ref()
+        .is_some_and(|loaded| loaded.origin == config);
+    let Some(answer) = stream.answer.as_ref().filter(|_| is_loaded) else {
+        return Outcome::Waiting;
+    };
+    match answer.first_nacked() {
+        Some(url) => Outcome::Nacked(stream.error(url)),
+        None if answer.delayed.is_empty() => Outcome::Acked,
+        None => Outcome::Waiting,
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use super::state::{Group, notice};
+use crate::config::ConfigId;
 use crate::decisions::Until;
 use crate::hold::{Hold, HoldCause};
 use crate::quarantine::Suspect;
@@ -44,7 +45,10 @@ impl Group {
             (HoldCause::Probing, notices.probing.clone()),
             (
                 HoldCause::SmallGroup,
-                notices.small.clone().filter(|_| notices.stays_small),
+                notices
+                    .small
+                    .clone()
+                    .filter(|_| notices.stays_small && !self.has_company()),
             ),
             (HoldCause::NameClash, notices.clash.clone()),
         ];
@@ -93,7 +97,8 @@ impl Group {
         let decisions = self.decisions();
         let (since, mut holds) = (decisions.since().unwrap_or(model_since), Vec::new());
         if let Some((model, served)) = self.archive.model().zip(self.served()) {
-            if self.archive.config(served).is_none() {
+            let is_unknown = served == ConfigId::UNKNOWN;
+            if !is_unknown && self.archive.config(served).is_none() {
                 // During a rollout, new nodes get its target instead.
                 let effect = match decisions.rollout() {
                     Some(_) => "",
@@ -104,7 +109,12 @@ impl Group {
                 );
                 holds.push((HoldCause::StoreFailed, text, since));
             }
-            if let Some((until, reason)) = decisions.rollback() {
+            if let Some((_, reason)) = decisions.rollback().filter(|_| is_unknown) {
+                let text = format!(
+                    "this replica has no earlier configuration of the group, so running nodes keep theirs and new nodes wait: {reason}"
+                );
+                holds.push((HoldCause::NoEarlierConfig, text, since));
+            } else if let Some((until, reason)) = decisions.rollback() {
                 let end = if until == Until::Released {
                     "it is released"
                 } else {

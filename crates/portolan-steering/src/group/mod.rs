@@ -2,10 +2,13 @@
 //! and the streams.
 
 mod canaries;
+mod following;
 mod holds;
 mod isolation;
+mod membership;
 mod offers;
 mod probing;
+mod sharing;
 mod staging;
 mod state;
 mod status;
@@ -15,5 +18,6 @@ mod subscriptions;
 mod variants;
 mod waking;
 
+pub(crate) use self::sharing::Standing;
 pub(crate) use self::state::Group;
 pub(crate) use self::stream::Stream;

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use portolan_core::{Generation, Resource, Snapshot};
 
+use super::membership::Membership;
 use super::staging::{Hurry, Staging};
 use super::stream::Stream;
 use super::variants::Variants;
@@ -14,6 +15,7 @@ use crate::archive::Archive;
 use crate::compose::compose;
 use crate::config::{Config, ConfigId, Target};
 use crate::decisions::{Change, Decisions};
+use crate::fleet::Fleet;
 use crate::ledger::{Ledger, Proposal};
 use crate::quarantine::{Finding, QuarantineChange, Units};
 use crate::rollout::{Judge, RolloutChange};
@@ -25,6 +27,8 @@ pub(super) type Notice = Option<(String, SystemTime)>;
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(super) settings: Arc<Settings>,
+    pub(crate) fleet: Arc<Fleet>,
+    pub(super) membership: Membership,
     pub(crate) archive: Archive,
     pub(super) origin: Origin,
     pub(super) staging: Staging,
@@ -79,10 +83,13 @@ impl Group {
         archive: Archive,
         revision: Option<u64>,
         write_wait: Duration,
+        fleet: Arc<Fleet>,
         settings: Arc<Settings>,
     ) -> Self {
-        Self {
+        let mut group = Self {
             settings,
+            fleet,
+            membership: Membership::default(),
             has_own_decisions: archive.ledger.written().is_some()
                 || archive.ledger.decisions().decided().is_some(),
             archive,
@@ -104,7 +111,9 @@ impl Group {
                 write_wait,
                 ..Notices::default()
             },
-        }
+        };
+        group.count_in_fleet();
+        group
     }
 
     pub(crate) fn decisions(&self) -> &Decisions {
@@ -156,6 +165,10 @@ impl Group {
     /// Takes a snapshot from the publisher. With `waits`, nodes get it after the next write.
     pub(crate) fn set_model(&mut self, snapshot: Snapshot, waits: bool) -> ConfigId {
         let mut model = Config::new(snapshot, self.settings.clock.time());
+        model
+            .label
+            .iter()
+            .for_each(|label| self.fleet.label_arrived(label));
         // After a denial, the publisher returns the restored configuration with new endpoints.
         if let Some(stored) = self
             .archive
@@ -222,13 +235,36 @@ impl Group {
 
     pub(crate) fn clear(&mut self) {
         self.archive.history.clear();
+        self.archive.timeline.clear();
         self.staging.discard();
         (self.origin, self.variants) = (Origin::Disk, Variants::default());
     }
 
     pub(crate) fn command(&mut self, change: Change) {
-        self.is_commanded |= !matches!(change, Change::Quarantine(_));
+        self.is_commanded |= !matches!(change.bare(), Change::Quarantine(_));
+        let before = self.decisions().clone();
         self.decide(change);
+        self.membership.is_commanded |= *self.decisions() != before;
+    }
+
+    /// An operator has given a command for the cohort of the group.
+    pub(crate) fn note_command(&mut self) {
+        self.is_commanded = true;
+    }
+
+    /// Whether a release would change anything.
+    pub(crate) fn is_releasable(&self) -> bool {
+        let (Some(target), mut next) = (self.target(), self.decisions().clone()) else {
+            return false;
+        };
+        let events = next.apply(&Change::Release(target), self.settings.clock.time());
+        let waits = !self.is_commanded && (self.is_restored() || !self.knows_decisions());
+        waits || !events.is_empty() || next.denied != self.decisions().denied
+    }
+
+    /// Whether the group has decisions without a record, and should get one now.
+    pub(crate) fn awaits_record(&self) -> bool {
+        self.archive.ledger.is_local() && self.wants_record()
     }
 
     pub(super) fn decide(&mut self, change: Change) {
@@ -245,11 +281,11 @@ impl Group {
         if is_due { pending.len() } else { 0 }
     }
 
-    /// The store has these decisions, which refer to `copies`. Returns whether it has lost newer ones.
+    /// The store has no record, or these decisions, which refer to `copies`. Returns whether it has lost newer ones.
     pub(crate) fn read(
         &mut self,
         revision: u64,
-        stored: &Decisions,
+        stored: Option<&Decisions>,
         written: SystemTime,
         copies: Vec<Config>,
     ) -> bool {
@@ -259,7 +295,19 @@ impl Group {
             self.archive.copies.extend(copies);
             self.variants = Variants::default();
         }
-        self.change_ledger(|ledger| ledger.read(stored, written, now))
+        let (was_local, previous) = (self.archive.ledger.is_local(), self.decisions().base());
+        let is_lost = self.change_ledger(|ledger| ledger.read(stored, written, now));
+        // Another replica has created the record, and has never seen the models of this one.
+        let is_adopted = was_local && stored.is_some() && !self.archive.ledger.is_local();
+        let known = [self.decisions().model, self.decisions().base()];
+        if let Some(model) = self
+            .archive
+            .model()
+            .filter(|it| is_adopted && !known.contains(&Some(it.id)))
+        {
+            self.decide(Change::Model(self.settings.target(model.id, previous)));
+        }
+        is_lost
     }
 
     pub(crate) fn accepted(&mut self, proposal: Proposal, written: SystemTime) {
@@ -300,6 +348,7 @@ impl Group {
                 decisions.model,
                 decisions.quarantine.clone(),
                 has_models,
+                ledger.is_local(),
                 hour.map(|age| age.as_secs() / 3600),
             )
         };
@@ -319,6 +368,9 @@ impl Group {
             .model()
             .filter(|previous| self.is_live() && previous.id == model.id)
             .cloned();
+        if self.archive.model().is_none_or(|it| it.id != model.id) {
+            self.membership.is_repeated = self.archive.history.iter().any(|it| it.id == model.id);
+        }
         self.archive
             .add_model(model.clone(), !self.is_live(), &self.settings);
         self.origin = Origin::Source;

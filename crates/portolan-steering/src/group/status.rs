@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use super::state::Group;
 use crate::config::Config;
 use crate::event::StoredEvent;
@@ -26,6 +28,7 @@ impl Group {
             rollback: decisions.rollback().map(|(until, reason)| RollbackStatus {
                 until,
                 reason: reason.to_owned(),
+                shared: decisions.failed_in(),
             }),
             rollout: decisions
                 .rollout()
@@ -61,17 +64,22 @@ impl Group {
             .as_ref()
             .map(|judge| judge.total.clone())
             .unwrap_or_default();
+        let view = self.fleet.view();
+        let cohort = view.state.cohort_of(rollout.to);
+        let cohort = cohort.filter(|it| it.verdict.is_none() && self.shares_rollout(&view));
+        let (acked, nacked, waiting) = match cohort.and_then(|it| self.fleet.rollout(it)) {
+            Some(shared) => (shared.acked, shared.nacked, shared.waiting),
+            None => (total.acked, total.nacked.len(), total.waiting),
+        };
         RolloutStatus {
             to: rollout.to,
             step: rollout.step + 1,
-            steps: self
-                .settings
-                .plan
-                .as_ref()
-                .map_or(0, |plan| plan.steps.len()),
-            acked: total.acked,
-            nacked: total.nacked.len(),
-            waiting: total.waiting,
+            steps: self.settings.steps(),
+            acked,
+            nacked,
+            waiting,
+            shared: cohort.map(|cohort| cohort.id),
+            is_joining: cohort.is_none() && self.shares_rollout(&view),
             overtaken: rollout.overtaken().collect(),
         }
     }
@@ -80,13 +88,15 @@ impl Group {
     fn quarantine_status(&self, suspect: &Suspect) -> Option<QuarantineStatus> {
         let clients = self.protected_clients(suspect);
         let part = &suspect.finding.part;
+        let others = suspect.shared.iter().flat_map(|quorum| &quorum.voters);
+        let voters: BTreeSet<_> = suspect.voters.keys().chain(others).collect();
         (!clients.is_empty()).then(|| QuarantineStatus {
             type_url: part.url(),
             name: part.name.clone(),
             virtual_host: part.host.clone(),
             is_left_out: suspect.finding.replacement.is_none(),
             error: suspect.error.clone(),
-            nacked_by: suspect.voters.keys().cloned().collect(),
+            nacked_by: voters.into_iter().cloned().collect(),
             clients: (!suspect.acked.is_empty()).then(|| clients.into_iter().collect()),
             withheld_with: self.withheld_with(suspect).unwrap_or_default(),
         })
@@ -108,16 +118,14 @@ impl Group {
             id,
             snapshot,
             since,
+            label,
             ..
         }: &Config,
     ) -> PastConfig {
         PastConfig {
             id: *id,
             since: *since,
-            label: snapshot
-                .sets()
-                .find_map(|(url, _)| snapshot.label(url))
-                .map(ToString::to_string),
+            label: label.clone(),
             is_denied: self.decisions().denied.contains(id),
             omitted: snapshot.sets().map(|(_, set)| set.pending().count()).sum(),
         }

@@ -23,7 +23,9 @@ impl Group {
     /// Returns the id of the stream, and whether the driver has work because of it.
     pub(crate) fn open(&mut self, stream: Stream) -> (u64, bool) {
         let id = self.streams.last_key_value().map_or(0, |(id, _)| id + 1);
-        let is_news = self.streams.is_empty() || self.notices.small.is_some();
+        let is_news = self.streams.is_empty()
+            || self.notices.small.is_some()
+            || self.decisions().rollout().is_some();
         self.streams.insert(id, stream);
         (id, is_news && self.settings.counts_nodes())
     }
@@ -106,6 +108,7 @@ impl Group {
                 .is_some_and(|ended| now >= ended + POLL_MEMORY);
             !(is_over && self.streams.remove(id).is_some())
         });
+        self.count_in_fleet();
         let (smallness, time) = (self.smallness(), self.settings.clock.time_at(now));
         notice(&mut self.notices.small, smallness, time);
         let lasting = self
@@ -115,14 +118,18 @@ impl Group {
             .filter(|(_, since)| *since + GATHERING <= time);
         let was_reported = std::mem::replace(&mut self.notices.stays_small, lasting.is_some());
         lasting
-            .filter(|_| !was_reported)
+            .filter(|_| !was_reported && !self.has_company())
             .map(|(text, _)| text.clone())
     }
 
     /// Whether a rollout, a search or the size of the group depends on the time.
     pub(crate) fn is_active(&self) -> bool {
         let notices = &self.notices;
-        self.decisions().rollout().is_some()
+        // The pass of the fleet judges a shared rollout.
+        let is_tested =
+            || self.archive.model().map(|it| it.id) == self.decisions().rollout().map(|it| it.to);
+        let is_shared = self.shares_rollout(&self.fleet.view()) && is_tested();
+        (self.decisions().rollout().is_some() && !is_shared)
             || notices.probing.is_some()
             || (notices.small.is_some() && !notices.stays_small)
     }

@@ -1,6 +1,6 @@
 //! The votes against parts, which the replicas share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,19 @@ pub(crate) struct Suspect {
     /// The time of the quorum.
     #[serde(default)]
     pub(crate) since: Option<SystemTime>,
+    /// The fallback of the first voter. Only the replica of this voter has the configuration.
+    #[serde(default)]
+    pub(crate) proposed: Option<ConfigId>,
+    /// Set if the quorum includes the nodes of other groups.
+    #[serde(default)]
+    pub(crate) shared: Option<SharedQuorum>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SharedQuorum {
+    pub(crate) voters: BTreeSet<String>,
+    /// The number of earlier releases of such quorums. The next one ends this quarantine.
+    pub(crate) pardons: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,6 +65,8 @@ pub(crate) enum QuarantineChange {
     /// This many nodes with this client version ACKed the part on one replica.
     Acked(Finding, String, usize),
     Release(Finding),
+    /// The voters are a quorum together with those of other groups.
+    Confirm(Finding, SharedQuorum),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -106,6 +121,15 @@ impl Quarantine {
                     self.0[at].acked.insert(client.clone(), *nodes);
                 }
                 None
+            }
+            QuarantineChange::Confirm(finding, quorum) => {
+                let suspect = self.position(finding).map(|at| &mut self.0[at]);
+                suspect.filter(|it| it.awaits_quorum()).map(|suspect| {
+                    (suspect.fallback, suspect.since) = (suspect.proposed, Some(at));
+                    suspect.shared = Some(quorum.clone());
+                    let text = format!("quarantined {}, which other groups NACK too", finding.part);
+                    (EventKind::Quarantined, text)
+                })
             }
             QuarantineChange::Release(finding) => {
                 let fallback = self
@@ -164,6 +188,8 @@ impl Quarantine {
             acked: BTreeMap::new(),
             fallback: None,
             since: None,
+            proposed: Some(vote.fallback),
+            shared: None,
         });
         Some(self.0.len() - 1)
     }
@@ -176,6 +202,11 @@ impl Quarantine {
 }
 
 impl Suspect {
+    /// Whether the votes of other groups can still count. They do not outvote an ACK in this group.
+    pub(crate) fn awaits_quorum(&self) -> bool {
+        self.fallback.is_none() && self.proposed.is_some() && self.acked.is_empty()
+    }
+
     /// Nodes that ACK outvote those with the same client version, whose NACKs then have a local cause.
     fn is_nacked_by(&self, client: &str, quorum: usize) -> bool {
         let votes = self

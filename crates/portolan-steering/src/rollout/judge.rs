@@ -10,7 +10,7 @@ use crate::settings::Settings;
 const FIRST_REPORTS: Duration = Duration::from_secs(1);
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// A report that does not change for this time is from a replica that has stopped.
-const EXPIRY: Duration = Duration::from_secs(15);
+pub(crate) const EXPIRY: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Decides when a step passes or fails. It only uses the clock of its replica, so a restart repeats the times of the step.
@@ -20,7 +20,8 @@ pub(crate) struct Judge {
     step: StepState,
     /// The last heartbeat of each other replica, and when it arrived.
     heartbeats: BTreeMap<u64, (u64, Duration)>,
-    /// The sum of all reports.
+    /// The report of this replica, and the sum of all reports.
+    pub(crate) own: Report,
     pub(crate) total: Report,
 }
 
@@ -42,6 +43,8 @@ pub(crate) struct Observed {
     pub(crate) candidates: BTreeMap<u64, (u64, String)>,
     /// Whether the decision store is unreachable.
     pub(crate) is_isolated: bool,
+    /// Whether the step selects nodes by their attributes in groups that do not share the rollout.
+    pub(crate) has_unaffected_canaries: bool,
 }
 
 impl Judge {
@@ -61,6 +64,7 @@ impl Judge {
             to: rollout.to,
             step: step(),
             heartbeats: BTreeMap::new(),
+            own: Report::default(),
             total: Report::default(),
         });
         if judge.step.number != rollout.step {
@@ -98,6 +102,7 @@ impl Judge {
             mut report,
             candidates,
             is_isolated,
+            has_unaffected_canaries,
         } = observed;
         let step = plan.through(rollout.step).last()?;
         report.step = rollout.step;
@@ -146,8 +151,10 @@ impl Judge {
                 .get_or_insert_with(|| now.saturating_add(step.soak_time));
         }
         let place = rollout.drafted.len();
-        let drafts =
-            is_answered && !is_tested && can_draft && (acked > 0 || step.share().is_some());
+        // The change may still be on its way to the groups of the chosen canaries.
+        let is_spared = has_unaffected_canaries && elapsed >= plan.timeout / 4;
+        let has_canaries = acked > 0 || step.share().is_some() || is_spared;
+        let drafts = is_answered && !is_tested && can_draft && has_canaries;
         let helps =
             |(resources, _): &(u64, _)| drafts && (untested == 0 || resources & untested != 0);
         let candidate = candidates
@@ -200,7 +207,7 @@ impl Judge {
 
     /// Updates the total. Returns whether all live replicas have reported on this step.
     fn add_up(&mut self, rollout: &Rollout, own: &Report, replica: u64, now: Duration) -> bool {
-        self.total = own.clone();
+        (self.own, self.total) = (own.clone(), own.clone());
         let mut is_complete = true;
         for (other, report) in rollout
             .reports

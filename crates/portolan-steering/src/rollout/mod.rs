@@ -2,6 +2,8 @@
 
 mod judge;
 mod state;
+mod tally;
 
-pub(crate) use self::judge::{Judge, Observed};
-pub(crate) use self::state::{Rollout, RolloutChange};
+pub(crate) use self::judge::{EXPIRY, Judge};
+pub(crate) use self::state::{Report, Rollout, RolloutChange};
+pub(crate) use self::tally::{Common, Outcome, Subscriber, Tally};

@@ -56,6 +56,16 @@ pub(crate) struct Report {
     pub(crate) coverage: Coverage,
 }
 
+impl Report {
+    /// The report after its step has started again. The judge waits for the next one.
+    pub(crate) fn outdated(&self) -> Self {
+        Self {
+            drafted: Some(usize::MAX),
+            ..self.clone()
+        }
+    }
+}
+
 /// The changed resources to which nodes subscribe. Each resource has one bit; beyond 64 resources, they share the bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Coverage {
@@ -97,6 +107,8 @@ pub(crate) enum RolloutChange {
     Pass(usize),
     Complete,
     Fail(String),
+    /// The cohort with this id has failed.
+    FailShared(ConfigId, String),
     /// The replicas that had the configuration have stopped.
     Replace(Target),
 }
@@ -127,6 +139,19 @@ impl Rollout {
             drafted: self.drafted,
             ..Self::new(to)
         }
+    }
+
+    /// The rollout of a group once it has taken the steps and the drafted nodes of its cohort.
+    pub(crate) fn following(&self, shared: &Self) -> Self {
+        let mut own = self.clone();
+        own.step = own.step.max(shared.step);
+        own.drafted.extend(shared.drafted.iter().cloned());
+        own
+    }
+
+    /// Whether some replica judges the rollout for its group alone.
+    pub(crate) fn has_reports(&self) -> bool {
+        !self.reports.is_empty()
     }
 
     pub(crate) fn pass(&mut self) {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -25,8 +26,6 @@ use crate::store_error::StoreError;
 const FORMAT: u32 = 1;
 const PREFIX: &str = "decisions/";
 const MAX_VALUE: usize = 1 << 20;
-/// Clients can choose their groups, so the number of records needs a limit.
-const MAX_RECORDS: usize = 10_000;
 /// The deadline of one operation.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// A watch on a broken connection may never return.
@@ -49,6 +48,22 @@ pub(crate) struct Record {
     /// Earlier releases stored none.
     #[serde(default)]
     pub(crate) key: Option<u64>,
+}
+
+/// The need of a group for a record. Clients can choose their groups, so the store only gets new records up to a limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Claim {
+    /// The group works without one. The records of former nodes therefore leave room for the other claims.
+    Spare = 5_000,
+    /// The group has its own rollout or quorum. Earlier releases wrote up to half of this number.
+    Own = 20_000,
+}
+
+/// A value outside of the records.
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    format: u32,
+    value: T,
 }
 
 /// The part of a record that all formats have.
@@ -92,17 +107,6 @@ impl Record {
     pub(crate) fn forget_configs(&mut self) {
         self.content = Content::default();
     }
-
-    fn parse(bytes: &[u8]) -> Result<Self, StoreError> {
-        let damaged = |error: serde_json::Error| unreadable(&error.to_string());
-        match serde_json::from_slice::<Header>(bytes)
-            .map_err(damaged)?
-            .format
-        {
-            FORMAT => serde_json::from_slice(bytes).map_err(damaged),
-            other => Err(unreadable(&format!("format {other} is not supported"))),
-        }
-    }
 }
 
 impl Default for Record {
@@ -143,9 +147,50 @@ impl Records {
             .unwrap_or(Ok(()))
     }
 
-    /// Whether half of the limit for records is used. The rest is for decisions, and not for first models.
-    pub(crate) fn is_crowded(&self) -> bool {
-        self.count.load(Ordering::Relaxed) >= MAX_RECORDS / 2
+    pub(crate) fn has_room(&self, claim: Claim) -> bool {
+        self.count.load(Ordering::Relaxed) < claim as usize
+    }
+
+    /// The revision of the store, and those of the keys with a prefix.
+    pub(crate) async fn keys(
+        &self,
+        prefix: &str,
+    ) -> Result<(u64, BTreeMap<String, u64>), StoreError> {
+        let (revision, keys) = in_time(self.store.list(prefix)).await?;
+        Ok((revision, keys.into_iter().collect()))
+    }
+
+    /// The revision of a key, and its value or the reason why that is unreadable. A key that does not exist has the default.
+    pub(crate) async fn value<T: DeserializeOwned + Default>(
+        &self,
+        key: &str,
+    ) -> Result<(u64, Result<T, String>), StoreError> {
+        Ok(match in_time(self.store.get(key)).await? {
+            Some((revision, bytes)) => (revision, parse(&bytes).map(|it: Versioned<T>| it.value)),
+            None => (0, Ok(T::default())),
+        })
+    }
+
+    /// Replaces or deletes a value, and returns whether it still had this revision.
+    pub(crate) async fn set_value(
+        &self,
+        key: &str,
+        revision: u64,
+        value: Option<&impl Serialize>,
+    ) -> Result<bool, StoreError> {
+        let bytes = value.map(|value| {
+            serde_json::to_vec(&Versioned {
+                format: FORMAT,
+                value,
+            })
+        });
+        let bytes = bytes.transpose().map_err(StoreError::new)?;
+        if bytes.as_ref().is_some_and(|bytes| bytes.len() > MAX_VALUE) {
+            return Err(StoreError::new(format!(
+                "the value of {key} is larger than 1 MiB"
+            )));
+        }
+        in_time(self.store.swap(key, revision, bytes)).await
     }
 
     /// Reads the record of a group key. Replicas can disagree on which of two keys gets a name, but they find the same records.
@@ -183,7 +228,7 @@ impl Records {
     ) -> Result<(u64, Result<Record, StoreError>), StoreError> {
         Ok(
             match in_time(self.store.get(&format!("{PREFIX}{group}"))).await? {
-                Some((revision, bytes)) => (revision, Record::parse(&bytes)),
+                Some((revision, bytes)) => (revision, parse(&bytes).map_err(|it| unreadable(&it))),
                 None => (0, Ok(Record::default())),
             },
         )
@@ -236,11 +281,6 @@ impl Records {
         record: &mut Record,
         upload: Option<&Upload>,
     ) -> Result<bool, StoreError> {
-        if revision == 0 && self.count.load(Ordering::Relaxed) >= MAX_RECORDS {
-            return Err(StoreError::new(format!(
-                "the store has decisions for {MAX_RECORDS} groups, which is the limit"
-            )));
-        }
         let mut obsolete = Vec::new();
         if let Some(upload) = upload {
             // These parts belong to the current record, or to writers that fail if this one succeeds.
@@ -322,6 +362,14 @@ impl Records {
             keys,
             checksum,
         })
+    }
+}
+
+fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let header: Header = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    match header.format {
+        FORMAT => serde_json::from_slice(bytes).map_err(|error| error.to_string()),
+        other => Err(format!("format {other} is not supported")),
     }
 }
 

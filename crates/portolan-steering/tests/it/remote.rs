@@ -45,12 +45,17 @@ impl Remote {
         *self.store.lock().unwrap() = MemoryStore::default();
     }
 
+    /// The store without the network.
+    pub(crate) fn direct(&self) -> MemoryStore {
+        self.store.lock().unwrap().clone()
+    }
+
     async fn reach(&self) -> Result<MemoryStore, StoreError> {
         sleep(Duration::from_millis(10)).await;
         match self.link() {
             Link::Fails => Err(StoreError::new("the link is down")),
             Link::Hangs => pending().await,
-            Link::Works | Link::IsFull => Ok(self.store.lock().unwrap().clone()),
+            Link::Works | Link::IsFull => Ok(self.direct()),
         }
     }
 }

@@ -1,18 +1,36 @@
 //! Random histories of two or three replicas in virtual time: changes, NACKs, commands, restarts, and stores that fail, hang or
-//! lose their data. `PORTOLAN_SEEDS=FIRST..END` chooses the histories; the default is `0..24`.
+//! lose their data. `PORTOLAN_SEEDS=FIRST..END` chooses the histories; the default is `0..24` for one group, and `0..4` for many.
 
+mod groups;
 mod judge;
 mod world;
 
 use std::collections::BTreeMap;
 
+use self::groups::Fleet;
 use self::world::World;
 
 const ACTIONS: usize = 24;
 
 #[test]
 fn steering_invents_nothing_converges_shows_its_holds_and_obeys_operators() {
-    let seeds = std::env::var("PORTOLAN_SEEDS").unwrap_or_else(|_| "0..24".to_owned());
+    check("0..24", history);
+}
+
+#[test]
+fn many_groups_share_verdicts_and_rollbacks_with_the_same_properties() {
+    check("0..4", async |seed| {
+        let mut fleet = Fleet::start(seed).await;
+        for _ in 0..ACTIONS {
+            fleet.act().await;
+        }
+        fleet.finish().await;
+        fleet.judge.faults
+    });
+}
+
+fn check(seeds: &str, history: impl AsyncFn(u64) -> BTreeMap<&'static str, String>) {
+    let seeds = std::env::var("PORTOLAN_SEEDS").unwrap_or_else(|_| seeds.to_owned());
     let (first, end) = seeds.split_once("..").expect("a range of seeds");
     let mut found = BTreeMap::<_, Vec<_>>::new();
     for seed in first.parse().unwrap()..end.parse().unwrap() {

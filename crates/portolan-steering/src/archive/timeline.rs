@@ -1,0 +1,31 @@
+//! The configurations that all nodes of a group had, and when. The history lacks these times, and has failed rollouts too.
+
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::{Config, ConfigId};
+
+/// A time during which the nodes that are not canaries got one configuration.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Period {
+    pub(crate) config: ConfigId,
+    pub(crate) since: SystemTime,
+    /// The time and the label of the model with which the configuration appeared.
+    pub(crate) born: SystemTime,
+    pub(crate) label: Option<String>,
+    /// Whether the group started with this configuration.
+    pub(crate) is_first: bool,
+}
+
+impl Period {
+    pub(super) fn of(config: &Config, since: SystemTime, is_first: bool) -> Self {
+        Self {
+            config: config.id,
+            since,
+            born: config.since,
+            label: config.label.clone(),
+            is_first,
+        }
+    }
+}

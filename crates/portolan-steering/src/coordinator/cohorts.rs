@@ -1,0 +1,336 @@
+//! Connects the groups that share a rollout with its judge.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use tokio::task::{JoinSet, yield_now};
+
+use super::member::{BATCH, Member};
+use crate::config::ConfigId;
+use crate::fleet::{Cohort, CohortReport, Fleet, FleetChange, FleetState};
+use crate::lock::lock;
+use crate::plan::RolloutPlan;
+use crate::rollout::{Common, Judge, RolloutChange, Tally};
+use crate::settings::Sharing;
+
+/// New configurations join when no further one has arrived for the first time, but at the latest after the second.
+const QUIET: Duration = Duration::from_millis(200);
+const MAX_GATHERING: Duration = Duration::from_secs(2);
+/// A cohort takes further configurations for the first time after the last ones, but at most for the second.
+const OPEN: Duration = Duration::from_secs(5);
+const MAX_OPEN: Duration = Duration::from_secs(30);
+/// A cohort that no replica judges stays for this time, because its nodes may be about to reconnect.
+const ABANDONED: Duration = Duration::from_secs(600);
+/// The configurations that a report names.
+const MAX_TESTED: usize = 4;
+
+/// When new configurations join a cohort.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Joining {
+    Gathered,
+    AtOnce,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Cohorts {
+    running: BTreeMap<ConfigId, Running>,
+    /// The number of groups without a cohort, the time of the first one, and the time of the last change.
+    gathering: Option<(usize, Duration, Duration)>,
+}
+
+/// A cohort as this replica has seen it. All times are on its own clock.
+#[derive(Debug, Default)]
+struct Running {
+    first_seen: Duration,
+    /// The target of the rollout, and when it last changed.
+    to: Option<(ConfigId, Duration)>,
+    last_judged: Duration,
+    had_members: bool,
+    judge: Option<Judge>,
+    check: JoinSet<Result<(), String>>,
+    common: Common,
+}
+
+impl Cohorts {
+    pub(super) fn is_gathering(&self) -> bool {
+        self.gathering.is_some()
+    }
+
+    /// Continues the shared rollouts. Returns the reports of this replica, and the cohorts that some replica judges.
+    pub(super) async fn judge(
+        &mut self,
+        fleet: &Fleet,
+        groups: &[Member],
+        joining: Joining,
+    ) -> (Vec<CohortReport>, BTreeSet<ConfigId>) {
+        let (mut reports, mut judged) = (Vec::new(), BTreeSet::new());
+        let Some(plan) = &fleet.settings.plan else {
+            return (reports, judged);
+        };
+        let (state, now) = (fleet.state(), fleet.settings.clock.elapsed());
+        self.follow(&state, now);
+        let (mut members, mut new) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for member @ (_, group) in groups {
+            let Some(config) = group.config else { continue };
+            match state.cohort_of(config) {
+                Some(cohort) if cohort.verdict.is_none() => {
+                    members.entry(cohort.id).or_default().push(member)
+                }
+                // The group is about to take the verdict.
+                Some(cohort) if cohort.failure().is_some() || group.joined == Some(cohort.id) => {}
+                _ => new.push(member),
+            }
+        }
+        self.gather(fleet, &state, &new, joining, now);
+        let own_step = groups
+            .iter()
+            .filter_map(|(_, group)| group.first_step)
+            .min();
+        for cohort in state.running() {
+            let running = self.running.entry(cohort.id).or_default();
+            if let Some(members) = members.get(&cohort.id) {
+                let may_grow = !new.is_empty() && running.is_open(cohort, now);
+                reports.push(
+                    running
+                        .judge(fleet, plan, cohort, members, own_step, may_grow)
+                        .await,
+                );
+                (running.had_members, running.last_judged) = (true, now);
+                judged.insert(cohort.id);
+                continue;
+            }
+            (running.judge, running.check) = (None, JoinSet::new());
+            let exchange = lock(&fleet.exchange);
+            let (is_judged, is_current) = (
+                !exchange.reports(cohort.id, now).is_empty(),
+                exchange.ledger.is_current(),
+            );
+            drop(exchange);
+            if is_judged {
+                (running.had_members, running.last_judged) = (false, now);
+                judged.insert(cohort.id);
+            } else if is_current && (running.had_members || now >= running.last_judged + ABANDONED)
+            {
+                fleet.decide(FleetChange::Drop(cohort.id), None);
+            }
+        }
+        (reports, judged)
+    }
+
+    fn follow(&mut self, state: &FleetState, now: Duration) {
+        self.running
+            .retain(|id, _| state.running().any(|cohort| cohort.id == *id));
+        for cohort in state.running() {
+            let running = self.running.entry(cohort.id).or_insert_with(|| Running {
+                first_seen: now,
+                last_judged: now,
+                ..Running::default()
+            });
+            if running.to.is_none_or(|(to, _)| to != cohort.rollout.to) {
+                running.to = Some((cohort.rollout.to, now));
+            }
+        }
+    }
+
+    /// Proposes the configurations that have no cohort. One model changes its groups one after the other.
+    fn gather(
+        &mut self,
+        fleet: &Fleet,
+        state: &FleetState,
+        new: &[&Member],
+        joining: Joining,
+        now: Duration,
+    ) {
+        if new.is_empty() {
+            self.gathering = None;
+            return;
+        }
+        let (count, first, last) = self.gathering.get_or_insert((new.len(), now, now));
+        if std::mem::replace(count, new.len()) != new.len() {
+            *last = now;
+        }
+        let is_due = now >= *last + QUIET || now >= *first + MAX_GATHERING;
+        let is_current = lock(&fleet.exchange).ledger.is_current();
+        if joining == Joining::Gathered && !(is_due && is_current) {
+            return;
+        }
+        (*first, *last) = (now, now);
+        // The verdict of a cohort would also apply to the overtaken configurations in it, which no canary has any longer.
+        let overtaken: BTreeSet<_> = new.iter().filter_map(|(_, group)| group.left).collect();
+        let closed = state.running().filter(|cohort| {
+            overtaken.contains(&cohort.id) || !self.running[&cohort.id].is_open(cohort, now)
+        });
+        let change = FleetChange::Join {
+            id: ConfigId(RandomState::new().hash_one(())),
+            configs: new
+                .iter()
+                .filter_map(|(_, group)| Some(group.config?.0))
+                .collect(),
+            closed: closed.map(|cohort| cohort.id).collect(),
+        };
+        if state.changes_by(&change) {
+            fleet.decide(change, None);
+        }
+    }
+}
+
+impl Running {
+    fn is_open(&self, cohort: &Cohort, now: Duration) -> bool {
+        cohort.is_in_first_step()
+            && now < self.first_seen + MAX_OPEN
+            && self.to.is_some_and(|(_, grew)| now < grew + OPEN)
+    }
+
+    async fn judge(
+        &mut self,
+        fleet: &Fleet,
+        plan: &RolloutPlan,
+        cohort: &Cohort,
+        members: &[&Member],
+        own_step: Option<usize>,
+        may_grow: bool,
+    ) -> CohortReport {
+        let settings = &fleet.settings;
+        let (tally, nodes) = self.observe(fleet, cohort, members).await;
+        let now = settings.clock.elapsed();
+        let (others, first_step, is_isolated, is_current) = {
+            let exchange = lock(&fleet.exchange);
+            let steps = exchange.others.values().filter_map(|(it, _)| it.first_step);
+            (
+                exchange.reports(cohort.id, now),
+                steps.chain(own_step).min(),
+                exchange.error.is_some() && settings.is_shared,
+                exchange.ledger.is_current(),
+            )
+        };
+        let mut rollout = cohort.rollout.clone();
+        for (replica, other) in &others {
+            match other.to == rollout.to {
+                true => rollout.report(*replica, &other.report),
+                false => rollout.report(*replica, &other.report.outdated()),
+            }
+        }
+        let mut observed = tally.observed(settings.quorum);
+        observed.is_isolated = is_isolated;
+        observed.has_unaffected_canaries = first_step.is_some_and(|step| step <= rollout.step);
+        let judge = Judge::of(&mut self.judge, &rollout, now);
+        if let Some(result) = self.check.try_join_next() {
+            judge.checked(result.unwrap_or_else(|panic| Err(panic.to_string())));
+        }
+        let change = judge.judge(&rollout, observed, plan, settings, now);
+        if let Some(check) = plan
+            .health_check
+            .clone()
+            .filter(|_| tally.has_acks() && judge.start_check(now))
+        {
+            let canary = tally.canary(rollout.step, Some(cohort.id));
+            self.check = JoinSet::new();
+            self.check.spawn(async move { check(canary).await });
+        }
+        let report = CohortReport {
+            cohort: cohort.id,
+            to: rollout.to,
+            report: judge.own.clone(),
+            groups: members.len(),
+            nodes: tally.nodes(),
+            tested: tally.tested.iter().take(MAX_TESTED).copied().collect(),
+            nacked: tally.nacked.iter().take(MAX_TESTED).copied().collect(),
+        };
+        let all = || others.iter().map(|(_, other)| other).chain([&report]);
+        let may_advance = is_current && !is_isolated && !may_grow;
+        let change = match change {
+            // Only a failure is certain without the newest state.
+            Some(RolloutChange::Fail(reason)) => {
+                Some(FleetChange::Fail(cohort.id, reason, blamed(all())))
+            }
+            _ if !may_advance => None,
+            _ if !nodes.is_empty() => {
+                Some(FleetChange::Count(cohort.id, nodes.into_iter().collect()))
+            }
+            Some(RolloutChange::Draft { place, node }) => {
+                Some(FleetChange::Draft(rollout.to, place, node))
+            }
+            Some(RolloutChange::Pass(step)) => Some(FleetChange::Pass(rollout.to, step)),
+            Some(RolloutChange::Complete) => Some(FleetChange::Complete(rollout.to)),
+            _ => None,
+        };
+        change
+            .into_iter()
+            .for_each(|change| fleet.decide(change, None));
+        report
+    }
+
+    /// Also returns the nodes that the cohort should list.
+    async fn observe(
+        &mut self,
+        fleet: &Fleet,
+        cohort: &Cohort,
+        members: &[&Member],
+    ) -> (Tally, Vec<u64>) {
+        let settings = &fleet.settings;
+        self.find_common(members).await;
+        let room = fleet.state().room_for_nodes();
+        // New nodes must not delay the first step for long.
+        let counts = settings.is_shared
+            && settings.sharing == Sharing::SmallGroups
+            && self.is_open(cohort, settings.clock.elapsed());
+        let (mut tally, mut nodes) = (Tally::default(), Vec::new());
+        for batch in members.chunks(BATCH) {
+            for (driver, standing) in batch {
+                let mut group = driver.group();
+                if group.decisions().rollout().map(|rollout| rollout.to) == standing.config {
+                    group.observe_shared(&driver.name, &cohort.rollout, &self.common, &mut tally);
+                    nodes.extend(counts.then(|| group.listed_nodes()).into_iter().flatten());
+                }
+            }
+            yield_now().await;
+        }
+        nodes.retain(|node| !cohort.lists(*node));
+        nodes.truncate(room);
+        (tally, nodes)
+    }
+
+    /// Finds the changed resources that several groups have. A further canary for the resource of a single group protects no other.
+    async fn find_common(&mut self, members: &[&Member]) {
+        let configs = members.iter().filter_map(|(_, group)| group.config);
+        let key = configs.fold(1, |key: u64, config| {
+            key.wrapping_mul(31).wrapping_add(config.0)
+        });
+        if self.common.key == key {
+            return;
+        }
+        let mut counts = HashMap::<u64, usize>::new();
+        for batch in members.chunks(BATCH) {
+            for name in batch
+                .iter()
+                .flat_map(|(driver, _)| driver.group().changed_names())
+            {
+                *counts.entry(name).or_default() += 1;
+            }
+            yield_now().await;
+        }
+        counts.retain(|_, count| *count >= members.len().min(2));
+        let names: HashSet<_> = counts.into_keys().collect();
+        self.common = Common { key, names };
+    }
+}
+
+/// The configurations that canaries NACKed, or else all that they tested.
+fn blamed<'a>(reports: impl Iterator<Item = &'a CohortReport> + Clone) -> Vec<ConfigId> {
+    let mut blamed: BTreeSet<_> = reports.clone().flat_map(|it| &it.nacked).collect();
+    if blamed.is_empty() {
+        blamed = reports.flat_map(|it| &it.tested).collect();
+    }
+    blamed.into_iter().take(4 * MAX_TESTED).copied().collect()
+}
+
+impl Fleet {
+    /// The configurations for the verdict if an operator cancels a cohort.
+    pub(crate) fn tested(&self, cohort: ConfigId) -> Vec<ConfigId> {
+        let exchange = lock(&self.exchange);
+        let others = exchange.reports(cohort, self.settings.clock.elapsed());
+        let own = exchange.own.cohorts.iter().filter(|it| it.cohort == cohort);
+        blamed(others.iter().map(|(_, other)| other).chain(own))
+    }
+}

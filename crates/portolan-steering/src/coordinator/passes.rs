@@ -1,0 +1,219 @@
+//! Passes over the groups of a replica. A pass locks one group at a time, and lets other tasks run in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::yield_now;
+use tokio::time::sleep;
+
+use super::cohorts::{Cohorts, Joining};
+use super::member::{BATCH, Member};
+use super::withheld;
+use crate::config::ConfigId;
+use crate::driver::{Driver, IDLE_TICK, PAUSE, TICK};
+use crate::fleet::{Ballot, Fleet, FleetChange, FleetState, Progress, ReplicaReport, View};
+use crate::lock::lock;
+
+/// The time that a correction has to reach all groups and replicas, before the remaining groups of a failed cohort start again.
+const CORRECTION: Duration = Duration::from_secs(15);
+/// The votes that a replica reports, those with the most voters first.
+const MAX_BALLOTS: usize = 256;
+
+type Votes = BTreeMap<Ballot, BTreeSet<String>>;
+
+#[derive(Debug)]
+pub(crate) struct Coordinator {
+    fleet: Arc<Fleet>,
+    /// Orders the passes.
+    memory: tokio::sync::Mutex<Memory>,
+}
+
+/// The data that one pass leaves for the next.
+#[derive(Debug, Default)]
+struct Memory {
+    cohorts: Cohorts,
+    /// The failed cohorts whose canaries have another model, with the time of their release.
+    retries: BTreeMap<ConfigId, Duration>,
+}
+
+impl Coordinator {
+    pub(crate) fn new(fleet: Arc<Fleet>) -> Self {
+        let memory = tokio::sync::Mutex::default();
+        Self { fleet, memory }
+    }
+
+    /// `drivers` returns all groups, or `None` if they no longer exist.
+    pub(crate) async fn keep_steering(
+        self: Arc<Self>,
+        drivers: impl Fn() -> Option<Vec<Arc<Driver>>>,
+    ) {
+        let clock = &self.fleet.settings.clock;
+        while let Some(drivers) = drivers() {
+            let began = clock.elapsed();
+            let tick = self.pass(drivers, Joining::Gathered).await;
+            sleep(((clock.elapsed() - began) * 4).clamp(PAUSE, TICK)).await;
+            tokio::select! {
+                biased;
+                () = self.fleet.needs_pass.notified() => {}
+                () = sleep(tick.unwrap_or_default()), if tick.is_some() => {}
+            }
+        }
+    }
+
+    pub(crate) async fn pass(
+        &self,
+        drivers: Vec<Arc<Driver>>,
+        joining: Joining,
+    ) -> Option<Duration> {
+        let mut memory = self.memory.lock().await;
+        self.fleet.pass(&mut memory, drivers, joining).await
+    }
+}
+
+impl Fleet {
+    /// Returns the time until the next pass, unless only news can cause one.
+    async fn pass(
+        &self,
+        memory: &mut Memory,
+        drivers: Vec<Arc<Driver>>,
+        joining: Joining,
+    ) -> Option<Duration> {
+        let (before, mut groups) = (self.view(), Vec::with_capacity(drivers.len()));
+        // The state that this pass publishes is at least as new as this result.
+        let read = {
+            let exchange = lock(&self.exchange);
+            let error = exchange.error.as_ref().map(|(error, _)| Err(error.clone()));
+            exchange.is_read.then_some(Ok(())).or(error)
+        };
+        for batch in drivers.chunks(BATCH) {
+            groups.extend(
+                batch
+                    .iter()
+                    .map(|it| (Arc::clone(it), it.group().standing(&before))),
+            );
+            yield_now().await;
+        }
+        if read.is_some() {
+            self.restore_order(&groups);
+        }
+        self.retry_corrected(&mut memory.retries, &groups);
+        let (cohorts, judged) = memory.cohorts.judge(self, &groups, joining).await;
+        let (votes, quorums) = self.count_votes(&groups);
+        let first_step = groups
+            .iter()
+            .filter_map(|(_, group)| group.first_step)
+            .min();
+        let is_busy = !cohorts.is_empty() || memory.cohorts.is_gathering();
+        let report = ReplicaReport {
+            cohorts,
+            first_step: first_step.filter(|_| !judged.is_empty()),
+            votes,
+        };
+        if std::mem::replace(&mut lock(&self.exchange).own, report.clone()) != report {
+            self.needs_sync.notify_one();
+        }
+        let state = self.state();
+        self.note_progress(&state, &groups);
+        let resolver = state.rollback.as_ref().map(|order| {
+            let known = before.resolver.clone().filter(|it| it.order == *order);
+            known.unwrap_or_else(|| {
+                Arc::new(self.resolver(
+                    order.clone(),
+                    &Vec::from_iter(drivers.iter().map(|it| it.group().past())),
+                ))
+            })
+        });
+        let is_waiting = state.running().next().is_some() || !memory.retries.is_empty();
+        let view = View {
+            withheld: withheld::update(&before.withheld, &state, &groups).await,
+            state,
+            read,
+            resolver,
+            judged,
+            quorums,
+        };
+        if view != *before {
+            self.view.send_replace(Arc::new(view));
+            drivers.iter().for_each(|driver| driver.wake());
+        }
+        is_busy
+            .then_some(TICK)
+            .or_else(|| is_waiting.then_some(IDLE_TICK))
+    }
+
+    /// A group can know a rollback of the fleet that the store has lost, never got, or cannot return now.
+    fn restore_order(&self, groups: &[Member]) {
+        let orders = groups.iter().filter_map(|(_, group)| group.order.as_ref());
+        let newest = orders.max_by_key(|order| order.id);
+        if let Some(order) = newest.filter(|order| order.id > self.state().last_order()) {
+            let requester = order.requester.as_deref().map(Arc::from);
+            self.decide(FleetChange::Rollback(order.clone()), requester);
+        }
+    }
+
+    fn retry_corrected(&self, retries: &mut BTreeMap<ConfigId, Duration>, groups: &[Member]) {
+        let now = self.settings.clock.elapsed();
+        for cohort in groups.iter().filter_map(|(_, group)| group.corrected) {
+            retries.entry(cohort).or_insert(now + CORRECTION);
+        }
+        retries.retain(|cohort, due| {
+            if *due <= now {
+                self.decide(FleetChange::Retry(*cohort), None);
+            }
+            *due > now
+        });
+    }
+
+    /// Returns the votes for the other replicas, and those that have a quorum.
+    fn count_votes(&self, groups: &[Member]) -> (Vec<(Ballot, BTreeSet<String>)>, Votes) {
+        let quorum = self.settings.quorum;
+        let add = |all: &mut Votes, (ballot, voters): &(Ballot, BTreeSet<String>)| {
+            let known = all.entry(*ballot).or_default();
+            for voter in voters {
+                if known.len() < quorum {
+                    known.insert(voter.clone());
+                }
+            }
+        };
+        let mut all = BTreeMap::new();
+        groups
+            .iter()
+            .flat_map(|(_, group)| &group.votes)
+            .for_each(|vote| add(&mut all, vote));
+        let mut own = Vec::from_iter(all.clone());
+        own.sort_by_key(|(_, voters)| std::cmp::Reverse(voters.len()));
+        own.truncate(MAX_BALLOTS);
+        for (report, _) in lock(&self.exchange).others.values() {
+            report.votes.iter().for_each(|vote| add(&mut all, vote));
+        }
+        all.retain(|_, voters| voters.len() >= quorum);
+        (own, all)
+    }
+
+    fn note_progress(&self, state: &FleetState, groups: &[Member]) {
+        let mut all = BTreeMap::<_, Progress>::new();
+        for (driver, group) in groups {
+            let running = group.config.and_then(|config| state.cohort_of(config));
+            if let Some(id) = group.failed_in.or_else(|| running.map(|cohort| cohort.id)) {
+                all.entry(id).or_default().add_group(&driver.name);
+            }
+        }
+        let (exchange, now) = (lock(&self.exchange), self.settings.clock.elapsed());
+        for cohort in state.running() {
+            let own = exchange
+                .own
+                .cohorts
+                .iter()
+                .filter(|it| it.cohort == cohort.id);
+            own.for_each(|report| all.entry(cohort.id).or_default().add_nodes(report));
+            for (_, report) in exchange.reports(cohort.id, now) {
+                let progress = all.entry(cohort.id).or_default();
+                progress.add_nodes(&report);
+                progress.groups += report.groups;
+            }
+        }
+        drop(exchange);
+        *lock(&self.progress) = all;
+    }
+}

@@ -1,0 +1,145 @@
+//! The part of the fleet that the groups of a replica hold. Its locks come after that of a group.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use tokio::sync::{Notify, watch};
+
+use super::ledger::Ledger;
+use super::reports::{Ballot, CohortReport, Progress, ReplicaReport};
+use super::resolver::{Labels, Past, Resolver};
+use super::state::{FleetChange, FleetState};
+use super::withheld::Withheld;
+use crate::config::ConfigId;
+use crate::lock::lock;
+use crate::order::Order;
+use crate::rollout::EXPIRY;
+use crate::settings::Settings;
+use crate::store_error::StoreError;
+use crate::stores::Stores;
+
+#[derive(Debug)]
+pub(crate) struct Fleet {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) stores: Arc<Stores>,
+    pub(crate) exchange: Mutex<Exchange>,
+    pub(crate) view: watch::Sender<Arc<View>>,
+    pub(crate) labels: Mutex<Labels>,
+    pub(crate) progress: Mutex<BTreeMap<ConfigId, Progress>>,
+    /// The number of groups that would share a rollout, and the sum of their voters. Each group adds at most a quorum.
+    pub(crate) sharing_groups: AtomicUsize,
+    pub(crate) sharing_nodes: AtomicUsize,
+    /// Orders the exchanges with the store.
+    pub(super) known: tokio::sync::Mutex<Known>,
+    pub(crate) needs_pass: Notify,
+    pub(crate) needs_sync: Notify,
+}
+
+/// The data that passes and the store exchange.
+#[derive(Debug, Default)]
+pub(crate) struct Exchange {
+    pub(crate) ledger: Ledger,
+    pub(crate) own: ReplicaReport,
+    /// The reports of the other replicas, each with the time of its last change.
+    pub(crate) others: BTreeMap<u64, (Arc<ReplicaReport>, Duration)>,
+    pub(crate) is_read: bool,
+    pub(crate) error: Option<(String, SystemTime)>,
+}
+
+/// The content of the store, as far as this replica has read or written it.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    pub(super) revision: u64,
+    pub(super) state: (u64, FleetState),
+    /// The revision of each other report, and the time at which it was first listed.
+    pub(super) reports: BTreeMap<u64, (u64, Duration)>,
+    pub(super) own: ReplicaReport,
+}
+
+/// All that a group needs to follow the fleet.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct View {
+    pub(crate) state: Arc<FleetState>,
+    /// `None` until the first attempt to read the state has ended. An error lasts until the first success.
+    pub(crate) read: Option<Result<(), String>>,
+    /// For the rollback in `state`.
+    pub(crate) resolver: Option<Arc<Resolver>>,
+    pub(crate) withheld: Arc<Withheld>,
+    /// The cohorts that some replica judges.
+    pub(crate) judged: BTreeSet<ConfigId>,
+    /// The votes that have a quorum across groups.
+    pub(crate) quorums: BTreeMap<Ballot, BTreeSet<String>>,
+}
+
+impl Fleet {
+    pub(crate) fn new(settings: Arc<Settings>, stores: Arc<Stores>) -> Self {
+        Self {
+            settings,
+            stores,
+            exchange: Mutex::default(),
+            view: watch::Sender::default(),
+            labels: Mutex::default(),
+            progress: Mutex::default(),
+            sharing_groups: AtomicUsize::new(0),
+            sharing_nodes: AtomicUsize::new(0),
+            known: tokio::sync::Mutex::default(),
+            needs_pass: Notify::new(),
+            needs_sync: Notify::new(),
+        }
+    }
+
+    pub(crate) fn view(&self) -> Arc<View> {
+        Arc::clone(&self.view.borrow())
+    }
+
+    pub(crate) fn is_read(&self) -> bool {
+        self.view.borrow().read == Some(Ok(()))
+    }
+
+    /// Waits for the first attempt to read the state. Before that, no group knows whether its model is rolled back.
+    pub(crate) async fn first_read(&self) -> Result<(), StoreError> {
+        let mut view = self.view.subscribe();
+        let view = view.wait_for(|view| view.read.is_some()).await;
+        let read = view.map_err(StoreError::new)?.read.clone();
+        read.unwrap_or(Ok(())).map_err(StoreError::new)
+    }
+
+    pub(crate) fn error(&self) -> Option<(String, SystemTime)> {
+        lock(&self.exchange).error.clone()
+    }
+
+    pub(crate) fn label_arrived(&self, label: &str) {
+        lock(&self.labels).add(label, self.settings.clock.time());
+    }
+
+    pub(crate) fn resolver(&self, order: Order, pasts: &[Past]) -> Resolver {
+        let started = self.settings.clock.time_at(Duration::ZERO);
+        Resolver::new(order, &lock(&self.labels), started, pasts)
+    }
+
+    pub(crate) fn state(&self) -> Arc<FleetState> {
+        Arc::clone(lock(&self.exchange).ledger.state())
+    }
+
+    pub(crate) fn decide(&self, change: FleetChange, requester: Option<Arc<str>>) {
+        let now = self.settings.clock.time();
+        lock(&self.exchange).ledger.push(change, requester, now);
+        self.needs_sync.notify_one();
+    }
+}
+
+impl Exchange {
+    /// The reports of the other replicas on a cohort. An outage of the store is no reason to ignore them.
+    pub(crate) fn reports(&self, cohort: ConfigId, now: Duration) -> Vec<(u64, CohortReport)> {
+        let others = self.others.iter();
+        let live =
+            others.filter(|(_, (_, changed))| self.error.is_some() || now < *changed + EXPIRY);
+        live.filter_map(|(replica, (report, _))| {
+            let report = report.cohorts.iter().find(|it| it.cohort == cohort)?;
+            Some((*replica, report.clone()))
+        })
+        .collect()
+    }
+}

@@ -1,0 +1,82 @@
+//! The nodes of a replica, as the other replicas know them. Each replica has its own key, so reports cause no conflicts.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::{ConfigId, digest};
+use crate::quarantine::Finding;
+use crate::rollout::Report;
+
+const MAX_NAMES: usize = 20;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReplicaReport {
+    pub(crate) cohorts: Vec<CohortReport>,
+    /// The first step that selects a node of this replica by its attributes, even if no change affects the node.
+    pub(crate) first_step: Option<usize>,
+    pub(crate) votes: Vec<(Ballot, BTreeSet<String>)>,
+}
+
+/// The groups of a replica that wait for a cohort.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CohortReport {
+    pub(crate) cohort: ConfigId,
+    /// The target of the cohort's rollout.
+    pub(crate) to: ConfigId,
+    pub(crate) report: Report,
+    pub(crate) groups: usize,
+    pub(crate) nodes: usize,
+    /// Some configurations of the canaries, and some that canaries NACKed.
+    pub(crate) tested: Vec<ConfigId>,
+    pub(crate) nacked: Vec<ConfigId>,
+}
+
+/// The sum of the reports on a cohort, for the status.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    pub(crate) groups: usize,
+    pub(super) names: Vec<String>,
+    pub(super) nodes: usize,
+    pub(super) acked: usize,
+    pub(super) nacked: BTreeSet<String>,
+    pub(super) waiting: usize,
+}
+
+impl Progress {
+    pub(crate) fn add_group(&mut self, name: &str) {
+        self.groups += 1;
+        self.names
+            .extend((self.groups <= MAX_NAMES).then(|| name.to_owned()));
+    }
+
+    pub(crate) fn add_nodes(&mut self, replica: &CohortReport) {
+        self.nodes += replica.nodes;
+        self.acked += replica.report.acked;
+        self.nacked.extend(replica.report.nacked.iter().cloned());
+        self.waiting += replica.report.waiting;
+    }
+}
+
+/// A [`Finding`] without its unit, which depends on the other resources of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Ballot {
+    /// The name and the content of the invalid part.
+    pub(crate) part: u64,
+    pub(crate) replacement: Option<u64>,
+}
+
+impl Ballot {
+    pub(crate) fn of(finding: &Finding) -> Self {
+        Self {
+            part: digest([
+                finding.part.type_url.as_bytes(),
+                finding.part.name.as_bytes(),
+                finding.part.host.as_deref().unwrap_or_default().as_bytes(),
+                &finding.version.to_le_bytes(),
+            ]),
+            replacement: finding.replacement,
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Derives the decisions of a group from those of the fleet.
+//!
+//! Each function compares the two, and decides what is missing. It therefore does not matter which states a replica has missed, or
+//! how many replicas make the same decision for a group with a record.
+
+use super::state::Group;
+use crate::config::ConfigId;
+use crate::decisions::Change;
+use crate::fleet::{Ballot, Resolver, Verdict, View};
+use crate::quarantine::{QuarantineChange, SharedQuorum, Suspect};
+use crate::rollout::{Rollout, RolloutChange};
+use crate::settings::Sharing;
+
+impl Group {
+    /// Must run before a stream can load a new model.
+    pub(crate) fn follow_fleet(&mut self) {
+        let view = self.fleet.view();
+        if self.knows_decisions() && self.archive.model().is_some() {
+            self.follow_order(&view);
+            self.enter_cohort(&view);
+            self.follow_failure(&view);
+            self.follow_cohort(&view);
+            self.follow_quorums(&view);
+            if let Some(served) = self.served() {
+                self.is_unsaved |= self.archive.note_served(served, self.settings.clock.time());
+            }
+        }
+        self.announce(&view);
+    }
+
+    /// The configuration of the group at a revision, or the reason why the group cannot return to it.
+    pub(crate) fn resolve(&mut self, resolver: &Resolver) -> Result<ConfigId, String> {
+        let (model, timeline) = (self.archive.model(), &self.archive.timeline);
+        let to = model.and_then(|it| resolver.target(timeline, it.id, it.label.as_deref()));
+        let to = to.ok_or("this replica did not serve the group at that revision")?;
+        if self.archive.config(to).is_none() {
+            return Err(format!("configuration {to} is no longer in the history"));
+        }
+        self.missing_secret(to).map_or(Ok(to), Err)
+    }
+
+    fn follow_order(&mut self, view: &View) -> Option<()> {
+        let (decisions, target) = (self.decisions(), self.target()?);
+        let (known, is_held) = (
+            decisions.order().map_or(0, |it| it.id),
+            decisions.is_held_by_fleet(),
+        );
+        let Some(resolver) = &view.resolver else {
+            if is_held && view.state.released >= known.max(1) {
+                self.decide(Change::FleetRelease(view.state.released, target));
+            }
+            return None;
+        };
+        let attempt = Some((resolver.order.id, target.id));
+        let lacks_base = is_held && decisions.base() == Some(ConfigId::UNKNOWN);
+        let is_due = resolver.order.id > known
+            || (resolver.order.id == known && lacks_base && self.membership.unresolved != attempt);
+        if is_due {
+            let to = self.resolve(resolver).unwrap_or(ConfigId::UNKNOWN);
+            self.membership.unresolved = attempt;
+            if resolver.order.id > known || to != ConfigId::UNKNOWN {
+                let (order, from) = (resolver.order.clone(), target.id);
+                self.decide(Change::FleetRollback { order, from, to });
+            }
+        }
+        Some(())
+    }
+
+    /// A first model normally skips the steps. But its node may come from another replica, or start while the change is withheld.
+    fn enter_cohort(&mut self, view: &View) -> Option<()> {
+        let is_new = self.archive.timeline.is_empty()
+            && self.decisions().decided().is_none()
+            && self.revision == Some(0);
+        let model = self
+            .archive
+            .model()
+            .filter(|_| is_new && self.settings.shares_rollouts())?;
+        let (to, cohort) = (model.id, view.withheld.cohort_of(model, &view.state)?);
+        self.decide(Change::Enter(to));
+        let reason = view.state.cohort(cohort)?.failure()?.to_owned();
+        self.decide(Change::Rollout(
+            to,
+            RolloutChange::FailShared(cohort, reason),
+        ));
+        Some(())
+    }
+
+    fn follow_failure(&mut self, view: &View) -> Option<()> {
+        let (id, target) = (self.decisions().failed_in()?, self.target()?);
+        match &view.state.cohort(id)?.verdict {
+            // This replica may have seen a failure while another one stored the opposite.
+            Some(Verdict::Released | Verdict::Passed) => self.decide(Change::Retry(id, target)),
+            Some(Verdict::Failed { tested, .. }) if tested.contains(&target.id) => {
+                self.membership.tested = Some((id, target.id));
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    fn follow_cohort(&mut self, view: &View) -> Option<()> {
+        let Some(to) = self.decisions().rollout().map(|rollout| rollout.to) else {
+            self.membership.own = None;
+            let has_failed = self.decisions().failed_in().is_some();
+            self.membership.joined.take_if(|_| !has_failed);
+            return None;
+        };
+        let cohort = view
+            .state
+            .cohort_of(to)
+            .filter(|_| self.shares_rollout(view))?;
+        if let Some(reason) = cohort.failure() {
+            let change = RolloutChange::FailShared(cohort.id, reason.to_owned());
+            self.decide(Change::Rollout(to, change));
+            return self.follow_failure(view);
+        }
+        if cohort.verdict.is_none() {
+            self.membership.joined = Some((to, cohort.id));
+            return self.take_steps(&cohort.rollout);
+        }
+        // The replica may have been late or stopped, and its nodes may have the change from another one. A record would show that.
+        let has_missed = self.archive.ledger.is_local()
+            && !self.membership.is_repeated
+            && self.archive.timeline.iter().all(|it| it.config != to);
+        if has_missed || self.membership.joined == Some((to, cohort.id)) {
+            self.decide(Change::Rollout(to, RolloutChange::Complete));
+        }
+        Some(())
+    }
+
+    fn take_steps(&mut self, shared: &Rollout) -> Option<()> {
+        let rollout = self
+            .decisions()
+            .rollout()
+            .filter(|_| self.archive.ledger.is_current())?;
+        let is_missing = |node: &&String| {
+            !rollout.drafted.contains(node) && self.streams.values().any(|it| it.node == **node)
+        };
+        let drafts = shared
+            .drafted
+            .iter()
+            .filter(is_missing)
+            .cloned()
+            .zip(rollout.drafted.len()..);
+        let drafts = drafts.map(|(node, place)| RolloutChange::Draft { place, node });
+        let changes = drafts.chain((rollout.step..shared.step).map(RolloutChange::Pass));
+        let changes: Vec<_> = changes
+            .map(|change| Change::Rollout(rollout.to, change))
+            .collect();
+        changes.into_iter().for_each(|change| self.decide(change));
+        Some(())
+    }
+
+    fn follow_quorums(&mut self, view: &View) {
+        let suspects = self.decisions().quarantine.0.iter();
+        let changes = suspects.filter_map(|suspect| {
+            let finding = || suspect.finding.clone();
+            match &suspect.shared {
+                Some(quorum) => (quorum.pardons < view.state.pardons)
+                    .then(|| QuarantineChange::Release(finding())),
+                None => Some(QuarantineChange::Confirm(
+                    finding(),
+                    self.shared_quorum(suspect, view)?,
+                )),
+            }
+        });
+        for change in changes.collect::<Vec<_>>() {
+            self.decide(Change::Quarantine(change));
+        }
+    }
+
+    /// Other groups only add to the number of voters. All subscribers of this group must NACK the part, and agree on its replacement.
+    fn shared_quorum(&self, suspect: &Suspect, view: &View) -> Option<SharedQuorum> {
+        if view.quorums.is_empty()
+            || self.settings.sharing == Sharing::Never
+            || !suspect.awaits_quorum()
+        {
+            return None;
+        }
+        let (own, part) = (Ballot::of(&suspect.finding), &suspect.finding.part);
+        let (_, voters) = view.quorums.iter().find(|(ballot, voters)| {
+            // A new node has no version to return to, and votes to leave the part out.
+            ballot.part == own.part
+                && (own.replacement.is_none() || ballot.replacement == own.replacement)
+                && voters
+                    .iter()
+                    .any(|voter| self.streams.values().all(|it| it.voter != *voter))
+        })?;
+        let config = self.served_config()?.snapshot;
+        let resource = part.resource(&config)?;
+        let mut subscribers = self
+            .streams
+            .values()
+            .filter(|it| it.subscriptions.includes(resource));
+        let is_unanimous = subscribers.all(|stream| suspect.voters.contains_key(&stream.voter));
+        self.archive
+            .config(suspect.proposed?)
+            .filter(|_| is_unanimous)?;
+        Some(SharedQuorum {
+            voters: voters.clone(),
+            pardons: view.state.pardons,
+        })
+    }
+}
