@@ -3,7 +3,10 @@
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::get;
-use portolan_steering::{GroupStatus, Hold, HoldCause, QuarantineStatus, Steering};
+use portolan_steering::{
+    Event, FleetStatus, GroupStatus, Hold, HoldCause, QuarantineStatus, Revision, SharedRollout,
+    Steering,
+};
 use serde_json::{Value, json};
 
 use crate::names::type_name;
@@ -26,12 +29,15 @@ async fn list(State(steering): State<Option<Steering>>) -> Json<Value> {
     let read = move || {
         let statuses = steering.iter().flat_map(Steering::statuses);
         let mut groups: Vec<_> = statuses.filter(|status| !status.holds.is_empty()).collect();
-        // A warning about thousands of groups must not hide a rollback.
+        // A warning about thousands of groups must not hide a rollback, and their shared rollout must not hide another one.
         groups.sort_by_key(|status| {
-            status
-                .holds
-                .iter()
-                .all(|hold| WARNINGS.contains(&hold.cause))
+            let rollout = status.rollout.as_ref().and_then(|it| it.shared);
+            let rollback = status.rollback.as_ref().and_then(|it| it.shared);
+            let is_warning = |hold: &Hold| WARNINGS.contains(&hold.cause);
+            (
+                status.holds.iter().all(is_warning),
+                rollout.or(rollback).is_some(),
+            )
         });
         let mut groups = groups.into_iter();
         let listed: Vec<_> = groups
@@ -39,7 +45,12 @@ async fn list(State(steering): State<Option<Steering>>) -> Json<Value> {
             .take(MAX_GROUPS)
             .map(|status| summary(&status))
             .collect();
-        json!({ "enabled": steering.is_some(), "groups": listed, "omitted": groups.count() })
+        json!({
+            "enabled": steering.is_some(),
+            "groups": listed,
+            "omitted": groups.count(),
+            "fleet": steering.as_ref().map(|steering| fleet(&steering.fleet_status())),
+        })
     };
     Json(
         tokio::task::spawn_blocking(read)
@@ -64,14 +75,42 @@ async fn details(
             "omitted": config.omitted,
         })
     });
-    let events = status
-        .events
-        .iter()
-        .map(|event| json!({ "at": time::text(event.at), "kind": event.kind, "text": event.text }));
     let mut details = summary(&status);
     details["history"] = history.collect();
-    details["events"] = events.collect();
+    details["events"] = status.events.iter().map(event).collect();
     Ok(Json(details))
+}
+
+fn fleet(status: &FleetStatus) -> Value {
+    json!({
+        "rollback": status.rollback.as_ref().map(|rollback| json!({
+            "label": if let Revision::Label(label) = &rollback.to { Some(label) } else { None },
+            "time": if let Revision::Time(at) = rollback.to { Some(time::text(at)) } else { None },
+            "since": time::text(rollback.since),
+        })),
+        "rollouts": status.rollouts.iter().map(shared).collect::<Value>(),
+        "events": status.events.iter().map(event).collect::<Value>(),
+    })
+}
+
+fn shared(rollout: &SharedRollout) -> Value {
+    json!({
+        "id": rollout.id,
+        "since": time::text(rollout.since),
+        "step": rollout.step,
+        "steps": rollout.steps,
+        "groups": rollout.groups,
+        "names": rollout.names,
+        "nodes": rollout.nodes,
+        "acked": rollout.acked,
+        "nacked": rollout.nacked,
+        "waiting": rollout.waiting,
+        "failure": rollout.failure,
+    })
+}
+
+fn event(event: &Event) -> Value {
+    json!({ "at": time::text(event.at), "kind": event.kind, "text": event.text })
 }
 
 fn summary(status: &GroupStatus) -> Value {
@@ -85,6 +124,7 @@ fn summary(status: &GroupStatus) -> Value {
         "rollback": status.rollback.as_ref().map(|rollback| json!({
             "until": rollback.until,
             "reason": rollback.reason,
+            "shared": rollback.shared,
         })),
         "rollout": status.rollout.as_ref().map(|rollout| json!({
             "to": rollout.to,
@@ -94,6 +134,8 @@ fn summary(status: &GroupStatus) -> Value {
             "nacked": rollout.nacked,
             "waiting": rollout.waiting,
             "overtaken": rollout.overtaken,
+            "shared": rollout.shared,
+            "joining": rollout.is_joining,
         })),
         "quarantine": status.quarantine.iter().map(quarantined).collect::<Value>(),
     })

@@ -26,35 +26,44 @@ export function followSteering(changed) {
   load();
 }
 
-/** Shows the rollouts in progress. The list of problems has all other holds. */
+/** Shows the rollouts in progress, a shared one only once. The list of problems has all other holds. */
 function drawBanner() {
-  const groups = (overview.data?.groups ?? []).filter((group) => group.rollout);
+  const { groups = [], fleet, omitted } = overview.data ?? {};
+  const shared = (fleet?.rollouts ?? []).filter((rollout) => rollout.failure === null);
+  const own = groups.filter(({ rollout }) => rollout && !rollout.shared && !rollout.joining);
+  const isJoining = groups.some(({ rollout }) => rollout?.joining);
   const link = (name) => h("a.name", { href: address.link({ view: "group", name }) }, name);
-  const age = (holds) => {
-    const hold = holds.find(({ cause }) => cause === "rollout");
-    return hold && ["; for ", since(hold.since)];
+  const line = (subject, rollout, start, extent = "") =>
+    h(
+      "li",
+      subject,
+      h("b", `Rollout in step ${rollout.step} of ${rollout.steps}`),
+      `${number(rollout.acked)} ACKed, ${number(rollout.nacked)} NACKed, ${number(rollout.waiting)} waiting${extent}`,
+      start && ["; for ", since(start)],
+    );
+  const members = ({ groups: total, names }) => {
+    if (names.length === 0) return count(total, "group");
+    return [link(names[0]), total > 1 && ` and ${count(total - 1, "other group")}`];
   };
-  banner.hidden = groups.length === 0;
-  noteRollout(groups.length > 0);
+  const isInProgress = isJoining || shared.length + own.length > 0;
+  banner.hidden = !isInProgress;
+  noteRollout(isInProgress);
   render(
     banner,
-    groups.map(({ name, rollout, holds }) =>
-      h(
-        "li",
-        link(name),
-        h("b", `Rollout in step ${rollout.step} of ${rollout.steps}`),
-        `${number(rollout.acked)} ACKed, ${number(rollout.nacked)} NACKed, ${number(rollout.waiting)} waiting`,
-        age(holds),
-      ),
+    shared.map((it) => line(members(it), it, it.since, ` of ${count(it.nodes, "node")}`)),
+    isJoining && h("li", "Changed groups are about to start a shared rollout"),
+    own.map(({ name, rollout, holds }) =>
+      line(link(name), rollout, holds.find(({ cause }) => cause === "rollout")?.since),
     ),
-    overview.data?.omitted > 0 && h("li.empty", count(overview.data.omitted, "more steered group")),
+    // The groups of shared rollouts come last in the list.
+    omitted > 0 && own.includes(groups.at(-1)) && h("li.empty", count(omitted, "more steered group")),
   );
 }
 
 const partName = ({ type, name, virtual_host }) =>
   `${virtual_host === null ? "" : `virtual host ${virtual_host} of `}${type} ${name}`;
 
-/** The quarantine, the configurations and the decisions of a group. */
+/** The quarantine and the decisions of a group. */
 export function steeringSections(name) {
   const group = details.data;
   if (group?.name !== name) return null;
@@ -64,11 +73,7 @@ export function steeringSections(name) {
     { "data-key": "steering" },
     group.quarantine.length > 0 &&
       h("section", h("h3", "Quarantine"), h("ul", group.quarantine.map(quarantined))),
-    h(
-      "div.halves",
-      section("Configurations", ["Id", "Label", "State", "Age"], configurations(group)),
-      decisions.length > 0 && section("Decisions", ["Decision", "Age"], decisions),
-    ),
+    decisions.length > 0 && section("Decisions", ["Decision", "Age"], decisions),
   );
 }
 
@@ -81,20 +86,6 @@ const quarantined = (part) =>
     h("blockquote", part.error),
     part.withheld_with.length > 0 && `Withheld with it: ${part.withheld_with.join(", ")}.`,
   );
-
-const configurations = ({ history, model, served, rollout }) =>
-  history.map((config) => {
-    const states = [
-      config.id === model && "model",
-      config.id === served && "served",
-      config.id === rollout?.to && "on canaries",
-      rollout?.overtaken.includes(config.id) && "overtaken, still on some nodes",
-      config.denied && "rolled back",
-      config.omitted > 0 && `${count(config.omitted, "resource")} with secrets not stored`,
-    ];
-    const state = states.filter(Boolean).join(", ");
-    return [h("code", config.id), config.label, state, since(config.since)];
-  });
 
 function section(title, columns, rows) {
   const row = (tag, cells) => h("tr", ...cells.map((cell) => h(tag, cell)));
