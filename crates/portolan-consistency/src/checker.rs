@@ -102,13 +102,16 @@ impl Checker {
     /// Validates the fields of a resource.
     #[cfg(feature = "schema")]
     fn check_fields(&mut self, resource: &Resource) {
-        let Some(validator) = &self.checks.schema else {
+        let Some((validator, number)) = &self.checks.schema else {
             return;
         };
-        if !resource.is_resource() {
+        if !resource.is_resource() || resource.is_valid_for(*number) {
             return;
         }
         let violations = validator.validate(resource.type_url().as_str(), &resource.body());
+        if violations.is_empty() {
+            resource.set_valid_for(*number);
+        }
         for (nth, violation) in violations.into_iter().enumerate() {
             let (kind, severity) = match violation.rule() {
                 Rule::Structure => (FindingKind::Structure, Severity::Error),

@@ -55,8 +55,9 @@ pub struct Checks {
     pub(crate) external_types: BTreeSet<TypeUrl>,
     external: BTreeMap<TypeUrl, BTreeSet<String>>,
     pub(crate) most_shown: usize,
+    /// With a number that identifies the validator in the resources that it found valid.
     #[cfg(feature = "schema")]
-    pub(crate) schema: Option<Arc<crate::schema::Validator>>,
+    pub(crate) schema: Option<(Arc<crate::schema::Validator>, u32)>,
 }
 
 impl Checks {
@@ -139,7 +140,11 @@ impl Checks {
     #[cfg(feature = "schema")]
     #[must_use]
     pub fn with_schema(mut self, validator: crate::schema::Validator) -> Self {
-        self.schema = Some(Arc::new(validator));
+        use std::sync::atomic::{AtomicU32, Ordering};
+
+        static LAST: AtomicU32 = AtomicU32::new(0);
+        let number = LAST.fetch_add(1, Ordering::Relaxed).wrapping_add(1).max(1);
+        self.schema = Some((Arc::new(validator), number));
         self
     }
 

@@ -28,6 +28,7 @@ pub mod node_hash;
 mod overlay;
 mod peer;
 mod peer_queue;
+mod pool;
 mod references;
 mod resource;
 mod resource_failure;
@@ -60,6 +61,8 @@ pub use node_hash::{GroupKey, NodeHash, NodeId};
 pub use overlay::{Overlay, OverlayEntry};
 pub use peer::Peer;
 pub use peer_queue::{PeerQueue, QueuePlace};
+#[doc(hidden)]
+pub use pool::Pool;
 pub use references::{Facts, NoReferences, ReadyWhen, Reference, References, SourceId, Strength};
 pub use resource::{EntryForm, Identity, Resource, ResourceBuilder, empty_entry};
 pub use resource_failure::{FailureCode, ResourceFailure};

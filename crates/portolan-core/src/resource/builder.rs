@@ -1,4 +1,5 @@
 use std::fmt;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use super::entry::Entries;
 use super::{Attributes, Extras, Inner, Resource, Standing};
 use crate::digest::Digest;
 use crate::name::tag_of;
-use crate::{Name, ResourceError, TypeUrl, Version, xdstp};
+use crate::{Name, Pool, ResourceError, TypeUrl, Version, xdstp};
 
 /// A [`Resource`] under construction.
 #[derive(Clone)]
@@ -76,6 +77,15 @@ impl ResourceBuilder {
     /// # Errors
     /// As [`build`](Self::build).
     pub fn build_onto(self, previous: Option<&Resource>) -> Result<Resource, ResourceError> {
+        self.build_in(previous, None)
+    }
+
+    /// Like [`build_onto`](Self::build_onto), but also returns an equal resource of the pool.
+    pub(crate) fn build_in(
+        self,
+        previous: Option<&Resource>,
+        pool: Option<&Pool>,
+    ) -> Result<Resource, ResourceError> {
         self.check()?;
         if let Some(ttl) = self.attributes.ttl.filter(|ttl| !is_encodable(*ttl)) {
             return Err(ResourceError::InvalidTtl {
@@ -84,11 +94,24 @@ impl ResourceBuilder {
                 ttl,
             });
         }
-        if let Some(previous) = previous.filter(|previous| self.equals(previous)) {
+        if let Some(previous) = previous.filter(|previous| self.equals(&previous.0)) {
             return Ok(previous.clone());
         }
         self.check_names()?;
-        Ok(self.encode())
+        let Some(Pool { resources, .. }) = pool else {
+            return Ok(self.encode());
+        };
+        let hash = resources.hash((&self.name, &self.body[..]));
+        if let Some(equal) = resources.get(hash, |known| self.equals(known)) {
+            return Ok(Resource(equal));
+        }
+        // Another thread can add an equal resource while this one is encoded.
+        let new = self.encode().0;
+        let is_equal = |known: &Inner| {
+            (known.element, &known.type_url) == (new.element, &new.type_url)
+                && known.extras().attributes == new.extras().attributes
+        };
+        Ok(Resource(resources.share(hash, &new, is_equal)))
     }
 
     /// Checks that names in URL form are well-formed and have the right type.
@@ -118,12 +141,12 @@ impl ResourceBuilder {
         Ok(())
     }
 
-    fn equals(&self, resource: &Resource) -> bool {
-        resource.is_resource()
+    fn equals(&self, resource: &Inner) -> bool {
+        matches!(resource.extras().standing, Standing::Resource)
             && self.attributes == resource.extras().attributes
-            && self.name == resource.0.name
-            && self.type_url == resource.0.type_url
-            && self.body[..] == resource.0.entries.bytes[resource.0.entries.body_at..]
+            && self.name == resource.name
+            && self.type_url == resource.type_url
+            && self.body[..] == resource.entries.bytes[resource.entries.body_at..]
     }
 
     pub(super) fn encode(self) -> Resource {
@@ -162,6 +185,7 @@ impl ResourceBuilder {
         Resource(Arc::new(Inner {
             type_url: self.type_url,
             tag: tag_of(&self.name),
+            valid_for: AtomicU32::new(0),
             name: self.name,
             version,
             identity,

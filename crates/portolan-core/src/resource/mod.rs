@@ -6,6 +6,7 @@ mod entry;
 mod tests;
 
 use std::fmt;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
@@ -48,9 +49,11 @@ pub struct Resource(Arc<Inner>);
 
 /// An edit and an encoding read the first three fields of each resource in a chunk, so these are next to the reference count.
 #[repr(C)]
-struct Inner {
+pub(crate) struct Inner {
     extras: Option<Box<Extras>>,
     tag: u8,
+    /// The last validator that found no fault in the resource, or 0.
+    valid_for: AtomicU32,
     entries: Entries,
     name: Name,
     type_url: TypeUrl,
@@ -66,6 +69,12 @@ struct Inner {
 struct Extras {
     attributes: Attributes,
     standing: Standing,
+}
+
+impl Inner {
+    fn extras(&self) -> &Extras {
+        self.extras.as_deref().unwrap_or(&DEFAULTS)
+    }
 }
 
 static DEFAULTS: Extras = Extras {
@@ -274,6 +283,7 @@ impl Resource {
         Some(Self(Arc::new(Inner {
             type_url: builder.type_url,
             tag: tag_of(&builder.name),
+            valid_for: AtomicU32::new(0),
             name: builder.name,
             version: inner.version.clone(),
             identity: inner.identity,
@@ -363,6 +373,19 @@ impl Resource {
         })
     }
 
+    /// Whether [`set_valid_for`](Self::set_valid_for) was last called with this number, which is not 0.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_valid_for(&self, validator: u32) -> bool {
+        self.0.valid_for.load(Ordering::Relaxed) == validator
+    }
+
+    /// Records that a validator found no fault, so that other groups with this resource need not validate it.
+    #[doc(hidden)]
+    pub fn set_valid_for(&self, validator: u32) {
+        self.0.valid_for.store(validator, Ordering::Relaxed);
+    }
+
     /// The references, if they were already read.
     pub(crate) fn known_facts(&self) -> Option<&Facts> {
         self.0.facts.get()
@@ -380,7 +403,7 @@ impl Resource {
     }
 
     fn extras(&self) -> &Extras {
-        self.0.extras.as_deref().unwrap_or(&DEFAULTS)
+        self.0.extras()
     }
 
     pub(crate) fn is_same_value(&self, other: &Self) -> bool {

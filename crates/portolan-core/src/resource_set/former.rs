@@ -63,8 +63,9 @@ impl ResourceSet {
         if let Some(first) = mixtures.get(former.id(), names) {
             return first;
         }
-        // A set that stored itself would never be freed.
-        if mixed.id() != self.id() {
+        // A set that stored itself would never be freed, and neither would two sets that stored each other. A group can return
+        // to an older set, which must therefore not store a newer one.
+        if mixed.id() != self.id() && !(is_former && former.id() > self.id()) {
             mixtures.put(former.id(), names, mixed.clone());
         }
         mixed
@@ -134,6 +135,16 @@ mod tests {
         let again = newer.keeping(&former, &names(&["a", "b", "c"]));
         assert_eq!(again.id(), former.id());
         assert_eq!(newer.keeping(&former, &[]).id(), newer.id());
+    }
+
+    #[test]
+    fn sets_that_replace_each_other_in_turn_are_freed() {
+        let (first, second) = (set(&[("a", b"1")]), set(&[("a", b"2")]));
+        assert_eq!(second.keeping(&first, &names(&["a"])).id(), first.id());
+        assert_eq!(first.keeping(&second, &names(&["a"])).id(), second.id());
+        let weak = std::sync::Arc::downgrade(&first.0);
+        drop((first, second));
+        assert_eq!(weak.strong_count(), 0);
     }
 
     #[test]

@@ -31,7 +31,7 @@ use self::name_index::NameIndex;
 pub use self::new_references::NewReference;
 use self::readers::Readers;
 pub use self::selection::{Selection, coalesce};
-use crate::{Name, References, Resource, TypeUrl, Version, xdstp};
+use crate::{Name, Pool, References, Resource, TypeUrl, Version, xdstp};
 
 /// Size of the pending entries from which a set is not shared, in bytes.
 const MANY_PENDING: usize = 256 * 1024;
@@ -78,7 +78,7 @@ impl ValueId {
 #[derive(Clone)]
 pub struct ResourceSet(Arc<Inner>);
 
-struct Inner {
+pub(crate) struct Inner {
     id: ValueId,
     chunks: Box<[Arc<Chunk>]>,
     totals: Totals,
@@ -330,6 +330,19 @@ impl ResourceSet {
         ResourceSetEdit::new(self.clone())
     }
 
+    /// Returns the equal set of the pool, or adds this one. The content does not include TTLs, so a set with any is not shared.
+    pub(crate) fn shared_in(self, pool: &Pool) -> Self {
+        let Some(first) = self.all().next().filter(|_| !self.is_timed()) else {
+            return self;
+        };
+        let is_equal = |known: &Inner| {
+            known.totals == self.0.totals
+                && known.chunks[0].resources()[0].type_url() == first.type_url()
+        };
+        let hash = pool.sets.hash(self.0.totals.sum);
+        Self(pool.sets.share(hash, &self.0, is_equal))
+    }
+
     fn chunk_of(&self, name: &str) -> Option<&Chunk> {
         self.place_of(name).map(|at| &*self.0.chunks[at])
     }
@@ -352,7 +365,7 @@ impl ResourceSet {
     }
 
     /// All entries, sorted by name.
-    fn all(&self) -> impl Iterator<Item = &Resource> + Clone {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Resource> + Clone {
         self.0.chunks.iter().flat_map(|c| c.resources().iter())
     }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use super::{Coverage, Inner, Referrers, Snapshot, TypeEntry};
 use crate::resource_set::Changes;
 use crate::{
-    Lookup, Name, Resource, ResourceBuilder, ResourceError, ResourceFailure, ResourceSet, TypeUrl,
-    ValueId, Version,
+    Lookup, Name, Pool, Resource, ResourceBuilder, ResourceError, ResourceFailure, ResourceSet,
+    TypeUrl, ValueId, Version,
 };
 
 /// A [`Snapshot`] under construction.
@@ -18,6 +18,7 @@ pub struct SnapshotBuilder {
     labels: BTreeMap<TypeUrl, Version>,
     /// As declared. `build` adds the types of all resources.
     coverage: Coverage,
+    pool: Option<Arc<Pool>>,
 }
 
 /// The resources of one type: the original set, if any, and the changes to it.
@@ -57,12 +58,19 @@ impl Draft {
     }
 
     /// Builds the set. Without an original set, the result shares equal parts with `previous`.
-    fn finish(self, previous: &ResourceSet) -> ResourceSet {
-        if let Some(kept) = self.kept {
-            return kept.apply(self.changes);
+    fn finish(self, previous: &ResourceSet, pool: Option<&Pool>) -> ResourceSet {
+        let (set, original) = match &self.kept {
+            Some(kept) => (kept.apply(self.changes), kept),
+            None => {
+                let resources = self.changes.into_iter();
+                let resources = resources.filter_map(|(name, r)| Some((name, r?)));
+                (previous.replaced_by(resources.collect()), previous)
+            }
+        };
+        match pool {
+            Some(pool) if set.id() != original.id() => set.shared_in(pool),
+            _ => set,
         }
-        let resources = self.changes.into_iter();
-        previous.replaced_by(resources.filter_map(|(name, r)| Some((name, r?))).collect())
     }
 }
 
@@ -73,6 +81,7 @@ impl SnapshotBuilder {
             types: BTreeMap::new(),
             labels: BTreeMap::new(),
             coverage: Coverage::all(),
+            pool: None,
         }
     }
 
@@ -114,7 +123,7 @@ impl SnapshotBuilder {
     pub fn upsert(&mut self, resource: ResourceBuilder) -> Result<&mut Self, ResourceError> {
         let previous = self.previous.as_ref();
         let held = previous.and_then(|p| p.lookup(resource.type_url(), resource.name()).present());
-        let resource = resource.build_onto(held)?;
+        let resource = resource.build_in(held, self.pool.as_deref())?;
         self.put(resource);
         Ok(self)
     }
@@ -258,7 +267,7 @@ impl SnapshotBuilder {
                 .and_then(|p| p.set(&url))
                 .unwrap_or(&nothing);
             types.push(TypeEntry {
-                set: draft.finish(previous),
+                set: draft.finish(previous, self.pool.as_deref()),
                 label: self.labels.remove(&url),
                 url,
             });
@@ -286,6 +295,45 @@ impl SnapshotBuilder {
     fn put(&mut self, resource: Resource) {
         let url = resource.type_url().clone();
         self.types.entry(url).or_default().put(resource);
+    }
+}
+
+/// For the publish loop.
+#[doc(hidden)]
+impl SnapshotBuilder {
+    /// Shares equal resources and sets with the other builders of this pool.
+    #[must_use]
+    pub fn with_pool(mut self, pool: &Arc<Pool>) -> Self {
+        self.pool = Some(Arc::clone(pool));
+        self
+    }
+
+    /// Adds an entry of any kind, or replaces the one with the same name.
+    pub fn put_entry(&mut self, entry: Resource) {
+        self.put(entry);
+    }
+
+    /// Splits the builder into its entries, sorted by type and name, and a snapshot with only its labels and its declared
+    /// coverage, if it has any.
+    #[must_use]
+    pub fn into_entries(mut self) -> (Vec<Resource>, Option<Snapshot>) {
+        let mut entries = Vec::new();
+        for draft in std::mem::take(&mut self.types).into_values() {
+            match draft.kept {
+                Some(kept) => entries.extend(kept.apply(draft.changes).all().cloned()),
+                None => entries.extend(draft.changes.into_values().flatten()),
+            }
+        }
+        let has_settings = !self.labels.is_empty() || self.coverage != Coverage::all();
+        (entries, has_settings.then(|| self.build()))
+    }
+
+    /// Replaces the labels and the coverage by those of a snapshot.
+    pub fn copy_settings(&mut self, from: &Snapshot) {
+        let types = from.0.types.iter();
+        let labels = types.filter_map(|entry| Some((entry.url.clone(), entry.label.clone()?)));
+        self.labels = labels.collect();
+        self.coverage = from.0.coverage.clone();
     }
 }
 
