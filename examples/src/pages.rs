@@ -33,5 +33,11 @@ mod tls_and_admission {}
 #[doc = include_str!("../../docs/operate/transitions.md")]
 mod transitions {}
 
+#[doc = include_str!("../../docs/guide/testing.md")]
+mod testing {}
+
+#[doc = include_str!("../../docs/guide/translators.md")]
+mod translators {}
+
 #[doc = include_str!("../../docs/guide/validation.md")]
 mod validation {}

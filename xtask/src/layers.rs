@@ -124,6 +124,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-core",
             "portolan-engine",
             "portolan-envoy-gate",
+            "portolan-files",
             "portolan-resources",
             "portolan-server",
             "portolan-steering",

@@ -6,7 +6,7 @@ use portolan_core::{Name, Resource, TypeUrl};
 use crate::{Proposal, wire};
 
 /// A list collection of endpoints (LEDS). The members of a glob collection have the type `LOCALITY_ENDPOINT`.
-pub(crate) static ENDPOINT_LIST: TypeUrl =
+pub(crate) const ENDPOINT_LIST: TypeUrl =
     TypeUrl::from_static("type.googleapis.com/envoy.config.endpoint.v3.LbEndpointCollection");
 
 /// `ClusterLoadAssignment.endpoints`.

@@ -14,9 +14,8 @@
 //! - **Debounced.** The loop translates the first change after a quiet period at once. During a burst it translates at
 //!   most every 100 ms and at least every second, even if translations are slow. Changes of endpoints wait less. See
 //!   [`DebounceConfig`].
-//! - **Incremental.** A [`Change`] names the groups and the part of the model that changed. Endpoints can have
-//!   [their own translator](PublishLoopBuilder::with_endpoint_translator), and an [`IncrementalTranslator`] applies
-//!   changes to the published snapshot. Resources with equal content are neither encoded nor sent again.
+//! - **Incremental.** A [`tracked`] translator runs only the functions whose inputs changed, and a failure in one of them stops
+//!   only the resources that depend on it. With any translator, equal resources are stored once and not sent again.
 //! - **Last known good.** If a translator fails, hangs or panics, or if a gate denies the result, the group keeps its
 //!   published snapshot. A [`PublishReport`] contains the reason, and [`Publisher::status`] lists all such groups.
 //! - **Guarded.** The loop denies a snapshot that deletes most of a group's resources, unless the change allows it. See
@@ -119,8 +118,8 @@
 //!
 //! # An incremental translator
 //!
-//! With an [`IncrementalTranslator`] the cost of a change does not depend on the size of the model. You define a type
-//! for the details of a change, and the translator applies these details to the published snapshot:
+//! If a large model does not fit the tables of a [`tracked`] translator, you can describe each [`Change`] yourself. You define a
+//! type for its details, and an [`IncrementalTranslator`] applies them to the published snapshot. The loop does not verify the result:
 //!
 //! ```
 //! # use std::collections::BTreeMap;
@@ -255,6 +254,7 @@ mod schedule;
 mod source;
 mod stages;
 mod status;
+pub mod tracked;
 mod tracker;
 mod translator;
 mod validate;

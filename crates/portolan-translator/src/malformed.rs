@@ -46,7 +46,7 @@ pub(crate) fn is_malformed(resource: &Resource) -> bool {
     first_error(&resource.body()).is_some()
 }
 
-fn malformed(resource: &Resource) -> Option<MalformedResource> {
+pub(crate) fn malformed(resource: &Resource) -> Option<MalformedResource> {
     let body = resource.body();
     let at = first_error(&body)?;
     Some(MalformedResource {

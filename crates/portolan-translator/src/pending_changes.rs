@@ -134,6 +134,25 @@ impl<G: GroupKey, D> PendingChanges<G, D> {
         }
     }
 
+    /// Replaces changes of all groups by a change of these. An urgent change and a permission for a mass deletion still apply to
+    /// all groups, and groups that a change names stay affected.
+    pub(crate) fn limit_to(
+        &mut self,
+        groups: impl Iterator<Item = G>,
+        lane: Lane,
+        revision: Revision,
+    ) {
+        self.details.clear();
+        if self.all_groups.urgent.max(self.all_groups.mass_deletion) == Revision::NONE {
+            self.all_groups = Revisions::default();
+        }
+        self.lanes[lane as usize] = revision;
+        for group in groups {
+            let revisions = self.by_group.entry(group).or_default();
+            revisions.note_without_detail(lane, revision);
+        }
+    }
+
     pub(crate) fn is_urgent(&self) -> bool {
         let mut all = self.by_group.values().chain([&self.all_groups]);
         all.any(|revisions| revisions.urgent > Revision::NONE)

@@ -26,6 +26,8 @@ use crate::{
 /// The loop ends when the last publisher is dropped. Keep one as long as new groups can connect.
 pub struct Publisher<M, G: GroupKey, D = ()> {
     pub(crate) inbox: watch::Sender<Inbox<M, G, D>>,
+    /// Held from the read of the model to its replacement, so that an edit loses no update. The loop never takes it.
+    pub(crate) writing: Arc<Mutex<()>>,
     pub(crate) settled: watch::Receiver<u64>,
     pub(crate) registrar: Registrar<G>,
     pub(crate) reports: Arc<LastReports<G>>,
@@ -82,7 +84,13 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         model: impl Into<Arc<M>>,
         change: Change<G, D>,
     ) -> Result<Reports<G>, PublishError<G>> {
-        let revision = self.update_with(model, change)?;
+        self.reports_since(self.update_with(model, change)?).await
+    }
+
+    pub(crate) async fn reports_since(
+        &self,
+        revision: Revision,
+    ) -> Result<Reports<G>, PublishError<G>> {
         self.flush().await?.since(revision).into_result()
     }
 
@@ -104,10 +112,23 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         model: impl Into<Arc<M>>,
         change: Change<G, D>,
     ) -> Result<Revision, Closed> {
+        let model = model.into();
+        let _writing = self.lock_model();
+        self.replace_model(model, change)
+    }
+
+    pub(crate) fn lock_model(&self) -> MutexGuard<'_, ()> {
+        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn replace_model(
+        &self,
+        model: Arc<M>,
+        change: Change<G, D>,
+    ) -> Result<Revision, Closed> {
         if self.inbox.is_closed() {
             return Err(Closed);
         }
-        let model = model.into();
         let (mut replaced, mut revision) = (None, Revision::NONE);
         self.inbox.send_modify(|inbox| {
             revision = inbox.next_revision();
@@ -284,6 +305,7 @@ impl<M, G: GroupKey, D> Clone for Publisher<M, G, D> {
     fn clone(&self) -> Self {
         Self {
             inbox: self.inbox.clone(),
+            writing: Arc::clone(&self.writing),
             settled: self.settled.clone(),
             registrar: self.registrar.clone(),
             reports: Arc::clone(&self.reports),

@@ -6,7 +6,8 @@ use std::time::Duration;
 use portolan_core::{Generation, GroupKey};
 
 use crate::consistency::Findings;
-use crate::{BoxError, DeletionId, GateError, PastDenial, PublishError, Revision, TypeDiff};
+use crate::tracked::PartError;
+use crate::{BoxError, DeletionId, GateError, Names, PastDenial, PublishError, Revision, TypeDiff};
 
 /// The result of one translation of a group.
 #[derive(Debug)]
@@ -29,6 +30,14 @@ pub struct PublishReport {
     pub(crate) findings: Findings,
     /// The resources that gates removed or replaced. Each report lists them until the model is corrected.
     pub repairs: Vec<crate::Repair>,
+    /// The first 100 parts of a [tracked](crate::tracked) translator whose resources keep their published version, because the
+    /// parts failed or a check denied them. Each report lists them until the model is corrected.
+    pub failed_parts: Vec<PartError>,
+    /// The first 100 failed parts whose errors a function [has handled](crate::tracked::Reader::include_value). The snapshot has
+    /// none of their resources.
+    pub omitted_parts: Vec<PartError>,
+    /// The assignments and secrets that do not follow the model because of `failed_parts`.
+    pub(crate) frozen: Names,
     /// The deletion that the guard denied, and that waits for a [confirmation](crate::Publisher::confirm_deletion).
     pub deletion: Option<DeletionId>,
     /// The endpoints and secrets that the group took from a denied snapshot. `None` for other outcomes, for a group
@@ -109,6 +118,8 @@ pub enum Extent {
     Endpoints,
     /// Only the changes with details.
     Details,
+    /// Only the parts of a [tracked](crate::tracked) translator whose inputs changed.
+    Parts,
 }
 
 /// The duration of each stage.
@@ -143,6 +154,9 @@ impl PublishReport {
             diff: Vec::new(),
             findings: Findings::default(),
             repairs: Vec::new(),
+            failed_parts: Vec::new(),
+            omitted_parts: Vec::new(),
+            frozen: Names::default(),
             deletion: None,
             past_denial: None,
             times: StageTimes::default(),

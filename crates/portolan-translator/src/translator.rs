@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use portolan_core::{GroupKey, SnapshotBuilder};
 
+use crate::tracked::Tracking;
+
 /// An error of any kind.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -52,12 +54,18 @@ pub trait Translator<M, G: GroupKey>: Send + Sync + 'static {
     type Error: Into<BoxError>;
 
     /// Adds all resources of `group` to `out`. `out` starts empty, and reuses resources of the group's last publication
-    /// that have equal content.
+    /// that have equal content. Groups share equal resources too.
     ///
     /// # Errors
     /// After an error the group keeps its published snapshot.
     fn translate(&self, model: &M, group: &G, out: &mut SnapshotBuilder)
     -> Result<(), Self::Error>;
+
+    /// New state for a loop, if this is a tracked translator.
+    #[doc(hidden)]
+    fn tracking(&self) -> Option<Tracking<M, G>> {
+        None
+    }
 }
 
 impl<M, G, E, F> Translator<M, G> for F
@@ -78,6 +86,10 @@ impl<M, G: GroupKey, T: Translator<M, G>> Translator<M, G> for Arc<T> {
 
     fn translate(&self, model: &M, group: &G, out: &mut SnapshotBuilder) -> Result<(), T::Error> {
         (**self).translate(model, group, out)
+    }
+
+    fn tracking(&self) -> Option<Tracking<M, G>> {
+        (**self).tracking()
     }
 }
 
@@ -156,6 +168,8 @@ pub(crate) trait BoxedTranslator<M, G>: Send + Sync {
         group: &G,
         out: &mut SnapshotBuilder,
     ) -> Result<(), BoxError>;
+
+    fn tracking_boxed(&self) -> Option<Tracking<M, G>>;
 }
 
 impl<M, G: GroupKey, T: Translator<M, G>> BoxedTranslator<M, G> for T {
@@ -166,6 +180,10 @@ impl<M, G: GroupKey, T: Translator<M, G>> BoxedTranslator<M, G> for T {
         out: &mut SnapshotBuilder,
     ) -> Result<(), BoxError> {
         self.translate(model, group, out).map_err(Into::into)
+    }
+
+    fn tracking_boxed(&self) -> Option<Tracking<M, G>> {
+        self.tracking()
     }
 }
 

@@ -132,6 +132,7 @@
 //! | [`core`] | resources, snapshots and nodes, and the traits between the other modules |
 //! | [`resources`] | builders for common messages of Envoy, and their conversion to resources |
 //! | [`translator`] | the publish loop, which turns your model into snapshots and tracks which nodes ACKed them |
+//! | [`tracked`] | a translator for large models, which runs only the functions whose inputs changed |
 //! | [`cache`] | caches for snapshots of node groups, for large sets of one type, for on-demand resources, and for a combination of several sources |
 //! | [`server`] | the gRPC services with callbacks, admission and graceful shutdown |
 //! | `admin` | a page and JSON with the status of each node, with the feature `admin` |
@@ -167,7 +168,7 @@
 //! - A control plane that reads a file: `quickstart`
 //! - A typical configuration, with TLS, JWTs, rate limits and a canary: `edge_gateway`
 //! - Groups of nodes and authentication: `custom_node_hash`, `callbacks_and_admission`, `mtls_identity`
-//! - Large or partial updates: `incremental_translator`, `linear_endpoints`, `mux`, `on_demand_virtual_hosts`
+//! - Large or partial updates: `sidecar_mesh`, `incremental_translator`, `linear_endpoints`, `mux`, `on_demand_virtual_hosts`
 //! - Checks before an update, and its result: `publish_gate`, `wait_for_acks`, `metrics_prometheus`
 //! - Bad changes and outages: `rollback`, `canary`, `restart_without_source`
 //! - Resources and servers of your own: `custom_resource_type`, `ttl_runtime`, `embed_in_axum`
@@ -186,6 +187,7 @@
 //! | `metrics` | metrics through the `metrics` facade, for any recorder that you install |
 //! | `consistency` (default) | the module `consistency`, and checks that report inconsistent resources; with `ControlPlaneBuilder::with_checks` they can deny them |
 //! | `schema` | `consistency`, and `consistency::schema`, which validates fields with the rules of the API's schema |
+//! | `testing` | the module `testing`, which runs a translator in a test and writes its result as YAML |
 //! | `envoy-gate` | the module `envoy_gate`: a gate that validates each snapshot with a real Envoy |
 //! | `clusters`, `extensions`, `http-filters`, `load-balancing`, `network-filters`, `services`, `telemetry`, `transport-sockets` | more messages of the xDS APIs, see [`types`]; by default only the common ones |
 //! | `full-types` | all of these messages |
@@ -201,7 +203,10 @@ mod control_plane;
 #[cfg(feature = "consistency")]
 mod default_checks;
 mod sources;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod tokio_clock;
+pub mod tracked;
 
 pub use builder::ControlPlaneBuilder;
 #[cfg(feature = "metrics")]

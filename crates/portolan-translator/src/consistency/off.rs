@@ -2,6 +2,7 @@ use std::convert::Infallible;
 use std::marker::PhantomData;
 
 use crate::past_denial::Selection;
+use crate::tracked::Key;
 use crate::{GateError, Proposal};
 
 /// There are no findings without the feature `consistency`.
@@ -39,6 +40,10 @@ pub(crate) fn first_warning(_: &Findings) -> Option<(String, usize)> {
 
 pub(crate) fn summary(_: &GateError) -> Option<String> {
     None
+}
+
+pub(crate) fn denied_resources(_: &GateError) -> Vec<(Key, String)> {
+    Vec::new()
 }
 
 pub(crate) fn withhold_denied(_: &GateError, _: &mut Selection<'_>) -> bool {

@@ -5,6 +5,7 @@ use portolan_consistency::{Checker, Checks, Finding, Policy, Report, Severity};
 use portolan_core::GroupKey;
 
 use crate::past_denial::Selection;
+use crate::tracked::Key;
 use crate::{GateError, Proposal};
 
 /// The findings in a snapshot, if it was checked.
@@ -103,6 +104,14 @@ pub(crate) fn withhold_denied(error: &GateError, selection: &mut Selection<'_>) 
     };
     let withheld = denied(report).filter(|f| selection.withhold(f.type_url(), f.name()));
     withheld.count() > 0
+}
+
+/// The resources that the checks denied, each with a finding.
+pub(crate) fn denied_resources(error: &GateError) -> Vec<(Key, String)> {
+    let reports = error.reason().downcast_ref::<Inconsistent>().into_iter();
+    let findings = reports.flat_map(|inconsistent| denied(&inconsistent.0));
+    let describe = |f: &Finding| ((f.type_url().clone(), f.name().clone()), f.to_string());
+    findings.map(describe).collect()
 }
 
 fn denied(report: &Report) -> impl Iterator<Item = &Finding> {

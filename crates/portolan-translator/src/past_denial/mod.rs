@@ -266,7 +266,7 @@ impl<'a> Selection<'a> {
 
 /// The references of a resource. `Resource::facts` would store the result for the server too, which may have another
 /// reader of references.
-fn references_of(resource: &Resource) -> Vec<Reference> {
+pub(crate) fn references_of(resource: &Resource) -> Vec<Reference> {
     let facts = EnvoyReferences::default().facts(resource.type_url(), &resource.body());
     facts.references().to_vec()
 }

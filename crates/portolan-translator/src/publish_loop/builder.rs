@@ -221,11 +221,16 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
         let (inbox, inbox_reader) = watch::channel(Inbox::empty());
         let (settled, flushed) = watch::channel(0);
         let reports = Arc::new(LastReports::new());
-        let board = Arc::new(Board::new());
+        let tracking = self.translator.tracking_boxed();
+        let board = Arc::new(Board::new(
+            tracking.as_ref().map(|tracking| &tracking.groups),
+        ));
         let stages = Arc::new(Stages {
             translator: self.translator,
             endpoints: self.endpoints,
             incremental: self.incremental,
+            tracking,
+            pool: Arc::default(),
             writer: self.writer,
             checks_bodies: self.config.checks_bodies,
             mass_deletion_guard: self.config.mass_deletion_guard.clone(),
@@ -237,6 +242,7 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
         });
         let publisher = Publisher {
             inbox,
+            writing: Arc::default(),
             settled: flushed,
             registrar: self.groups.registrar(),
             reports: Arc::clone(&reports),

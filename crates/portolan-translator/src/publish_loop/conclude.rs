@@ -18,12 +18,17 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let (stage, deadline) = (progress.stage(), self.parts.config.deadline);
         let began = self.now();
         let without_verdict = |outcome| (PublishReport::new(job.revision, outcome), None);
+        let mut assembly = None;
         let (mut report, publication) = match ended.end {
-            End::Verdict(verdict) => self.publish(&job, *verdict),
+            End::Verdict(mut verdict) => {
+                assembly = verdict.assembly.take();
+                self.publish(&job, *verdict)
+            }
             End::Panicked(message) => without_verdict(Outcome::Panicked { stage, message }),
             End::TimedOut => without_verdict(Outcome::TimedOut { stage, deadline }),
             End::NoThread => without_verdict(Outcome::NotTried),
         };
+        self.conclude_parts(&job.group, assembly, &mut report);
         let translate = progress.translate_time(ended.took);
         report.extent = progress.extent();
         report.times = StageTimes {
@@ -130,6 +135,10 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         self.parts.reports.remove(group);
         self.parts.board.forget(group);
         self.parts.stages.consistency.forget(group);
+        self.untracked.remove(group);
+        if let Some(tracking) = &self.parts.stages.tracking {
+            tracking.groups.forget(group);
+        }
         if *published {
             self.call_cache(|cache| cache.clear(group));
         }

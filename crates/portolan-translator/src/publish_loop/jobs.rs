@@ -72,6 +72,12 @@ impl<G: GroupKey> Jobs<G> {
         self.running.is_empty()
     }
 
+    /// The groups whose threads have not returned.
+    pub(super) fn groups(&self) -> impl Iterator<Item = &G> {
+        let all = self.running.iter().chain(&self.overdue);
+        all.map(|running| &running.job.group)
+    }
+
     /// Whether one more job can start.
     pub(super) fn has_capacity(&self) -> bool {
         self.running.len() < self.max_running && self.threads.len() < self.max_threads

@@ -10,6 +10,8 @@ pub(super) struct ReportLog {
     published: LogLimit,
     failed: LogLimit,
     repaired: LogLimit,
+    failed_parts: LogLimit,
+    omitted_parts: LogLimit,
     inconsistent: LogLimit,
     panicked: LogLimit,
 }
@@ -37,6 +39,9 @@ impl ReportLog {
                 suppressed,
                 "a gate repaired the snapshot"
             );
+        }
+        if report.is_current() {
+            self.parts(now, report, group);
         }
         if report.is_current()
             && let Some((first, findings)) = consistency::first_warning(&report.findings)
@@ -80,6 +85,30 @@ impl ReportLog {
                         "not published, the group keeps its last known good snapshot"
                     );
                 }
+            }
+        }
+    }
+
+    fn parts(&mut self, now: Duration, report: &PublishReport, group: impl Fn() -> String) {
+        let kept = "a part failed, its resources keep their published version";
+        let omitted = "a part failed, and is left out";
+        for (errors, limit, text) in [
+            (&report.failed_parts, &mut self.failed_parts, kept),
+            (&report.omitted_parts, &mut self.omitted_parts, omitted),
+        ] {
+            if let Some(first) = errors.first()
+                && let Some(suppressed) = limit.next_line_for(first, now)
+            {
+                let (revision, parts, first) =
+                    (report.revision.get(), errors.len(), LogLimit::cut(first));
+                tracing::warn!(
+                    group = group(),
+                    revision,
+                    parts,
+                    first,
+                    suppressed,
+                    "{text}"
+                );
             }
         }
     }

@@ -4,7 +4,9 @@ mod builder;
 mod conclude;
 mod jobs;
 mod log;
+mod parts;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,6 +91,11 @@ struct Running<M, G: GroupKey, D> {
     model: Option<Arc<M>>,
     /// The number of calls of `flush` that the loop has read.
     flushes_seen: u64,
+    /// The last revision that a tracked translator has taken.
+    tracked: Revision,
+    /// The groups that each model affects even with a tracked translator, because their last job did not record their reads, or a
+    /// gate denied its result.
+    untracked: BTreeSet<G>,
     debounce: Debounce,
     schedule: Schedule<G, D>,
     jobs: Jobs<G>,
@@ -107,6 +114,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             epoch: Instant::now(),
             model: None,
             flushes_seen: 0,
+            tracked: Revision::NONE,
+            untracked: BTreeSet::new(),
             debounce: Debounce::new(config.debounce.clone()),
             schedule: Schedule::new(config.linger, config.max_details),
             jobs: Jobs::new(config),
@@ -190,13 +199,14 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     fn take_updates(&mut self) -> u64 {
         let inbox = self.parts.inbox_reader.borrow_and_update();
         let (revision, flushes) = (inbox.revision, inbox.flushes);
-        let pending_changes = inbox.take_changes();
+        let mut pending_changes = inbox.take_changes();
         let replaced = std::mem::replace(&mut self.model, inbox.model.clone());
         drop(inbox);
         if replaced.is_none() && self.model.is_some() {
             self.call_cache(|cache| cache.model_arrived());
         }
         drop(replaced);
+        self.track(revision, &mut pending_changes);
         let now = self.now();
         for lane in Lane::ALL {
             if pending_changes.lanes[lane as usize] > Revision::NONE {

@@ -2,11 +2,13 @@ use std::sync::Arc;
 
 use portolan_core::{Generation, ValueId};
 
-use crate::DeletionId;
+use crate::{DeletionId, Revision};
 
 /// The work of a job.
 #[derive(Debug)]
 pub(crate) struct Assignment<D> {
+    /// The revision of the model.
+    pub(crate) revision: Revision,
     pub(crate) work: Work<D>,
     /// The loop's last publication. Incremental changes are applied only to this snapshot.
     pub(crate) publication: Option<Publication>,

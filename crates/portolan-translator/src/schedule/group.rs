@@ -98,9 +98,10 @@ impl<D> Group<D> {
     }
 
     /// The assignment for a job that starts now. `all_groups` are the changes that affect all groups.
-    pub(super) fn assignment(&self, all_groups: Revisions) -> Assignment<D> {
+    pub(super) fn assignment(&self, revision: Revision, all_groups: Revisions) -> Assignment<D> {
         let revisions = self.own.and(all_groups);
         Assignment {
+            revision,
             work: self.work(revisions),
             publication: self.publication,
             is_urgent: self.current < revisions.urgent,

@@ -199,7 +199,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
         let name = self.queue.pop()?;
         let group = self.groups.get_mut(&name)?;
         group.state = State::Running(self.newest);
-        let assignment = group.assignment(self.all_groups);
+        let assignment = group.assignment(self.newest, self.all_groups);
         let job = Job {
             group: name,
             revision: self.newest,

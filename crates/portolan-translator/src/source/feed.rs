@@ -141,7 +141,7 @@ impl Reporter {
 }
 
 /// The message of an error, with the causes that it does not contain already.
-fn with_causes(error: &(dyn Error + 'static)) -> Arc<str> {
+pub(crate) fn with_causes(error: &(dyn Error + 'static)) -> Arc<str> {
     let mut text = error.to_string();
     for cause in iter::successors(error.source(), |&cause| cause.source()) {
         let cause = cause.to_string();

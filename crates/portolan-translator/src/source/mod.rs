@@ -10,6 +10,7 @@ mod tests;
 use std::convert::Infallible;
 
 pub use self::feed::Feed;
+pub(crate) use self::feed::with_causes;
 pub use self::follower::Follower;
 pub(crate) use self::follower::ShownSource;
 pub use self::polled::Polled;

@@ -42,6 +42,10 @@ impl Denied {
         }
     }
 
+    pub(super) fn is_by_checks(&self) -> bool {
+        self.by == Denier::Checks
+    }
+
     /// The deletion that a confirmation would permit.
     pub(crate) fn deletion(&self) -> Option<DeletionId> {
         match self.by {

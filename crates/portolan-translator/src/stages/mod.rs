@@ -1,19 +1,23 @@
 //! The stages from a model to a snapshot that may be published. They run on a thread of the blocking pool.
 
 mod gates;
+mod parts;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
-use portolan_core::{GroupKey, Snapshot, SnapshotWriter, TypeUrl, ValueId};
+use portolan_core::{GroupKey, Pool, Snapshot, SnapshotWriter, TypeUrl, ValueId};
 use tokio::time::Instant;
 
 pub(crate) use self::gates::Denied;
 use crate::consistency::{Consistency, Findings};
 use crate::schedule::{Assignment, DeletionGuard, Publication, Work};
+use crate::tracked::{Assembly, Tracking};
 use crate::translator::{BoxedIncremental, BoxedTranslator};
-use crate::{BoxError, Extent, Gate, MassDeletionGuard, Proposal, Repair, Stage, TypeDiff, repair};
+use crate::{
+    BoxError, Extent, Gate, MassDeletionGuard, Proposal, Repair, Revision, Stage, TypeDiff, repair,
+};
 
 /// The translator, and all checks of its result.
 #[derive(Debug)]
@@ -21,6 +25,9 @@ pub(crate) struct Stages<M, G: GroupKey, D> {
     pub(crate) translator: Box<dyn BoxedTranslator<M, G>>,
     pub(crate) endpoints: Option<Box<dyn BoxedTranslator<M, G>>>,
     pub(crate) incremental: Option<Box<dyn BoxedIncremental<M, G, D>>>,
+    pub(crate) tracking: Option<Tracking<M, G>>,
+    /// Lets the groups share equal resources and sets.
+    pub(crate) pool: Arc<Pool>,
     pub(crate) writer: Arc<dyn SnapshotWriter<G>>,
     pub(crate) checks_bodies: bool,
     pub(crate) mass_deletion_guard: Option<MassDeletionGuard>,
@@ -42,6 +49,8 @@ pub(crate) struct Verdict {
     pub(crate) diff: Vec<TypeDiff>,
     pub(crate) findings: Findings,
     pub(crate) repairs: Vec<Repair>,
+    /// The parts of the group, for a tracked translator.
+    pub(crate) assembly: Option<Box<Assembly>>,
 }
 
 #[derive(Debug)]
@@ -57,6 +66,8 @@ pub(crate) enum Judgement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     Publish,
+    /// A publication for which the caller handles a denial by the checks.
+    Isolate,
     Validate,
 }
 
@@ -128,12 +139,16 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         assignment: &Assignment<D>,
         progress: &Progress,
     ) -> Verdict {
-        self.judge(model, group, assignment, progress, Purpose::Publish)
+        match &self.tracking {
+            Some(tracking) => self.judge_parts(tracking, model, group, assignment, progress),
+            None => self.judge(model, group, assignment, progress, Purpose::Publish),
+        }
     }
 
     /// Like [`run`](Self::run) for all resources, but leaves no state for the group.
     pub(crate) fn dry_run(&self, model: &M, group: &G, progress: &Progress) -> Verdict {
         let assignment = Assignment {
+            revision: Revision::NONE,
             work: Work::Everything,
             publication: None,
             deletion_guard: DeletionGuard::On,
@@ -155,29 +170,43 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         let base = Base::new(previous.as_ref(), assignment.publication);
         let translated = self.translate(model, group, &assignment.work, base, progress);
         progress.translated(began.elapsed());
-        let next = match translated {
-            Ok(next) => next,
-            Err(error) => return Verdict::without_diff(Judgement::Failed(error)),
-        };
+        let guard = assignment.deletion_guard;
+        match translated {
+            Ok(next) => self.assess(group, assignment, guard, base, next, purpose),
+            Err(error) => Verdict::without_diff(Judgement::Failed(error)),
+        }
+    }
+
+    /// Repairs and checks a translated snapshot.
+    fn assess(
+        &self,
+        group: &G,
+        assignment: &Assignment<D>,
+        guard: DeletionGuard,
+        base: Base<'_>,
+        next: Snapshot,
+        purpose: Purpose,
+    ) -> Verdict {
         if let Some((ours, publication)) = base.ours
             && !assignment.is_urgent
             && is_same(ours, &next)
         {
             return Verdict::without_diff(Judgement::Unchanged(publication));
         }
-        let (next, repairs) = repair::run(&self.gates, group, previous.as_ref(), next);
-        let proposal = Proposal::new(group, previous.as_ref(), &next);
+        let (next, repairs) = repair::run(&self.gates, group, base.previous, next);
+        let proposal = Proposal::new(group, base.previous, &next);
         let (diff, mut findings) = (self.summary(&proposal), Findings::default());
         let consistency = match purpose {
-            Purpose::Publish => &self.consistency,
+            Purpose::Publish | Purpose::Isolate => &self.consistency,
             Purpose::Validate => &self.consistency.detached(),
         };
-        let guard = assignment.deletion_guard;
         let judgement = match self.check(&proposal, guard, consistency, &mut findings) {
             Ok(()) if assignment.is_urgent => Judgement::Publish(next.urgent()),
             Ok(()) => Judgement::Publish(next),
             Err(mut denied) => {
-                if purpose == Purpose::Publish {
+                if purpose == Purpose::Publish
+                    || (purpose == Purpose::Isolate && !denied.is_by_checks())
+                {
                     self.pass_endpoints(&proposal, guard, &mut denied);
                 }
                 Judgement::Denied(denied)
@@ -185,10 +214,11 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         };
         Verdict {
             judgement,
-            previous: previous.as_ref().map(Snapshot::id),
+            previous: base.previous.map(Snapshot::id),
             diff,
             findings,
             repairs,
+            assembly: None,
         }
     }
 
@@ -212,7 +242,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         {
             progress.begins(Extent::Details);
             let details: Vec<_> = details.iter().map(|detail| &**detail).collect();
-            let mut out = ours.edit();
+            let mut out = ours.edit().with_pool(&self.pool);
             match incremental.translate_details_boxed(model, group, &details, &mut out) {
                 Ok(()) => return Ok(out.build()),
                 Err(error) => {
@@ -222,15 +252,17 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         }
         if let (Work::Endpoints, Some(ours), Some(endpoints)) = (work, ours, &self.endpoints) {
             progress.begins(Extent::Endpoints);
-            let mut out = ours.rebuild([ENDPOINT, LOCALITY_ENDPOINT]);
+            let mut out = ours
+                .rebuild([ENDPOINT, LOCALITY_ENDPOINT])
+                .with_pool(&self.pool);
             endpoints.translate_boxed(model, group, &mut out)?;
             return Ok(out.build());
         }
         progress.begins(Extent::Everything);
-        let mut out = match base.previous {
-            Some(previous) => Snapshot::builder_from(previous),
-            None => Snapshot::builder(),
-        };
+        let out = base
+            .previous
+            .map_or_else(Snapshot::builder, Snapshot::builder_from);
+        let mut out = out.with_pool(&self.pool);
         self.translator.translate_boxed(model, group, &mut out)?;
         Ok(out.build())
     }
@@ -244,6 +276,7 @@ impl Verdict {
             diff: Vec::new(),
             findings: Findings::default(),
             repairs: Vec::new(),
+            assembly: None,
         }
     }
 }
@@ -331,6 +364,8 @@ mod tests {
             translator: Box::new(translator),
             endpoints: None,
             incremental: None,
+            tracking: None,
+            pool: Arc::default(),
             writer: slot,
             checks_bodies: true,
             mass_deletion_guard: Some(MassDeletionGuard::default()),
@@ -352,6 +387,7 @@ mod tests {
         let run = |work, publication| {
             let deletion_guard = DeletionGuard::On;
             let assignment = Assignment {
+                revision: Revision::NONE,
                 work,
                 publication,
                 deletion_guard,
@@ -420,6 +456,7 @@ mod tests {
         };
         let run = |model: u8, publication| {
             let assignment = Assignment {
+                revision: Revision::NONE,
                 work: Work::Everything,
                 publication,
                 deletion_guard: DeletionGuard::On,

@@ -66,6 +66,7 @@ pub(crate) fn record_groups(problems: &[Problem], waiting: Duration) {
     gauge!(AGE).set(
         problems
             .iter()
+            .filter(|problem| problem.cause != Cause::PartOmitted)
             .map(Problem::age)
             .fold(waiting, Duration::max),
     );

@@ -6,14 +6,15 @@ mod problem;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::RefUnwindSafe;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::panic::{AssertUnwindSafe, RefUnwindSafe};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use portolan_core::GroupKey;
+use portolan_core::{GroupKey, Name, TypeUrl};
 
 pub use self::problem::{Cause, Problem};
 use crate::consistency::{self, Findings};
 use crate::source::ShownSource;
+use crate::tracked::Groups;
 use crate::{Outcome, PublishReport};
 
 /// Reads the current problems of a publish loop and of its sources. Created by
@@ -48,6 +49,14 @@ impl PublishStatus {
     pub fn findings(&self, group: &str) -> Option<Arc<portolan_consistency::Report>> {
         self.0.findings(group)
     }
+
+    /// The function and the key of the part that adds each resource of the group with this name. Empty unless the translator is
+    /// tracked.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn origins(&self, group: &str) -> Origins {
+        self.0.origins(group)
+    }
 }
 
 impl fmt::Debug for PublishStatus {
@@ -56,9 +65,13 @@ impl fmt::Debug for PublishStatus {
     }
 }
 
+type Origins = BTreeMap<(TypeUrl, Name), (&'static str, Arc<str>)>;
+
 /// A [`Board`], whatever its group keys are.
 pub(crate) trait AnyBoard: Send + Sync + RefUnwindSafe {
     fn problems(&self) -> Vec<Problem>;
+
+    fn origins(&self, group: &str) -> Origins;
 
     #[cfg(feature = "consistency")]
     fn findings(&self, group: &str) -> Findings;
@@ -70,6 +83,8 @@ pub(crate) struct Board<G> {
     /// Only the groups with a problem or with findings.
     groups: Mutex<BTreeMap<G, Entry>>,
     sources: Mutex<Vec<ShownSource>>,
+    /// It is only read from here.
+    tracked: AssertUnwindSafe<Weak<Groups<G>>>,
 }
 
 #[derive(Debug)]
@@ -88,11 +103,17 @@ struct Entry {
 }
 
 impl<G: GroupKey> Board<G> {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(tracked: Option<&Arc<Groups<G>>>) -> Self {
         Self {
             groups: Mutex::default(),
             sources: Mutex::default(),
+            tracked: AssertUnwindSafe(tracked.map(Arc::downgrade).unwrap_or_default()),
         }
+    }
+
+    /// The state of a tracked translator, while its loop runs.
+    pub(crate) fn tracked(&self) -> Option<Arc<Groups<G>>> {
+        self.tracked.upgrade()
     }
 
     pub(crate) fn add_source(&self, source: ShownSource) {
@@ -158,6 +179,11 @@ impl<G: GroupKey> AnyBoard for Board<G> {
         let sources = lock(&self.sources).clone();
         let of_sources = sources.iter().filter_map(ShownSource::problem);
         of_sources.chain(self.problems_of_groups()).collect()
+    }
+
+    fn origins(&self, group: &str) -> Origins {
+        let origins = self.tracked().map(|groups| groups.origins(group));
+        origins.unwrap_or_default()
     }
 
     #[cfg(feature = "consistency")]

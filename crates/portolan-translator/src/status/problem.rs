@@ -25,7 +25,7 @@ pub struct Problem {
     /// The deletion that waits for a [confirmation](crate::Publisher::confirm_deletion_with_id).
     pub deletion: Option<DeletionId>,
     /// If endpoints and secrets [pass the denial](crate::PastDenial), those that do not. `None` if none of
-    /// them passes, and for other causes than a denial.
+    /// them passes, and for other causes than a denial or a failed part.
     pub withheld: Option<Names>,
     /// `since` on the monotonic clock.
     began: Instant,
@@ -59,6 +59,10 @@ pub enum Cause {
     GateDenied,
     /// One of your gates removed or replaced resources. The other changes are published.
     Repaired,
+    /// A part of a [tracked](crate::tracked) translator failed, or a check denied it. The other changes are published.
+    PartFailed,
+    /// A part failed, and a function has handled its error. Nothing is held back, but the snapshot lacks this object.
+    PartOmitted,
 }
 
 impl Problem {
@@ -85,11 +89,9 @@ impl Problem {
     pub(super) fn of(report: &PublishReport, name: impl FnOnce() -> Arc<str>) -> Option<Self> {
         let (cause, reason) = match &report.outcome {
             Outcome::Published { .. } | Outcome::Unchanged { .. } | Outcome::Valid => {
-                let (first, others) = report.repairs.split_first()?;
-                match others.len() {
-                    0 => (Cause::Repaired, first.to_string()),
-                    more => (Cause::Repaired, format!("{first}; and {more} more")),
-                }
+                first_of(Cause::PartFailed, &report.failed_parts)
+                    .or_else(|| first_of(Cause::Repaired, &report.repairs))
+                    .or_else(|| first_of(Cause::PartOmitted, &report.omitted_parts))?
             }
             Outcome::Denied(error) => denial(error, report.deletion.is_some()),
             Outcome::TranslateFailed(error) => (Cause::TranslatorFailed, error.to_string()),
@@ -100,10 +102,10 @@ impl Problem {
         };
         Some(Self {
             deletion: report.deletion,
-            withheld: report
-                .past_denial
-                .as_ref()
-                .map(|past| past.withheld.clone()),
+            withheld: match cause {
+                Cause::PartFailed => Some(report.frozen.clone()),
+                _ => (report.past_denial.as_ref()).map(|past| past.withheld.clone()),
+            },
             ..Self::new(cause, name(), reason, report.times.total())
         })
     }
@@ -115,12 +117,21 @@ impl Problem {
     }
 
     /// Keeps the start of the group's previous problem, because the group still lacks that change. A repair affects
-    /// only single resources, so it has its own start.
+    /// only single resources, so it has its own start, and so does an omitted part.
     pub(super) fn continues(&mut self, previous: &Self) {
-        if (self.cause == Cause::Repaired) == (previous.cause == Cause::Repaired) {
+        let is_local = |cause| matches!(cause, Cause::Repaired | Cause::PartOmitted);
+        if self.cause == previous.cause || !(is_local(self.cause) || is_local(previous.cause)) {
             (self.since, self.began) = (previous.since, previous.began);
         }
     }
+}
+
+fn first_of(cause: Cause, all: &[impl fmt::Display]) -> Option<(Cause, String)> {
+    let (first, others) = all.split_first()?;
+    Some(match others.len() {
+        0 => (cause, first.to_string()),
+        more => (cause, format!("{first}; and {more} more")),
+    })
 }
 
 /// A guard that the user added as a gate has the same errors as the loop's own guard, but takes no confirmation.
@@ -141,7 +152,7 @@ fn denial(error: &GateError, is_by_guard: bool) -> (Cause, String) {
 
 impl Cause {
     #[cfg(feature = "metrics")]
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::SourceUnavailable,
         Self::SourceInvalid,
         Self::SourceSilent,
@@ -154,6 +165,8 @@ impl Cause {
         Self::Inconsistent,
         Self::GateDenied,
         Self::Repaired,
+        Self::PartFailed,
+        Self::PartOmitted,
     ];
 
     /// The name in JSON and in labels of metrics, such as `mass_deletion`.
@@ -172,6 +185,8 @@ impl Cause {
             Self::Inconsistent => "inconsistent",
             Self::GateDenied => "gate_denied",
             Self::Repaired => "repaired",
+            Self::PartFailed => "part_failed",
+            Self::PartOmitted => "part_omitted",
         }
     }
 

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use portolan_core::{Generation, Settlement, Standing, TypeUrl, ViewId};
 
+use super::nacks::{Nacks, Subject};
 use super::wait::PendingGroups;
 use super::{NodeOutcome, Rejection};
+use crate::tracked::PartStatus;
 
 /// The maximum number of types for which the NACKs of a stream are kept.
 const MAX_NACKS: usize = 8;
@@ -30,6 +32,7 @@ struct View {
     standing: Option<Arc<dyn Standing>>,
     /// The newest NACK of each type, oldest first.
     rejections: Vec<Rejected>,
+    nacks: Nacks,
 }
 
 #[derive(Debug)]
@@ -72,6 +75,7 @@ impl Group {
             settled: None,
             standing: None,
             rejections: Vec::new(),
+            nacks: Nacks::default(),
         };
         self.views.insert(view, view_of);
     }
@@ -100,10 +104,12 @@ impl Group {
         self.conclude(&node);
     }
 
-    pub(super) fn rejected(&mut self, view: ViewId, rejection: Rejection) {
+    pub(super) fn rejected(&mut self, view: ViewId, rejection: Rejection, generation: Generation) {
         let Some(view) = self.views.get_mut(&view) else {
             return;
         };
+        let settled = view.settled.map(Settlement::generation);
+        view.nacks.nacked(rejection.clone(), generation, settled);
         let rejections = &mut view.rejections;
         rejections.retain(|known| known.rejection.type_url() != rejection.type_url());
         if rejections.len() == MAX_NACKS {
@@ -116,8 +122,11 @@ impl Group {
     }
 
     pub(super) fn accepted(&mut self, view: ViewId, type_url: &TypeUrl) {
-        let view = self.views.get_mut(&view);
-        let rejections = view.into_iter().flat_map(|view| &mut view.rejections);
+        let Some(view) = self.views.get_mut(&view) else {
+            return;
+        };
+        view.nacks.acked(type_url);
+        let rejections = view.rejections.iter_mut();
         for known in rejections.filter(|known| known.rejection.type_url() == type_url) {
             known.accepted_since = true;
         }
@@ -130,12 +139,35 @@ impl Group {
         view.settled = Some(settlement);
         if !settlement.is_rejecting() {
             view.rejections.clear();
+            view.nacks.clear();
         }
         let node = Arc::clone(&view.node);
         for wait in self.waits.values_mut() {
             wait.note(id, view);
         }
         self.conclude(&node);
+    }
+
+    pub(super) fn count(&self, subject: Option<&Subject<'_>>, status: &mut PartStatus) {
+        status.nodes += self.nodes.len();
+        let Some(subject) = subject else {
+            return;
+        };
+        // After a reconnect, a stream can reject a resource without a known NACK. It could be any one.
+        let has_acked = |view: &View| {
+            let settled = view.settled_on(subject.since);
+            settled.is_some_and(|settled| !(settled.is_rejecting() && view.nacks.is_empty()))
+        };
+        for views in self.nodes.values() {
+            let mut views = views.iter().filter_map(|view| self.views.get(view));
+            match views.clone().find_map(|view| view.nacks.of(subject)) {
+                Some(rejection) => {
+                    status.nacked += 1;
+                    status.rejection.get_or_insert_with(|| rejection.clone());
+                }
+                None => status.acked += usize::from(views.all(has_acked)),
+            }
+        }
     }
 
     /// Starts a wait for the connected nodes, or for those with the given ids. Returns whether there are any.

@@ -1,6 +1,7 @@
 //! Tracks the publication that each stream has settled on, and the waits for it.
 
 mod group;
+mod nacks;
 mod outcome;
 mod scope;
 #[cfg(test)]
@@ -21,10 +22,12 @@ use portolan_core::{
 use tokio::time::timeout;
 
 use self::group::Group;
+pub(crate) use self::nacks::Subject;
 pub use self::outcome::{NodeOutcome, Rejection};
 pub use self::scope::WaitScope;
 use self::wait::PendingGroups;
 pub(crate) use self::wait::Wait;
+use crate::tracked::PartStatus;
 
 /// Tracks the publication that each stream of each group has settled on, so that
 /// [`Publisher::wait`](crate::Publisher::wait) can wait until nodes have ACKed a model. It is a
@@ -112,6 +115,13 @@ impl<G: GroupKey> DeliveryTracker<G> {
         Wait::new(self, number, groups, pending)
     }
 
+    /// Adds the nodes of a group to the status of a part. `subject` is `None` if the group has not published the part's result.
+    pub(crate) fn count(&self, group: &G, subject: Option<&Subject<'_>>, status: &mut PartStatus) {
+        if let Some(group) = self.groups.get(group) {
+            group.count(subject, status);
+        }
+    }
+
     /// Changes the state of a group, deletes the group if it is empty, and notifies the waits that are complete.
     fn edit<T: Default>(&self, name: &G, edit: impl FnOnce(&mut Group) -> T) -> T {
         let Some(mut group) = self.groups.get_mut(name) else {
@@ -139,7 +149,7 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
             DeliveryOutcome::Acked => self.edit(group, |g| g.accepted(view, delivery.type_url)),
             DeliveryOutcome::Nacked(message) => {
                 let rejection = Rejection::new(delivery.type_url.clone(), message);
-                self.edit(group, |g| g.rejected(view, rejection));
+                self.edit(group, |g| g.rejected(view, rejection, delivery.generation));
             }
             _ => {}
         }

@@ -6,3 +6,7 @@ mod released;
 mod secrets;
 mod sparse;
 mod stuck;
+#[cfg(feature = "testing")]
+mod testing;
+#[cfg(all(feature = "consistency", feature = "testing"))]
+mod tracked;

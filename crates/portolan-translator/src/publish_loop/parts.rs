@@ -1,0 +1,48 @@
+//! The steps of the loop for a tracked translator.
+
+use portolan_core::GroupKey;
+
+use super::Running;
+use crate::pending_changes::PendingChanges;
+use crate::tracked::Assembly;
+use crate::{Outcome, PublishReport, Revision};
+
+impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
+    /// Limits the changes to the groups that have read a changed key.
+    pub(super) fn track(&mut self, revision: Revision, changes: &mut PendingChanges<G, D>) {
+        let (Some(tracking), Some(model)) = (&self.parts.stages.tracking, &self.model) else {
+            return;
+        };
+        if std::mem::replace(&mut self.tracked, revision) == revision {
+            return;
+        }
+        let (groups, lane) = tracking.advance(model, revision);
+        // A running job may read a changed key from its older model at any moment.
+        let unknown = self.jobs.groups().chain(&self.untracked).cloned();
+        changes.limit_to(groups.into_iter().chain(unknown), lane, revision);
+    }
+
+    /// Returns the assembly of a job to its group, and adds its failures to the report.
+    pub(super) fn conclude_parts(
+        &mut self,
+        group: &G,
+        assembly: Option<Box<Assembly>>,
+        report: &mut PublishReport,
+    ) {
+        let Some(tracking) = &self.parts.stages.tracking else {
+            return;
+        };
+        let depends_on_reads =
+            report.is_current() || matches!(report.outcome, Outcome::TranslateFailed(_));
+        match assembly.is_some() && depends_on_reads {
+            true => self.untracked.remove(group),
+            false => self.untracked.insert(group.clone()),
+        };
+        if let Some(assembly) = assembly {
+            report.failed_parts = assembly.failures();
+            report.omitted_parts = assembly.omissions();
+            report.frozen = assembly.frozen(self.parts.config.reported_names);
+            tracking.groups.conclude(group, assembly, &report.outcome);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The stages for a tracked translator, in which a denied resource stops only the resources that depend on it.
+
+use portolan_core::{GroupKey, Snapshot};
+use tokio::time::Instant;
+
+use super::{Base, Judgement, Progress, Purpose, Stages, Verdict};
+use crate::schedule::{Assignment, DeletionGuard};
+use crate::tracked::{Assembly, Key, PartError, Tracking};
+use crate::{Extent, MalformedResource, Proposal, consistency, malformed};
+
+/// How often the checks may deny further resources. A report lists only its first findings, and a held resource can cause new ones.
+const MAX_ROUNDS: usize = 16;
+
+impl<M, G: GroupKey, D> Stages<M, G, D> {
+    pub(super) fn judge_parts(
+        &self,
+        tracking: &Tracking<M, G>,
+        model: &M,
+        group: &G,
+        assignment: &Assignment<D>,
+        progress: &Progress,
+    ) -> Verdict {
+        let began = Instant::now();
+        progress.begins(Extent::Parts);
+        let name = || self.writer.group_name(group);
+        let updated = tracking.update(model, assignment.revision, group, name);
+        progress.translated(began.elapsed());
+        let mut assembly = match updated {
+            Ok(assembly) => assembly,
+            Err(error) => return failed(error),
+        };
+        let previous = self.writer.get(group);
+        let base = Base::new(previous.as_ref(), assignment.publication);
+        if base.ours.is_none() {
+            assembly.reconsider();
+        }
+        let verdict = self.isolate(group, assignment, base, &mut assembly);
+        // The checks deny something that no single resource explains, so they deny the snapshot as for any translator.
+        let mut verdict = verdict.unwrap_or_else(|| {
+            assembly.reconsider();
+            let guard = assignment.deletion_guard;
+            let assess = |next| self.assess(group, assignment, guard, base, next, Purpose::Publish);
+            assembly.snapshot(base.previous).map_or_else(failed, assess)
+        });
+        verdict.assembly = Some(assembly);
+        verdict
+    }
+
+    /// Holds the denied resources until the checks allow the snapshot. `None` if that does not happen.
+    fn isolate(
+        &self,
+        group: &G,
+        assignment: &Assignment<D>,
+        base: Base<'_>,
+        assembly: &mut Assembly,
+    ) -> Option<Verdict> {
+        let mut guard = assignment.deletion_guard;
+        for _ in 0..MAX_ROUNDS {
+            let next = assembly.snapshot(base.previous).ok()?;
+            let verdict = self.assess(
+                group,
+                assignment,
+                guard,
+                base,
+                next.clone(),
+                Purpose::Isolate,
+            );
+            let error = match &verdict.judgement {
+                Judgement::Denied(denied) if denied.is_by_checks() => &denied.error,
+                _ => return Some(verdict),
+            };
+            let findings = if error.reason().is::<MalformedResource>() {
+                malformed_in(group, base, &next)
+            } else {
+                // The guard has allowed the confirmed deletion. The holds can reduce it, which gives it another id.
+                if matches!(guard, DeletionGuard::Confirmed(_)) {
+                    guard = DeletionGuard::Off;
+                }
+                consistency::denied_resources(error)
+            };
+            if !assembly.deny(findings) {
+                break;
+            }
+        }
+        None
+    }
+}
+
+fn malformed_in<G>(group: &G, base: Base<'_>, next: &Snapshot) -> Vec<(Key, String)> {
+    let proposal = Proposal::new(group, base.previous, next);
+    let all = proposal.upserts().filter_map(malformed::malformed);
+    all.map(|found| {
+        (
+            (found.type_url().clone(), found.name().clone()),
+            found.to_string(),
+        )
+    })
+    .collect()
+}
+
+fn failed(error: PartError) -> Verdict {
+    Verdict::without_diff(Judgement::Failed(error.into()))
+}

@@ -1,0 +1,251 @@
+//! The state that all groups share: the parts, and the readers of each key.
+//!
+//! No function of the user runs under a lock of this file, and no run is dropped under one.
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use portolan_core::{Pool, SnapshotBuilder};
+
+use super::part::FunctionId;
+use super::reads::{Expiry, Index, Reads};
+use super::rows::Value;
+use super::run::Run;
+use super::status::Standing;
+use super::{Map, Part, PartError, Reader, Tables, lock};
+use crate::BoxError;
+
+/// How long a job waits for another one that runs the same part, before it runs the part itself. The other one may hang, or
+/// wait for a part of this job.
+const MAX_WAIT: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Graph {
+    newest: Mutex<Newest>,
+    functions: Mutex<Map<FunctionId, Arc<Function>>>,
+    pub(super) pool: Arc<Pool>,
+}
+
+#[derive(Default)]
+struct Newest {
+    revision: u64,
+    tables: Tables,
+    index: Index,
+}
+
+impl Graph {
+    /// Takes a newer model, and returns the parts with a run that it outdates. Calls must not overlap.
+    pub(super) fn advance(&self, tables: &Tables, revision: u64) -> Vec<Arc<Instance>> {
+        let (old, is_first) = {
+            let newest = lock(&self.newest);
+            (newest.tables.clone(), newest.revision == 0)
+        };
+        let edits = match is_first {
+            true => Vec::new(),
+            false => tables.edits_since(&old),
+        };
+        let mut newest = lock(&self.newest);
+        (newest.revision, newest.tables) = (revision, tables.clone());
+        let mut outdated = newest.index.take(&edits);
+        outdated.retain(|expiry| expiry.set(revision));
+        drop(newest);
+        let parts = outdated.iter().filter_map(|expiry| expiry.part.upgrade());
+        parts.collect()
+    }
+
+    /// Watches the reads of a run on the model `tables` of revision `made_at`. Returns the revision from which it does.
+    pub(super) fn watch(
+        &self,
+        reads: &Reads,
+        expiry: &Arc<Expiry>,
+        tables: &Tables,
+        made_at: u64,
+    ) -> u64 {
+        let mut newest = lock(&self.newest);
+        // The index did not have the reads when the newer model arrived.
+        if newest.revision != made_at && !reads.are_equal_in(tables, &newest.tables) {
+            expiry.set(made_at + 1);
+            return made_at;
+        }
+        newest.index.add(reads, expiry);
+        newest.revision
+    }
+
+    pub(super) fn unwatch(&self, reads: &Reads, expiry: &Arc<Expiry>) {
+        lock(&self.newest).index.remove(reads, expiry);
+    }
+
+    /// The part with this function and key. It is created if necessary, without a run.
+    pub(super) fn instance<T: PartialEq + Send + Sync + 'static>(
+        &self,
+        part: Part<T>,
+        key: &str,
+    ) -> Arc<Instance> {
+        let new = || {
+            Function::new(part.name, move |key, reader, out| {
+                Ok(Box::new((part.function)(key, reader, out)?))
+            })
+        };
+        let mut functions = lock(&self.functions);
+        let function = Arc::clone(functions.entry(part.id()).or_insert_with(new));
+        drop(functions);
+        function.instance(key)
+    }
+
+    pub(super) fn find(&self, function: FunctionId, key: &str) -> Option<Arc<Instance>> {
+        let function = Arc::clone(lock(&self.functions).get(&function)?);
+        lock(&function.parts).get(key)?.upgrade()
+    }
+
+    /// All parts, without the functions of the groups.
+    pub(super) fn parts(&self) -> Vec<Arc<Instance>> {
+        let functions = Vec::from_iter(lock(&self.functions).values().cloned());
+        let mut parts = Vec::new();
+        for function in functions {
+            parts.extend(lock(&function.parts).values().filter_map(Weak::upgrade));
+        }
+        parts
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        let functions = lock(&self.functions);
+        functions.values().all(|of| lock(&of.parts).is_empty())
+            && lock(&self.newest).index.is_empty()
+    }
+}
+
+type Call =
+    dyn Fn(&str, &Reader, &mut SnapshotBuilder) -> Result<Box<dyn Value>, BoxError> + Send + Sync;
+
+/// A function of the user, with its parts.
+pub(super) struct Function {
+    pub(super) name: &'static str,
+    pub(super) call: Box<Call>,
+    parts: Mutex<Map<Arc<str>, Weak<Instance>>>,
+    /// Whether one of its runs added endpoints, or such a function has read its value.
+    affects_endpoints: AtomicBool,
+}
+
+impl Function {
+    pub(super) fn new(
+        name: &'static str,
+        call: impl Fn(&str, &Reader, &mut SnapshotBuilder) -> Result<Box<dyn Value>, BoxError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            name,
+            call: Box::new(call),
+            parts: Mutex::default(),
+            affects_endpoints: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn instance(self: &Arc<Self>, key: &str) -> Arc<Instance> {
+        let mut parts = lock(&self.parts);
+        if let Some(known) = parts.get(key).and_then(Weak::upgrade) {
+            return known;
+        }
+        let part = Arc::new(Instance {
+            function: Arc::clone(self),
+            key: key.into(),
+            latest: Mutex::default(),
+            finished: Condvar::new(),
+            groups: Mutex::default(),
+        });
+        parts.insert(Arc::clone(&part.key), Arc::downgrade(&part));
+        part
+    }
+}
+
+/// A part: a function with a key.
+pub(super) struct Instance {
+    pub(super) function: Arc<Function>,
+    pub(super) key: Arc<str>,
+    latest: Mutex<Latest>,
+    finished: Condvar,
+    /// The groups that have the part, by the number of their assembly. An assembly removes its entries when it is dropped.
+    pub(super) groups: Mutex<Map<u64, Standing>>,
+}
+
+#[derive(Default)]
+struct Latest {
+    run: Weak<Run>,
+    made_at: u64,
+    is_running: bool,
+}
+
+/// Identifies a part while it exists.
+pub(super) type InstanceId = usize;
+
+impl Instance {
+    pub(super) fn id(&self) -> InstanceId {
+        std::ptr::from_ref(self).addr()
+    }
+
+    pub(super) fn error(&self, message: impl fmt::Display) -> PartError {
+        PartError::new(self.function.name, &self.key, message)
+    }
+
+    /// The run with the newest model.
+    pub(super) fn latest(&self) -> Weak<Run> {
+        Weak::clone(&lock(&self.latest).run)
+    }
+
+    /// Waits for a running call. Returns `None` if there is a newer run than `seen` now, which may be sufficient.
+    pub(super) fn begin(&self, seen: &Weak<Run>) -> Option<Running<'_>> {
+        let is_running = |latest: &mut Latest| latest.is_running;
+        let waited = (self.finished).wait_timeout_while(lock(&self.latest), MAX_WAIT, is_running);
+        let (mut latest, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        latest.run.ptr_eq(seen).then(|| {
+            latest.is_running = true;
+            Running(self)
+        })
+    }
+
+    pub(super) fn affects_endpoints(&self) -> bool {
+        self.function.affects_endpoints.load(Ordering::Relaxed)
+    }
+
+    /// Marks the function, and those whose values it reads.
+    pub(super) fn set_affects_endpoints(&self) {
+        let was_set = (self.function.affects_endpoints).swap(true, Ordering::Relaxed);
+        if !was_set && let Some(run) = self.latest().upgrade() {
+            run.values()
+                .for_each(|(part, _)| part.set_affects_endpoints());
+        }
+    }
+}
+
+impl Drop for Instance {
+    fn drop(&mut self) {
+        let mut parts = lock(&self.function.parts);
+        // A new part with this key can have replaced the entry.
+        if (parts.get(&self.key)).is_some_and(|part| part.strong_count() == 0) {
+            parts.remove(&self.key);
+        }
+    }
+}
+
+/// A running call, for which other jobs wait.
+pub(super) struct Running<'a>(&'a Instance);
+
+impl Running<'_> {
+    pub(super) fn finish(self, run: &Arc<Run>) {
+        let mut latest = lock(&self.0.latest);
+        if latest.made_at <= run.made_at {
+            (latest.run, latest.made_at) = (Arc::downgrade(run), run.made_at);
+        }
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.latest).is_running = false;
+        self.0.finished.notify_all();
+    }
+}

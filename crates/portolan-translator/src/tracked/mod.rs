@@ -1,0 +1,64 @@
+//! A translator that runs only the functions whose inputs changed.
+//!
+//! The model is a set of [`Tables`] with text keys. A [`Part`] is a function that translates the object with one
+//! key. It reads the tables through a [`Reader`], adds resources, and can return a value. The function of a group has the
+//! same form, and includes parts. [`Tracked`] records each read, so you declare nothing about changes.
+//!
+//! The module `tracked` of the crate `portolan` has the rules and complete programs.
+
+// How the files work together:
+//
+// - `graph` knows the parts, and which `Run` of a part read which keys. A new model marks those runs as outdated, and names the
+//   groups that have them. No function of the user runs for that.
+// - The job of such a group runs the outdated parts (`evaluation`). A run is immutable and belongs to a range of revisions, so
+//   jobs for different models work at the same time, and no lock is held while a function runs.
+// - The runs depend only on the model. Everything that depends on history belongs to the group: its `assembly` puts the runs
+//   together, and `holds` keeps published resources in place of failed ones.
+
+mod assembly;
+mod contents;
+mod edit;
+mod error;
+mod evaluation;
+mod graph;
+mod groups;
+mod holds;
+mod part;
+mod reader;
+mod reads;
+mod rows;
+mod run;
+mod status;
+mod tables;
+mod translator;
+mod units;
+mod walk;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use portolan_core::{Name, Resource, TypeUrl};
+
+pub(crate) use self::assembly::Assembly;
+pub use self::error::PartError;
+pub(crate) use self::groups::Groups;
+pub use self::part::Part;
+pub use self::reader::Reader;
+pub(crate) use self::run::Types;
+pub use self::status::PartStatus;
+pub use self::tables::{Table, Tables};
+pub use self::translator::Tracked;
+#[doc(hidden)]
+pub use self::translator::Tracking;
+
+type Map<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
+
+/// Identifies a resource in a snapshot.
+pub(crate) type Key = (TypeUrl, Name);
+
+fn key_of(resource: &Resource) -> Key {
+    (resource.type_url().clone(), resource.name().clone())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

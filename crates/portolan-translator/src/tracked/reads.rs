@@ -1,0 +1,172 @@
+//! The keys that a run has read, and the index from keys back to runs.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use super::graph::Instance;
+use super::rows::{Edit, Row};
+use super::tables::TableId;
+use super::{Map, Tables};
+
+/// What a read depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Scope {
+    /// The value of a key, or its absence.
+    Value,
+    /// Whether a key exists.
+    Presence,
+    /// The keys with a prefix, and their values.
+    Entries,
+    /// The keys with a prefix.
+    Keys,
+}
+
+type Column = (TableId, Scope);
+
+#[derive(Default)]
+pub(super) struct Reads {
+    /// The keys or prefixes. A function reads few tables, so this is a list.
+    columns: Vec<(Column, Vec<Arc<str>>)>,
+    /// Any new model outdates the run.
+    pub(super) is_volatile: bool,
+}
+
+impl Reads {
+    pub(super) fn add(&mut self, table: TableId, scope: Scope, key: Arc<str>) {
+        let mut columns = self.columns.iter_mut();
+        match columns.find(|(column, _)| *column == (table, scope)) {
+            Some((_, keys)) if keys.last() == Some(&key) => {}
+            Some((_, keys)) => keys.push(key),
+            None => self.columns.push(((table, scope), vec![key])),
+        }
+    }
+
+    pub(super) fn compact(&mut self) {
+        self.columns.shrink_to_fit();
+        for (_, keys) in &mut self.columns {
+            keys.sort_unstable();
+            keys.dedup();
+            keys.shrink_to_fit();
+        }
+    }
+
+    /// Whether each read has the same result in both models. It compares pointers, because it runs under a lock.
+    pub(super) fn are_equal_in(&self, a: &Tables, b: &Tables) -> bool {
+        fn identity(row: &Row) -> (&str, *const ()) {
+            (&row.key, Arc::as_ptr(&row.value).cast())
+        }
+        let is_equal = |((table, scope), key): (Column, &Arc<str>)| {
+            let (a, b) = (a.rows(table), b.rows(table));
+            a.is(b)
+                || match scope {
+                    Scope::Value => a.get(key).map(identity) == b.get(key).map(identity),
+                    Scope::Presence => a.get(key).is_some() == b.get(key).is_some(),
+                    Scope::Entries => a.range(key).map(identity).eq(b.range(key).map(identity)),
+                    Scope::Keys => (a.range(key).map(|r| &r.key)).eq(b.range(key).map(|r| &r.key)),
+                }
+        };
+        !self.is_volatile && self.all().all(is_equal)
+    }
+
+    fn all(&self) -> impl Iterator<Item = (Column, &Arc<str>)> {
+        let columns = self.columns.iter();
+        columns.flat_map(|(column, keys)| keys.iter().map(|key| (*column, key)))
+    }
+}
+
+/// The end of the validity of a run. The index has this instead of the run, so that it never drops a value of the user.
+pub(super) struct Expiry {
+    /// The first revision in which one of the reads has another result.
+    until: AtomicU64,
+    pub(super) part: Weak<Instance>,
+}
+
+impl Expiry {
+    pub(super) fn new(part: &Arc<Instance>) -> Arc<Self> {
+        Arc::new(Self {
+            until: AtomicU64::new(u64::MAX),
+            part: Arc::downgrade(part),
+        })
+    }
+
+    pub(super) fn has_passed(&self, revision: u64) -> bool {
+        self.until.load(Ordering::Acquire) <= revision
+    }
+
+    /// Returns whether the run was valid until now.
+    pub(super) fn set(&self, revision: u64) -> bool {
+        self.until.fetch_min(revision, Ordering::AcqRel) == u64::MAX
+    }
+}
+
+/// Runs by the address of their expiry.
+type Runs = Map<usize, Arc<Expiry>>;
+
+/// The runs that have read each key.
+#[derive(Default)]
+pub(super) struct Index {
+    columns: Map<Column, Map<Arc<str>, Runs>>,
+    volatile: Runs,
+}
+
+impl Index {
+    pub(super) fn add(&mut self, reads: &Reads, expiry: &Arc<Expiry>) {
+        let id = Arc::as_ptr(expiry).addr();
+        if reads.is_volatile {
+            self.volatile.insert(id, Arc::clone(expiry));
+        }
+        for (column, key) in reads.all() {
+            let runs = self
+                .columns
+                .entry(column)
+                .or_default()
+                .entry(Arc::clone(key));
+            runs.or_default().insert(id, Arc::clone(expiry));
+        }
+    }
+
+    pub(super) fn remove(&mut self, reads: &Reads, expiry: &Arc<Expiry>) {
+        let id = Arc::as_ptr(expiry).addr();
+        self.volatile.remove(&id);
+        for (column, key) in reads.all() {
+            if let Some(keys) = self.columns.get_mut(&column)
+                && let Some(runs) = keys.get_mut(key)
+                && runs.remove(&id).is_some()
+                && runs.is_empty()
+            {
+                keys.remove(key);
+            }
+        }
+    }
+
+    /// Removes and returns the readers of these keys. A run can occur several times.
+    pub(super) fn take(&mut self, edits: &[(TableId, Arc<str>, Edit)]) -> Vec<Arc<Expiry>> {
+        let mut taken = Vec::from_iter(std::mem::take(&mut self.volatile).into_values());
+        for (table, key, edit) in edits {
+            let scopes = match edit {
+                Edit::Changed => &[Scope::Value, Scope::Entries][..],
+                Edit::AddedOrRemoved => {
+                    &[Scope::Value, Scope::Entries, Scope::Presence, Scope::Keys]
+                }
+            };
+            for scope in scopes {
+                let Some(keys) = self.columns.get_mut(&(*table, *scope)) else {
+                    continue;
+                };
+                let shortest = match scope {
+                    Scope::Value | Scope::Presence => key.len(),
+                    Scope::Entries | Scope::Keys => 0,
+                };
+                for read in (shortest..=key.len()).filter_map(|len| key.get(..len)) {
+                    taken.extend(keys.remove(read).into_iter().flat_map(Runs::into_values));
+                }
+            }
+        }
+        taken
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        self.volatile.is_empty() && self.columns.values().all(Map::is_empty)
+    }
+}

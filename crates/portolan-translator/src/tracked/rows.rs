@@ -1,0 +1,244 @@
+//! The entries of one table: a sorted map whose copies share their unchanged chunks.
+
+use std::any::Any;
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use crate::catch_panic::catch_panic;
+
+/// An edit copies one chunk, and a pointer for each of the others.
+const MAX_CHUNK: usize = 128;
+
+/// A value in a table, or the value of a part.
+pub(super) trait Value: Any + Send + Sync {
+    /// A comparison that panics counts as a difference.
+    fn equals(&self, other: &dyn Value) -> bool;
+}
+
+impl<V: PartialEq + Send + Sync + 'static> Value for V {
+    fn equals(&self, other: &dyn Value) -> bool {
+        let other = (other as &dyn Any).downcast_ref::<V>();
+        other.is_some_and(|other| catch_panic(|| self == other) == Ok(true))
+    }
+}
+
+pub(super) fn downcast<V: 'static>(value: &dyn Value) -> &V {
+    let value = (value as &dyn Any).downcast_ref();
+    value.expect("the type of the values is part of the identity of a table or function")
+}
+
+#[derive(Clone)]
+pub(super) struct Row {
+    pub(super) key: Arc<str>,
+    pub(super) value: Arc<dyn Value>,
+}
+
+/// Never empty.
+type Chunk = Arc<Vec<Row>>;
+
+#[derive(Clone, Default)]
+pub(super) struct Rows(Arc<Vec<Chunk>>);
+
+/// What happened to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Edit {
+    AddedOrRemoved,
+    Changed,
+}
+
+impl Rows {
+    pub(super) fn len(&self) -> usize {
+        self.0.iter().map(|chunk| chunk.len()).sum()
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&Row> {
+        let (chunk, at) = self.first_not(|other| other < key);
+        let row = &self.0.get(chunk)?[at];
+        (*row.key == *key).then_some(row)
+    }
+
+    /// The rows whose keys start with `prefix`.
+    pub(super) fn range<'a>(&'a self, prefix: &str) -> impl Iterator<Item = &'a Row> + use<'a> {
+        let start = self.first_not(|key| key < prefix);
+        let end = self.first_not(|key| key < prefix || key.starts_with(prefix));
+        let chunks = self.0.iter().enumerate().take(end.0 + 1).skip(start.0);
+        chunks.flat_map(move |(number, chunk)| {
+            let from = if number == start.0 { start.1 } else { 0 };
+            let to = if number == end.0 { end.1 } else { chunk.len() };
+            &chunk[from..to]
+        })
+    }
+
+    pub(super) fn insert(&mut self, key: &str, value: impl Value) {
+        let present = self.get(key);
+        if present.is_some_and(|row| value.equals(&*row.value)) {
+            return;
+        }
+        let is_new = present.is_none();
+        let row = Row {
+            key: present.map_or_else(|| key.into(), |row| Arc::clone(&row.key)),
+            value: Arc::new(value),
+        };
+        let (number, at) = self.first_not(|other| other < key);
+        let chunks = Arc::make_mut(&mut self.0);
+        let (number, at) = match chunks.last() {
+            None => return chunks.push(Arc::new(vec![row])),
+            Some(last) if number == chunks.len() => (number - 1, last.len()),
+            Some(_) => (number, at),
+        };
+        let chunk = Arc::make_mut(&mut chunks[number]);
+        match is_new {
+            true => chunk.insert(at, row),
+            false => chunk[at] = row,
+        }
+        if chunk.len() > MAX_CHUNK {
+            let upper = chunk.split_off(MAX_CHUNK / 2);
+            chunk.shrink_to_fit();
+            chunks.insert(number + 1, Arc::new(upper));
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &str) {
+        if self.get(key).is_none() {
+            return;
+        }
+        let (number, at) = self.first_not(|other| other < key);
+        let chunks = Arc::make_mut(&mut self.0);
+        match chunks[number].len() {
+            1 => drop(chunks.remove(number)),
+            _ => drop(Arc::make_mut(&mut chunks[number]).remove(at)),
+        }
+    }
+
+    /// Whether one is an unchanged copy of the other.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// The keys that differ. Shared chunks cost one comparison of pointers each.
+    pub(super) fn edits_since(&self, old: &Self) -> Vec<(Arc<str>, Edit)> {
+        let mut edits = Vec::new();
+        let (mut old, mut new) = (Cursor(&old.0, 0), Cursor(&self.0, 0));
+        loop {
+            while let (Cursor([a, after_a @ ..], 0), Cursor([b, after_b @ ..], 0)) = (old, new)
+                && Arc::ptr_eq(a, b)
+            {
+                (old, new) = (Cursor(after_a, 0), Cursor(after_b, 0));
+            }
+            let (order, row) = match (old.row(), new.row()) {
+                (None, None) => return edits,
+                (Some(removed), None) => (Ordering::Less, removed),
+                (None, Some(added)) => (Ordering::Greater, added),
+                (Some(a), Some(b)) => {
+                    let order = a.key.cmp(&b.key);
+                    let is_same = || Arc::ptr_eq(&a.value, &b.value) || a.value.equals(&*b.value);
+                    if order.is_eq() && !is_same() {
+                        edits.push((Arc::clone(&a.key), Edit::Changed));
+                    }
+                    (order, if order.is_lt() { a } else { b })
+                }
+            };
+            if order.is_ne() {
+                edits.push((Arc::clone(&row.key), Edit::AddedOrRemoved));
+            }
+            if order.is_le() {
+                old.advance();
+            }
+            if order.is_ge() {
+                new.advance();
+            }
+        }
+    }
+
+    /// The chunk and the position of the first row for which `is_before` is false, or the number of chunks and 0.
+    fn first_not(&self, is_before: impl Fn(&str) -> bool) -> (usize, usize) {
+        let ends_before = |chunk: &Chunk| chunk.last().is_some_and(|row| is_before(&row.key));
+        let number = self.0.partition_point(ends_before);
+        let within = |chunk: &Chunk| chunk.partition_point(|row| is_before(&row.key));
+        (number, self.0.get(number).map_or(0, within))
+    }
+}
+
+/// The remaining chunks, and a position in the first one.
+#[derive(Clone, Copy)]
+struct Cursor<'a>(&'a [Chunk], usize);
+
+impl<'a> Cursor<'a> {
+    fn row(self) -> Option<&'a Row> {
+        Some(&self.0.first()?[self.1])
+    }
+
+    fn advance(&mut self) {
+        self.1 += 1;
+        if self.1 == self.0[0].len() {
+            *self = Self(&self.0[1..], 0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
+        fn rows_and_their_edits_equal_those_of_a_sorted_map(
+            rounds in vec(vec((0..900_u32, 0..4_u8), 0..300), 1..8),
+            prefix in "[0-9]{0,2}",
+        ) {
+            let (mut rows, mut map) = (Rows::default(), BTreeMap::new());
+            for round in rounds {
+                let (old_rows, old_map) = (rows.clone(), map.clone());
+                for (key, value) in round {
+                    let key = key.to_string();
+                    if value == 0 {
+                        rows.remove(&key);
+                        map.remove(&key);
+                    } else {
+                        rows.insert(&key, value);
+                        map.insert(key, value);
+                    }
+                }
+                let found = rows.range(&prefix).map(|row| (&*row.key, downcast::<u8>(&*row.value)));
+                let expected = map.iter().filter(|(key, _)| key.starts_with(&prefix));
+                prop_assert!(found.eq(expected.map(|(key, value)| (key.as_str(), value))));
+                let keys = BTreeSet::from_iter(map.keys().chain(old_map.keys())).into_iter();
+                let edits = keys.filter_map(|key| match (old_map.get(key), map.get(key)) {
+                    (old, new) if old == new => None,
+                    (Some(_), Some(_)) => Some((key.as_str().into(), Edit::Changed)),
+                    _ => Some((key.as_str().into(), Edit::AddedOrRemoved)),
+                });
+                prop_assert_eq!(rows.edits_since(&old_rows), Vec::from_iter(edits));
+            }
+        }
+    }
+
+    #[test]
+    fn finding_an_edit_compares_only_the_edited_value() {
+        static COMPARED: AtomicUsize = AtomicUsize::new(0);
+        struct Counted(u32);
+        impl PartialEq for Counted {
+            fn eq(&self, other: &Self) -> bool {
+                COMPARED.fetch_add(1, Ordering::Relaxed);
+                self.0 == other.0
+            }
+        }
+        let mut rows = Rows::default();
+        (0..5_000).for_each(|number| rows.insert(&number.to_string(), Counted(number)));
+        let old = rows.clone();
+        rows.insert("77", Counted(0));
+        let before = COMPARED.load(Ordering::Relaxed);
+        assert_eq!(rows.edits_since(&old), [("77".into(), Edit::Changed)]);
+        assert_eq!(COMPARED.load(Ordering::Relaxed), before + 1);
+        let pairs = rows.0.iter().zip(old.0.iter());
+        assert_eq!(pairs.filter(|(a, b)| !Arc::ptr_eq(a, b)).count(), 1);
+    }
+}

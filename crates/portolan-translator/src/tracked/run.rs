@@ -1,0 +1,162 @@
+//! The result of one call of a function.
+
+use std::ops::BitOr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use portolan_core::well_known::{
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, LOCALITY_ENDPOINT, ROUTE, RUNTIME,
+    SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
+};
+use portolan_core::{Resource, Snapshot, TypeUrl};
+
+use super::PartError;
+use super::graph::{Graph, Instance};
+use super::reads::{Expiry, Reads};
+use super::rows::Value;
+use crate::endpoint_loss::ENDPOINT_LIST;
+
+/// Immutable, and owned by the groups that use it. It keeps the parts that it includes alive, but not their runs. Parts can
+/// therefore include each other without a leak.
+pub(super) struct Run {
+    pub(super) part: Arc<Instance>,
+    pub(super) graph: Arc<Graph>,
+    /// The revision of the model that the function has read.
+    pub(super) made_at: u64,
+    /// The revision from which the index has watched the reads. It is later than `made_at` if a model arrived during the call.
+    pub(super) watched_from: u64,
+    pub(super) expiry: Arc<Expiry>,
+    /// A revision at which all values that the function has read were still equal.
+    pub(super) verified_at: AtomicU64,
+    pub(super) reads: Reads,
+    /// In the order of the calls. A failed run has only the parts whose values it has read.
+    pub(super) uses: Box<[Use]>,
+    pub(super) outcome: Arc<Outcome>,
+    /// Sorted by type and name. Empty after a failure.
+    pub(super) resources: Box<[Resource]>,
+    pub(super) types: Types,
+    /// The labels and the coverage, if the function of a group has set any.
+    pub(super) settings: Option<Snapshot>,
+    /// After a failure, the last good run if it can stand in by itself, for groups that never had the part.
+    pub(super) spare: Option<Arc<Self>>,
+}
+
+/// A call of `include` or `include_value`.
+pub(super) struct Use {
+    pub(super) part: Arc<Instance>,
+    /// The result of `include_value`.
+    pub(super) seen: Option<Arc<Outcome>>,
+}
+
+pub(super) struct Outcome(pub(super) Result<Box<dyn Value>, PartError>);
+
+impl Run {
+    pub(super) fn error(&self) -> Option<&PartError> {
+        self.outcome.0.as_ref().err()
+    }
+
+    /// Whether the run's own reads have the same results in this revision.
+    pub(super) fn has_reads_of(&self, revision: u64) -> bool {
+        self.made_at == revision
+            || (self.watched_from <= revision && !self.expiry.has_passed(revision))
+    }
+
+    /// The parts whose values the function has read.
+    pub(super) fn values(
+        &self,
+    ) -> impl DoubleEndedIterator<Item = (&Arc<Instance>, &Arc<Outcome>)> {
+        let uses = self.uses.iter();
+        uses.filter_map(|used| Some((&used.part, used.seen.as_ref()?)))
+    }
+
+    /// Whether one run can replace the other without an effect on other parts.
+    pub(super) fn has_shape_of(&self, other: &Self) -> bool {
+        let shape = |used: &Use| (used.part.id(), used.seen.is_some());
+        self.types == other.types
+            && self.outcome.equals(&other.outcome)
+            && self.uses.iter().map(shape).eq(other.uses.iter().map(shape))
+    }
+
+    pub(super) fn has_result_of(&self, other: &Self) -> bool {
+        self.outcome.equals(&other.outcome)
+            && self.resources.len() == other.resources.len()
+            && self.resources.iter().all(|resource| other.has(resource))
+    }
+
+    pub(super) fn has(&self, resource: &Resource) -> bool {
+        let place = (resource.type_url(), resource.name());
+        let resources = &self.resources;
+        let found = resources.binary_search_by(|own| (own.type_url(), own.name()).cmp(&place));
+        found.is_ok_and(|at| is_same(&resources[at], resource))
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        self.graph.unwatch(&self.reads, &self.expiry);
+    }
+}
+
+impl Outcome {
+    pub(super) fn equals(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+            || match (&self.0, &other.0) {
+                (Ok(a), Ok(b)) => (**a).equals(&**b),
+                (Err(a), Err(b)) => a == b,
+                _ => false,
+            }
+    }
+}
+
+/// Whether two resources with the same name are interchangeable.
+pub(super) fn is_same(a: &Resource, b: &Resource) -> bool {
+    a.same_content(b) && a.ttl() == b.ttl()
+}
+
+/// A set of resource types. All types that the library does not know count as one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Types(u16);
+
+/// The constants of [`Types`] depend on this order.
+static KNOWN: [TypeUrl; 12] = [
+    ENDPOINT,
+    LOCALITY_ENDPOINT,
+    ENDPOINT_LIST,
+    SECRET,
+    CLUSTER,
+    RUNTIME,
+    LISTENER,
+    FILTER_CHAIN,
+    SCOPED_ROUTE,
+    ROUTE,
+    VIRTUAL_HOST,
+    EXTENSION_CONFIG,
+];
+
+impl Types {
+    pub(super) const ENDPOINTS: Self = Self(0b111);
+    pub(super) const ENDPOINTS_AND_SECRETS: Self = Self(0b1111);
+    /// The types that decide about a request together.
+    pub(super) const OF_UNITS: Self = Self(0b1111_1100_0000);
+
+    pub(crate) fn of(type_url: &TypeUrl) -> Self {
+        let known = KNOWN.iter().position(|known| known == type_url);
+        Self(1 << known.unwrap_or(KNOWN.len()))
+    }
+
+    pub(crate) fn contains(self, type_url: &TypeUrl) -> bool {
+        self.intersects(Self::of(type_url))
+    }
+
+    pub(super) fn intersects(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+}
+
+impl BitOr for Types {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}

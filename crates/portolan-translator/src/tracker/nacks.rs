@@ -1,0 +1,184 @@
+//! Decides whether the NACKs of a stream concern the result of one part.
+
+use portolan_core::{Generation, Resource, TypeUrl};
+
+use super::Rejection;
+use crate::tracked::Types;
+
+/// The number of different NACKs that are kept for a stream.
+const MAX_KEPT: usize = 16;
+
+/// The start of the messages in which Envoy lists the rejected clusters or listeners. It applies the others.
+const LISTS_NAMES: &str = "Error adding/updating ";
+
+/// Envoy cuts its messages at this length.
+const CUT_AT: usize = 4096;
+
+/// The published result of a part.
+#[derive(Debug)]
+pub(crate) struct Subject<'a> {
+    /// The first publication with the result.
+    pub(crate) since: Generation,
+    pub(crate) resources: &'a [Resource],
+    /// The types of the resources that its value can be in.
+    pub(crate) consumers: Types,
+}
+
+/// The NACKs of a stream since it last settled without a rejected resource.
+#[derive(Debug, Default)]
+pub(super) struct Nacks {
+    /// Oldest first.
+    standing: Vec<Nack>,
+    acked_types: Types,
+}
+
+#[derive(Debug)]
+struct Nack {
+    rejection: Rejection,
+    generation: Generation,
+    /// The last publication of which the client has ACKed the whole type.
+    acked: Option<Generation>,
+    is_followed_by_ack: bool,
+}
+
+impl Nacks {
+    /// `settled` is the last publication that the stream has settled on.
+    pub(super) fn nacked(
+        &mut self,
+        rejection: Rejection,
+        generation: Generation,
+        settled: Option<Generation>,
+    ) {
+        let url = rejection.type_url();
+        // A client that has just started settles before it has requested all types.
+        let settled =
+            settled.filter(|settled| *settled < generation && self.acked_types.contains(url));
+        let earlier = self
+            .standing
+            .iter()
+            .find(|nack| nack.rejection.type_url() == url);
+        let acked = earlier.map_or(settled, |earlier| earlier.acked);
+        self.standing.retain(|nack| nack.rejection != rejection);
+        if self.standing.len() == MAX_KEPT {
+            self.standing.remove(0);
+        }
+        self.standing.push(Nack {
+            rejection,
+            generation,
+            acked,
+            is_followed_by_ack: false,
+        });
+    }
+
+    pub(super) fn acked(&mut self, type_url: &TypeUrl) {
+        self.acked_types = self.acked_types | Types::of(type_url);
+        for nack in &mut self.standing {
+            nack.is_followed_by_ack |= nack.rejection.type_url() == type_url;
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.standing = Vec::new();
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.standing.is_empty()
+    }
+
+    /// The newest NACK of a response with the subject.
+    pub(super) fn of(&self, subject: &Subject<'_>) -> Option<&Rejection> {
+        // A later ACK has probably replaced a rejected resource, unless no other NACK explains why the stream still rejects one.
+        let has_other = self.standing.iter().any(|nack| !nack.is_followed_by_ack);
+        let concerns = |nack: &&Nack| {
+            let (url, message) = (nack.rejection.type_url(), nack.rejection.message());
+            let is_new = Some(subject.since) > nack.acked;
+            let has_list = message.starts_with(LISTS_NAMES);
+            let is_rejected = |own: &Resource| {
+                (has_list && lists(message, own.name()))
+                    || (is_new && (!has_list || message.len() >= CUT_AT))
+            };
+            let mut own = subject.resources.iter().filter(|own| own.type_url() == url);
+            let is_replaced = nack.is_followed_by_ack && has_other;
+            subject.since <= nack.generation
+                && (own.any(is_rejected)
+                    || (is_new && !is_replaced && subject.consumers.contains(url)))
+        };
+        self.standing
+            .iter()
+            .rfind(concerns)
+            .map(|nack| &nack.rejection)
+    }
+}
+
+/// Whether a message has the entry `<name>: <error>`.
+fn lists(message: &str, name: &str) -> bool {
+    message.match_indices(name).any(|(at, _)| {
+        let (before, after) = (&message[..at], &message[at + name.len()..]);
+        after.starts_with(": ") && ["(s) ", ", ", "\n"].iter().any(|end| before.ends_with(end))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::well_known::{CLUSTER, ROUTE};
+
+    use super::*;
+
+    fn generation(number: u64) -> Generation {
+        (0..number).fold(Generation::default(), |generation, _| generation.next())
+    }
+
+    fn is_route_nacked(nacks: &Nacks, since: u64) -> bool {
+        let subject = Subject {
+            since: generation(since),
+            resources: &[],
+            consumers: Types::of(&ROUTE),
+        };
+        nacks.of(&subject).is_some()
+    }
+
+    #[test]
+    fn a_nack_without_names_concerns_the_parts_that_changed_since_the_last_ack() {
+        let mut nacks = Nacks::default();
+        nacks.acked(&ROUTE);
+        for number in [5, 6] {
+            let settled = Some(generation(number - 1));
+            nacks.nacked(Rejection::new(ROUTE, "bad"), generation(number), settled);
+        }
+        let nacked = [4, 5, 6, 7].map(|since| is_route_nacked(&nacks, since));
+        assert_eq!(nacked, [false, true, true, false]);
+    }
+
+    #[test]
+    fn a_nack_of_the_first_response_of_a_type_concerns_all_its_parts() {
+        let mut nacks = Nacks::default();
+        nacks.acked(&CLUSTER);
+        nacks.nacked(
+            Rejection::new(ROUTE, "bad"),
+            generation(6),
+            Some(generation(5)),
+        );
+        assert!(is_route_nacked(&nacks, 1));
+    }
+
+    #[test]
+    fn nacks_with_names_concern_only_the_named_clusters() {
+        let mut nacks = Nacks::default();
+        for (number, list) in [(2, "a-b: bad, c: bad"), (3, "d: bad")] {
+            let message = format!("Error adding/updating cluster(s) {list}");
+            nacks.nacked(Rejection::new(CLUSTER, &message), generation(number), None);
+        }
+        let is_nacked = |name: &str| {
+            let subject = Subject {
+                since: generation(2),
+                resources: &[Resource::builder(CLUSTER, name, Vec::new())
+                    .build()
+                    .unwrap()],
+                consumers: Types::default(),
+            };
+            nacks.of(&subject).is_some()
+        };
+        let nacked = ["a-b", "a", "b", "c", "d"].map(is_nacked);
+        assert_eq!(nacked, [true, false, false, true, true]);
+    }
+}
