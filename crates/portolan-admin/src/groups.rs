@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use http::Uri;
 use portolan_cache::{PastPublication, SnapshotCacheWriter};
-use portolan_core::{Generation, GroupKey, Resource, Snapshot};
+use portolan_core::{Generation, GroupKey, Name, Resource, Snapshot, TypeUrl};
 use portolan_server::{NodeStatus, StreamStatus, XdsServer};
 use portolan_steering::ConfigId;
 use serde::Serialize;
@@ -203,10 +203,13 @@ pub(crate) async fn get(
         described.reverse();
         let status = groups.origins.publishing.as_ref();
         let findings = status.and_then(|status| status.findings(&name));
+        let origins = status
+            .map(|status| status.origins(&name))
+            .unwrap_or_default();
         Ok(GroupDetails {
             problems: groups.origins.lines_of(&name),
             findings: findings.as_deref().map(Findings::of).unwrap_or_default(),
-            resources: last.map_or_else(Vec::new, |last| resources(last, &groups.xds)),
+            resources: last.map_or_else(Vec::new, |last| resources(last, &groups.xds, &origins)),
             publications: described,
             name,
         })
@@ -280,6 +283,15 @@ struct ListedResource {
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<SecretSummary>,
     refers_to: Vec<Target>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    origin: Option<Origin>,
+}
+
+/// The part of a tracked translator that added a resource.
+#[derive(Serialize)]
+struct Origin {
+    part: &'static str,
+    key: String,
 }
 
 #[derive(Serialize)]
@@ -289,10 +301,19 @@ struct Target {
     name: String,
 }
 
-fn resources(snapshot: &Snapshot, xds: &XdsServer) -> Vec<ListedResource> {
+fn resources(
+    snapshot: &Snapshot,
+    xds: &XdsServer,
+    origins: &BTreeMap<(TypeUrl, Name), (&'static str, Arc<str>)>,
+) -> Vec<ListedResource> {
     let describe = |resource: &Resource| {
         let references = resource.facts(xds.references()).references().iter();
+        let origin = origins.get(&(resource.type_url().clone(), resource.name().clone()));
         ListedResource {
+            origin: origin.map(|(part, key)| Origin {
+                part,
+                key: key.to_string(),
+            }),
             type_name: type_name(resource.type_url()).into_owned(),
             type_url: resource.type_url().to_string(),
             name: resource.name().to_string(),

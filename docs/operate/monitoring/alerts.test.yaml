@@ -151,6 +151,18 @@ tests:
     - exp_labels: { severity: warning }
       exp_annotations: { summary: "A gate holds resources of 2 groups back" }
   - { alertname: PortolanResourcesRepaired, eval_time: 60m }
+- name: a part of a tracked translator fails
+  interval: 1m
+  input_series:
+  - { series: 'portolan_stuck_groups{cause="part_failed"}', values: 0x9 2x19 0x40 }
+  alert_rule_test:
+  - { alertname: PortolanPartFails, eval_time: 19m }
+  - alertname: PortolanPartFails
+    eval_time: 20m
+    exp_alerts:
+    - exp_labels: { severity: warning, cause: part_failed }
+      exp_annotations: { summary: "2 groups have an object that cannot be translated: part_failed" }
+  - { alertname: PortolanPartFails, eval_time: 60m }
 - name: a change stays unpublished
   interval: 1m
   input_series:

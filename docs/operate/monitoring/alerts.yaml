@@ -61,6 +61,12 @@ groups:
     labels: { severity: warning }
     annotations:
       summary: "A gate holds resources of {{ $value }} groups back"
+  - alert: PortolanPartFails
+    expr: max by (cause) (portolan_stuck_groups{cause=~"part_failed|part_omitted"}) > 0
+    for: 10m
+    labels: { severity: warning }
+    annotations:
+      summary: "{{ $value }} groups have an object that cannot be translated: {{ $labels.cause }}"
   # Also fires if the translations are too slow for the changes, or if the cause keeps changing.
   - alert: PortolanChangeUnpublished
     expr: max(portolan_unpublished_change_age_seconds) > 600

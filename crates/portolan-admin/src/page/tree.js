@@ -12,16 +12,21 @@ const SMALL = 60;
 
 const key = ({ type, name }) => `${type} ${name}`;
 
+/** The part of a tracked translator that added a resource. */
+const source = ({ origin }) => (origin ? `from ${origin.part} ${origin.key}` : "");
+
 /**
  * The resources that no other refers to, each with the resources that it refers to below it. With a `text`, the
- * resources whose name or type contains it.
+ * resources whose name, type or origin contains it.
  */
 export function tree(resources, text) {
   const byKey = new Map(resources.map((resource) => [key(resource), resource]));
   const wanted = text.toLowerCase();
   const referred = new Set(resources.flatMap(({ refers_to }) => refers_to.map(key)));
   const roots = resources.filter((resource) =>
-    wanted ? key(resource).toLowerCase().includes(wanted) : !referred.has(key(resource)),
+    wanted
+      ? `${key(resource)} ${source(resource)}`.toLowerCase().includes(wanted)
+      : !referred.has(key(resource)),
   );
   if (roots.length === 0)
     return h(
@@ -48,6 +53,7 @@ function entry(reference, byKey, parents) {
     h("span.kind", reference.type),
     h("span.name", { title: reference.name }, reference.name),
     resource ? version(resource.version) : h("span.behind", "not in this snapshot"),
+    resource?.origin && h("span.kind", source(resource)),
   ];
   const path = [...parents, key(reference)];
   // Resources can refer to each other in a circle.

@@ -65,6 +65,14 @@ impl Advice {
                 "A gate holds resources back",
                 "Correct these resources in the model. All other changes are published.",
             ),
+            Cause::PartFailed => (
+                "An object cannot be translated",
+                "Correct this object in the model. Its resources keep their published version, and all other changes are published.",
+            ),
+            Cause::PartOmitted => (
+                "An invalid object is left out",
+                "Correct this object in the model.",
+            ),
             _ => UNKNOWN,
         };
         Self { title, next_step }

@@ -162,7 +162,9 @@ impl Line {
         Self {
             source: source.map(str::to_owned),
             deletion: problem.deletion.map(|id| id.to_string()),
-            frozen: (cause != Cause::Repaired).then_some(withheld.is_none()),
+            warning: cause == Cause::PartOmitted,
+            frozen: (!matches!(cause, Cause::Repaired | Cause::PartOmitted))
+                .then_some(withheld.is_none()),
             withheld: names.take(MAX_WITHHELD).map(ToString::to_string).collect(),
             withheld_count: withheld.map_or(0, |names| names.total()),
             ..Self::new(cause.name(), advice, group, &problem.reason, problem.since)
