@@ -70,6 +70,11 @@ impl EnvoyMux {
 /// - **Reconnects**: it requests everything again, in delta with the accepted versions, but clusters only when none of
 ///   them warms.
 ///
+/// # Panics
+/// If it receives an encoded Envoy message instead of a fixture. It cannot read the references in such a message, so it would
+/// skip warming and requests that a real Envoy does not skip. To test a translator, use `portolan::testing` or a real Envoy.
+///
+/// # Example
 /// ```
 /// use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, TestSource, fixture};
 ///
@@ -335,6 +340,17 @@ impl EnvoyClient {
     }
 }
 
+/// The body of a fixture is a line of text. An encoded resource has a control character, if only the key of its name field.
+fn expect_fixture(resource: &Resource) {
+    let body = resource.body();
+    assert!(
+        str::from_utf8(&body).is_ok_and(|text| !text.contains(char::is_control)),
+        "EnvoyClient reads only the resources of `portolan_testkit::fixture`, but {} {:?} is an encoded message",
+        resource.type_url().message_name(),
+        resource.name(),
+    );
+}
+
 /// The resources that a response removes: in SotW, all that it omits.
 fn removed_names(kind: EnvoyMux, response: &Response, known: &BTreeSet<Name>) -> Vec<Name> {
     match kind.variant() {
@@ -365,6 +381,7 @@ impl Client for EnvoyClient {
         if !self.mux.has_requested(&response.type_url) {
             return;
         }
+        response.resources.iter().for_each(expect_fixture);
         if response.resources.iter().any(is_garbled) {
             self.answer(response);
         } else if response.type_url == CLUSTER {
@@ -408,5 +425,19 @@ impl Client for EnvoyClient {
             .into_iter()
             .flatten()
             .min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Pair, TestSource};
+
+    #[test]
+    #[should_panic(expected = "Cluster \"web\" is an encoded message")]
+    fn an_encoded_message_is_refused() {
+        let source = TestSource::new();
+        source.put([Resource::builder(CLUSTER, "web", &b"\x0a\x03web"[..])]);
+        Pair::new(EnvoyClient::new(EnvoyMux::Delta), &source).drive();
     }
 }
