@@ -114,6 +114,21 @@ fn incremental_translator() {
 }
 
 #[test]
+fn sidecar_mesh() {
+    let program = Program::start(env!("CARGO_BIN_EXE_sidecar_mesh"), [""; 0]);
+    assert_eq!(
+        program.finish(),
+        [
+            "published for 200 sidecars",
+            "service-0 moved: 10 sidecars affected",
+            "service-0: ACKed by 1 of 1 nodes",
+            "kept: service \"service-1\": the path \"ca.pem\" is not absolute",
+            "pod-0 received the endpoints of service-0",
+        ]
+    );
+}
+
+#[test]
 fn linear_endpoints() {
     let program = Program::start(env!("CARGO_BIN_EXE_linear_endpoints"), [""; 0]);
     // Compare all lines: an unexpected response would add one.
