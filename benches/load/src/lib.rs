@@ -32,3 +32,12 @@ pub type Error = Box<dyn std::error::Error + Send + Sync>;
 pub fn resource_name(index: usize) -> String {
     format!("outbound|8080||service-{index:06}.production.svc.cluster.local")
 }
+
+/// The number of services in the mesh of the program `sidecars`.
+pub const SIDECAR_SERVICES: usize = 2000;
+
+/// The 100 services of a sidecar. All sidecars have service 0.
+pub fn sidecar_services(sidecar: usize) -> impl Iterator<Item = usize> {
+    let own = (0..99).map(move |step| 1 + (sidecar * 37 + step) % (SIDECAR_SERVICES - 1));
+    std::iter::once(0).chain(own)
+}

@@ -64,8 +64,14 @@ impl Proxy {
 
     /// Also subscribes to the endpoints of this number of clusters. Like Envoy, the client does not sort the names.
     #[must_use]
-    pub fn with_endpoints(mut self, clusters: usize) -> Self {
-        self.names = encode_names((0..clusters).map(|i| i * 7919 % clusters));
+    pub fn with_endpoints(self, clusters: usize) -> Self {
+        self.with_endpoints_of((0..clusters).map(|i| i * 7919 % clusters))
+    }
+
+    /// Also subscribes to the endpoints of the clusters with these numbers.
+    #[must_use]
+    pub fn with_endpoints_of(mut self, clusters: impl Iterator<Item = usize>) -> Self {
+        self.names = encode_names(clusters);
         self
     }
 
