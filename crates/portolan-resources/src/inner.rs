@@ -1,3 +1,5 @@
+use std::net::Ipv6Addr;
+
 use portolan_core::{Resource, well_known};
 use portolan_types::envoy::config::core::v3::Address;
 use portolan_types::envoy::config::core::v3::address::Address as Kind;
@@ -42,7 +44,8 @@ struct Named {
 /// The addresses that a listener binds, such as `tcp 0.0.0.0:8080`. Two listeners with an equal address conflict.
 ///
 /// Addresses with port 0 are left out, since the system chooses a free port. Listeners with `bind_to_port: false` are
-/// included: Envoy rejects duplicate addresses for them too. Empty if the resource is not a listener or is malformed.
+/// included, also with port 0: Envoy rejects duplicate addresses for them too. IPv6 addresses have their canonical form.
+/// Empty if the resource is not a listener or is malformed.
 #[must_use]
 pub fn bound_addresses(listener: &Resource) -> Vec<String> {
     if *listener.type_url() != well_known::LISTENER {
@@ -54,14 +57,15 @@ pub fn bound_addresses(listener: &Resource) -> Vec<String> {
     let more = listener.additional_addresses.iter();
     let more = more.filter_map(|additional| additional.address.as_ref());
     let addresses = listener.address.iter().chain(more);
-    addresses.filter_map(bound).collect()
+    let binds = listener.bind_to_port != Some(false);
+    addresses.filter_map(|at| bound(at, binds)).collect()
 }
 
-fn bound(address: &Address) -> Option<String> {
+fn bound(address: &Address, binds: bool) -> Option<String> {
     match address.address.as_ref()? {
         Kind::SocketAddress(socket) => {
             let port = match socket.port_specifier.as_ref()? {
-                PortSpecifier::PortValue(0) => return None,
+                PortSpecifier::PortValue(0) if binds => return None,
                 PortSpecifier::PortValue(port) => port.to_string(),
                 PortSpecifier::NamedPort(name) => name.clone(),
             };
@@ -73,9 +77,10 @@ fn bound(address: &Address) -> Option<String> {
                 "" => String::new(),
                 namespace => format!(" in {namespace}"),
             };
-            let host = match socket.address.contains(':') {
-                true => format!("[{}]", socket.address),
-                false => socket.address.clone(),
+            let host = match socket.address.parse::<Ipv6Addr>() {
+                Ok(address) => format!("[{address}]"),
+                Err(_) if socket.address.contains(':') => format!("[{}]", socket.address),
+                Err(_) => socket.address.clone(),
             };
             Some(format!("{protocol} {host}:{port}{place}"))
         }

@@ -195,7 +195,7 @@ fn messages_in_an_any_are_validated() {
         "ingress",
         r#"address { socket_address { address: "::" port_value: 80 } }
         filter_chains { filters { name: "http" typed_config { [@HCM] {
-            http_filters { name: "" }
+            http_filters { name: "" is_optional: true }
         } } } }"#,
     );
     let found = Validator::new().validate(LISTENER.as_str(), &listener.body());

@@ -279,3 +279,31 @@ fn gaps_in_priorities_are_a_warning_since_only_grpc_rejects_them() {
         0
     );
 }
+
+#[test]
+fn a_filter_needs_a_typed_config_unless_it_is_optional_or_discovered() {
+    let filter = |more: &str| http(&format!(r#"http_filters {{ name: "f" {more} }} {ROUTER}"#));
+    for untyped in ["", "typed_config {}", "disabled: true"] {
+        let found = filter(untyped).concat();
+        assert!(
+            found.contains("http_filters[0].typed_config: must be set"),
+            "{found}"
+        );
+    }
+    let discovered = r#"config_discovery { config_source { ads {} } type_urls: "a" }"#;
+    for valid in ["is_optional: true", discovered] {
+        assert_eq!(filter(valid), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn equal_server_names_are_found_among_many() {
+    let names: String = (0..12_000)
+        .map(|n| format!(r#"server_names: "n{n}" "#))
+        .collect();
+    let chain = |names: &str| format!("filter_chains {{ filter_chain_match {{ {names} }} {TCP} }}");
+    assert_eq!(
+        listener(&(chain(&names) + &chain(r#"server_names: "N5""#))),
+        ["filter_chains[1].filter_chain_match: matches the same connections as filter_chains[0]"]
+    );
+}

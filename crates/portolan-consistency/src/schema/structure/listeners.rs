@@ -32,11 +32,12 @@ pub(super) fn listener(listener: Body<'_>, reporter: &mut Reporter<'_>) {
     }
     for (at, additional) in listener.all(ADDITIONAL_ADDRESSES).enumerate() {
         if let Some(address) = additional.message(ADDITIONAL_ADDRESS) {
-            ip(
-                address,
-                &format!("additional_addresses[{at}].address"),
-                reporter,
-            );
+            let path = format!("additional_addresses[{at}].address");
+            ip(address, &path, reporter);
+            if listener.message(ADDRESS).map(is_udp) == Some(!is_udp(address)) {
+                let says = "has another protocol than the first address";
+                reporter.envoy(path, says, "use one listener for each protocol");
+            }
         }
     }
     let has_chains = listener.has(FILTER_CHAINS) || listener.has(DEFAULT_FILTER_CHAIN);
@@ -99,7 +100,7 @@ const REMEDY: &str =
     "use an IP address; only clusters of the type STRICT_DNS or LOGICAL_DNS resolve host names";
 
 /// Whether Envoy parses this text as an IP address. An IPv6 address can have a zone.
-fn is_ip(text: &str) -> bool {
+pub(super) fn is_ip(text: &str) -> bool {
     let address = text.split_once('%').map_or(text, |(address, _)| address);
     address.parse::<IpAddr>().is_ok()
 }

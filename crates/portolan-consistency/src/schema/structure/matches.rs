@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::body::Body;
+use super::listeners::is_ip;
 use super::{Field, Reporter};
 
 pub(super) const FILTER_CHAIN_MATCH: Field = Field("filter_chain_match", 1);
@@ -13,6 +14,8 @@ pub(super) const TRANSPORT_PROTOCOL: Field = Field("transport_protocol", 9);
 pub(super) const SERVER_NAMES: Field = Field("server_names", 11);
 pub(super) const APPLICATION_PROTOCOLS: Field = Field("application_protocols", 10);
 pub(super) const SOURCE_PORTS: Field = Field("source_ports", 7);
+pub(super) const ADDRESS_SUFFIX: Field = Field("address_suffix", 4);
+pub(super) const SUFFIX_LEN: Field = Field("suffix_len", 5);
 pub(super) const RANGES: [Field; 3] = [
     Field("prefix_ranges", 3),
     Field("direct_source_prefix_ranges", 13),
@@ -21,7 +24,7 @@ pub(super) const RANGES: [Field; 3] = [
 pub(super) const ADDRESS_PREFIX: Field = Field("address_prefix", 1);
 pub(super) const PREFIX_LEN: Field = Field("prefix_len", 2);
 
-/// The maximum number of combinations to compare in one listener.
+/// The maximum number of combinations to compare in one listener, beyond one for each value that it has.
 const MAX_COMBINATIONS: usize = 10_000;
 
 /// One value of each criterion, in lines. Two chains with an equal combination are in conflict.
@@ -37,11 +40,12 @@ pub(super) fn overlaps<'a>(chains: impl Iterator<Item = Body<'a>>, reporter: &mu
         return;
     }
     let mut known: BTreeMap<Combination, usize> = BTreeMap::new();
+    let mut budget = MAX_COMBINATIONS;
     for (at, chain) in first.into_iter().chain(chains) {
         let matched = chain.message(FILTER_CHAIN_MATCH).unwrap_or(Body::EMPTY);
-        wildcards(matched, at, reporter);
-        let Some(combinations) = combinations(matched, MAX_COMBINATIONS - known.len()) else {
-            return;
+        unusable(matched, at, reporter);
+        let Some(combinations) = combinations(matched, &mut budget) else {
+            continue;
         };
         let before = known.len();
         let added = combinations.len();
@@ -65,23 +69,47 @@ pub(super) fn overlaps<'a>(chains: impl Iterator<Item = Body<'a>>, reporter: &mu
     }
 }
 
-fn wildcards(matched: Body<'_>, chain: usize, reporter: &mut Reporter<'_>) {
+/// Finds criteria that Envoy cannot match by.
+fn unusable(matched: Body<'_>, chain: usize, reporter: &mut Reporter<'_>) {
+    let path = |field: &str| format!("filter_chains[{chain}].filter_chain_match.{field}");
+    let has_suffix = !matched.text(ADDRESS_SUFFIX).is_empty();
+    for (field, is_set) in [
+        (ADDRESS_SUFFIX, has_suffix),
+        (SUFFIX_LEN, matched.has(SUFFIX_LEN)),
+    ] {
+        if is_set {
+            reporter.envoy(path(field.0), "is not implemented in Envoy", "remove it");
+        }
+    }
+    for field in RANGES {
+        for (at, range) in matched.all(field).enumerate() {
+            // The schema requires an address.
+            let text = range.text(ADDRESS_PREFIX);
+            if !text.is_empty() && !is_ip(text) {
+                reporter.envoy(
+                    path(&format!("{}[{at}].address_prefix", field.0)),
+                    format!("must be an IP address, and is {text:?}"),
+                    "write the length in prefix_len",
+                );
+            }
+        }
+    }
     for (at, name) in matched.all(SERVER_NAMES).map(Body::as_text).enumerate() {
-        if name.strip_prefix("*.").unwrap_or(name).contains('*') {
-            let path = format!("filter_chains[{chain}].filter_chain_match.server_names[{at}]");
+        if name.contains('*') && !name.starts_with("*.") {
+            let path = path(&format!("server_names[{at}]"));
             let says = format!("{name:?} has a wildcard that is not a whole first label");
             reporter.envoy(path, says, "use a form such as *.example.com");
         }
     }
 }
 
-/// The combinations of the values of all criteria. `None` if there are more than `most`.
-fn combinations(matched: Body<'_>, most: usize) -> Option<Vec<Combination>> {
-    let texts = |field| {
-        matched
-            .all(field)
-            .map(|text| text.as_text().to_ascii_lowercase())
-            .collect()
+/// The combinations of the values of all criteria. `None` if there are more than the budget permits.
+fn combinations(matched: Body<'_>, budget: &mut usize) -> Option<Vec<Combination>> {
+    // Envoy stores `*.example.com` as `.example.com`.
+    let server_name = |name: Body<'_>| {
+        let name = name.as_text();
+        let suffix = name.strip_prefix('*').filter(|rest| rest.starts_with('.'));
+        suffix.unwrap_or(name).to_ascii_lowercase()
     };
     let mut criteria: Vec<Vec<String>> = vec![
         vec![
@@ -91,7 +119,7 @@ fn combinations(matched: Body<'_>, most: usize) -> Option<Vec<Combination>> {
         ],
         vec![matched.number(SOURCE_TYPE).to_string()],
         vec![matched.text(TRANSPORT_PROTOCOL).to_owned()],
-        texts(SERVER_NAMES),
+        matched.all(SERVER_NAMES).map(server_name).collect(),
         matched
             .all(APPLICATION_PROTOCOLS)
             .map(|text| text.as_text().to_owned())
@@ -102,6 +130,9 @@ fn combinations(matched: Body<'_>, most: usize) -> Option<Vec<Combination>> {
             .collect(),
     ];
     criteria.extend(RANGES.map(|field| matched.all(field).map(network).collect()));
+    *budget += criteria.iter().map(Vec::len).sum::<usize>();
+    let mut lengths = criteria.iter().map(|values| values.len().max(1));
+    *budget = budget.checked_sub(lengths.try_fold(1, usize::checked_mul)?)?;
     let mut combinations = vec![Combination::new()];
     for values in criteria {
         let values = if values.is_empty() {
@@ -109,9 +140,6 @@ fn combinations(matched: Body<'_>, most: usize) -> Option<Vec<Combination>> {
         } else {
             values
         };
-        if combinations.len().saturating_mul(values.len()) > most {
-            return None;
-        }
         let longer = |start: &Combination| {
             let start = start.clone();
             values.iter().map(move |value| format!("{start}{value}\n"))

@@ -6,6 +6,7 @@
 mod body;
 mod clusters;
 mod endpoints;
+mod extensions;
 mod filters;
 mod listeners;
 mod matches;
@@ -72,6 +73,31 @@ const CHECKS: &[(&str, Check)] = &[
         tls::upstream,
     ),
     ("envoy.type.matcher.v3.RegexMatcher", patterns::regex),
+    (
+        "envoy.config.accesslog.v3.AccessLog",
+        extensions::access_log,
+    ),
+    ("envoy.config.cluster.v3.Filter", extensions::cluster_filter),
+    (
+        "envoy.config.core.v3.TransportSocket",
+        extensions::transport_socket,
+    ),
+    (
+        "envoy.config.listener.v3.Filter",
+        extensions::network_filter,
+    ),
+    (
+        "envoy.config.listener.v3.ListenerFilter",
+        extensions::listener_filter,
+    ),
+    (
+        "envoy.extensions.filters.network.http_connection_manager.v3.HttpFilter",
+        extensions::http_filter,
+    ),
+    (
+        "envoy.extensions.filters.network.thrift_proxy.v3.ThriftFilter",
+        extensions::thrift_filter,
+    ),
 ];
 
 /// The check of a message, found by name on first use.

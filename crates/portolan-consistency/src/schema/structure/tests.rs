@@ -10,6 +10,7 @@ fn fields() -> Vec<(&'static str, Vec<Field>)> {
     let parts = [
         of_clusters(),
         of_endpoints(),
+        of_extensions(),
         of_listeners(),
         of_http(),
         of_routes(),
@@ -100,6 +101,35 @@ fn of_endpoints() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
+fn of_extensions() -> Vec<(&'static str, Vec<Field>)> {
+    use extensions::*;
+
+    vec![
+        ("envoy.config.accesslog.v3.AccessLog", vec![CONFIG_4]),
+        (
+            "envoy.config.cluster.v3.Filter",
+            vec![CONFIG_2, DISCOVERY_3],
+        ),
+        ("envoy.config.core.v3.TransportSocket", vec![CONFIG_3]),
+        (
+            "envoy.config.listener.v3.Filter",
+            vec![CONFIG_4, DISCOVERY_5],
+        ),
+        (
+            "envoy.config.listener.v3.ListenerFilter",
+            vec![CONFIG_3, DISCOVERY_5],
+        ),
+        (
+            "envoy.extensions.filters.network.http_connection_manager.v3.HttpFilter",
+            vec![CONFIG_4, DISCOVERY_5, IS_OPTIONAL],
+        ),
+        (
+            "envoy.extensions.filters.network.thrift_proxy.v3.ThriftFilter",
+            vec![CONFIG_3],
+        ),
+    ]
+}
+
 fn of_listeners() -> Vec<(&'static str, Vec<Field>)> {
     let mut listener = vec![
         listeners::ADDRESS,
@@ -116,6 +146,8 @@ fn of_listeners() -> Vec<(&'static str, Vec<Field>)> {
         matches::SERVER_NAMES,
         matches::APPLICATION_PROTOCOLS,
         matches::SOURCE_PORTS,
+        matches::ADDRESS_SUFFIX,
+        matches::SUFFIX_LEN,
     ];
     matched.extend(matches::RANGES);
     let chain = vec![
@@ -273,9 +305,10 @@ fn each_field_has_the_number_that_the_schema_has() {
 }
 
 /// The walk merges a message whose fields are out of order, and only keeps fields of its plan. Without these, checks find
-/// fewer problems in such a message.
-const DROPPED: [&str; 3] = [
+/// fewer problems in such a message, or report an optional filter that Envoy skips.
+const DROPPED: [&str; 4] = [
     "disabled",
+    "is_optional",
     "strip_matching_host_port",
     "xff_num_trusted_hops",
 ];

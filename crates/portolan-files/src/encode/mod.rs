@@ -1,0 +1,288 @@
+//! Encodes messages that are written in the protobuf JSON format, as Envoy's parser does.
+//!
+//! Equal content has equal bytes: fields are ordered by number and map entries by key.
+
+mod scalar;
+mod well_known;
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use prost::encoding::{WireType, encode_key, encode_varint};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+
+use self::scalar::{scalar, wire_type};
+pub(crate) use self::well_known::typed_struct;
+use crate::local::LocalReferences;
+use crate::node::{Entry, MERGE_KEY, Node, Value};
+use crate::problem::{Problems, Severity};
+use crate::schema::Schema;
+use crate::unknown::{self, UnknownTypes};
+
+pub(crate) struct Encoder<'a> {
+    pub(crate) schema: &'a Schema,
+    pub(crate) problems: &'a mut Problems,
+    /// Whether the messages are from a dump, whose Envoy can have a newer version of the API. Unknown fields are errors
+    /// only in other files.
+    pub(crate) is_dump: bool,
+    /// Whether the messages are parts of a resource.
+    pub(crate) is_served: bool,
+    pub(crate) local: LocalReferences,
+    unknown: UnknownTypes,
+}
+
+impl<'a> Encoder<'a> {
+    pub(crate) fn new(schema: &'a Schema, problems: &'a mut Problems) -> Self {
+        Self {
+            schema,
+            problems,
+            is_dump: false,
+            is_served: true,
+            local: LocalReferences::default(),
+            unknown: UnknownTypes::default(),
+        }
+    }
+
+    /// Encodes a message that can have an `@type`. The bytes are meaningless if there is an error.
+    pub(crate) fn resource(&mut self, message: &MessageDescriptor, node: &Node<'_>) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.fields(message, message.name(), node, &mut out);
+        out
+    }
+
+    /// Encodes an object. `label` names it in errors.
+    fn fields(
+        &mut self,
+        message: &MessageDescriptor,
+        label: &str,
+        node: &Node<'_>,
+        out: &mut Vec<u8>,
+    ) {
+        if !self.expect_object(label, node) {
+            return;
+        }
+        let start = out.len();
+        let mut encoded: Vec<(FieldDescriptor, Range<usize>)> = Vec::new();
+        for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
+            let Some(field) = self.field_of(message, entry) else {
+                continue;
+            };
+            if entry.node.is_null() && (field.is_list() || !is_json(&field.kind())) {
+                continue;
+            }
+            let oneof = field.containing_oneof();
+            for (other, _) in &encoded {
+                let (name, other_name) = (field.name(), other.name());
+                if other.number() == field.number() {
+                    self.problems
+                        .error(entry.at, format!("{name} is set twice"));
+                } else if oneof.is_some() && other.containing_oneof() == oneof {
+                    let reason = format!("{name} and {other_name} exclude each other");
+                    self.problems.error(entry.at, reason);
+                }
+            }
+            if self.is_served && !self.is_dump {
+                self.local.notice(&field, node, &entry.node);
+            }
+            let before = out.len();
+            self.field(&field, &entry.node, out);
+            encoded.push((field, before - start..out.len() - start));
+        }
+        // The fields are read in the order of the file, so that its first errors are among those that are shown.
+        if !encoded.is_sorted_by_key(|(field, _)| field.number()) {
+            encoded.sort_by_key(|(field, _)| field.number());
+            let unsorted = out.split_off(start);
+            for (_, range) in encoded {
+                out.extend_from_slice(&unsorted[range]);
+            }
+        }
+    }
+
+    /// The field that a key names, in either form of its name.
+    pub(crate) fn field_of(
+        &mut self,
+        message: &MessageDescriptor,
+        entry: &Entry<'_>,
+    ) -> Option<FieldDescriptor> {
+        let field = message.get_field_by_name(&entry.key);
+        let field = field.or_else(|| message.get_field_by_json_name(&entry.key));
+        if field.is_none() {
+            let reason = || unknown::field(message, &entry.key);
+            let severity = self.severity_of_unknown();
+            self.problems.add(severity, entry.at, reason);
+        }
+        field
+    }
+
+    /// The message that `@type` names. Reports an unknown one: a mistake as an error, a foreign type as a warning that ends
+    /// with its `effect`.
+    pub(crate) fn type_of(&mut self, node: &Node<'_>, effect: &str) -> Option<MessageDescriptor> {
+        let at = node.get("@type").map_or(node.at, |url| url.at);
+        let Some(name) = node.type_name().filter(|name| !name.is_empty()) else {
+            let reason = "`@type` must be a type URL".to_owned();
+            self.problems.error(at, reason);
+            return None;
+        };
+        let message = self.schema.find(name);
+        if message.is_none() {
+            let severity = self.severity_of_unknown();
+            match self.unknown.mistake(self.schema, name) {
+                Some(reason) => self.problems.add(severity, at, || reason),
+                None => self.problems.add(Severity::Warning, node.at, || {
+                    format!("unknown type {name:?}, which is {effect}; --descriptors can add it")
+                }),
+            }
+        }
+        message
+    }
+
+    fn severity_of_unknown(&self) -> Severity {
+        match self.is_dump {
+            true => Severity::Warning,
+            false => Severity::Error,
+        }
+    }
+
+    pub(crate) fn field(&mut self, field: &FieldDescriptor, node: &Node<'_>, out: &mut Vec<u8>) {
+        let (kind, label) = (field.kind(), field.name());
+        match &kind {
+            Kind::Message(entry) if field.is_map() => self.map(field, entry, node, out),
+            _ if field.is_list() => self.list(field, &kind, node, out),
+            _ => self.single(field, &kind, label, node, out),
+        }
+    }
+
+    fn list(&mut self, field: &FieldDescriptor, kind: &Kind, node: &Node<'_>, out: &mut Vec<u8>) {
+        let (start, label) = (out.len(), field.name());
+        let mut element = |node: &Node<'_>| {
+            if node.is_null() && !is_json(kind) {
+                let reason = || format!("{label}: null is an empty element, as for Envoy");
+                self.problems.add(Severity::Warning, node.at, reason);
+            }
+            match field.is_packed() {
+                true => self.report(label, node, scalar(kind, node, out)),
+                false => self.single(field, kind, label, node, out),
+            }
+        };
+        match &node.value {
+            // These elements can be lists themselves.
+            Value::List(nodes) if is_json(kind) || is_well_known(kind, "ListValue") => {
+                nodes.iter().for_each(element);
+            }
+            _ => node.for_each_element(&mut element),
+        }
+        if field.is_packed() && out.len() > start {
+            delimit(field.number(), start, out);
+        }
+    }
+
+    /// Encodes one value with its key. Leaves out a default value that a reader cannot tell from a missing one.
+    fn single(
+        &mut self,
+        field: &FieldDescriptor,
+        kind: &Kind,
+        label: &str,
+        node: &Node<'_>,
+        out: &mut Vec<u8>,
+    ) {
+        let start = out.len();
+        if let Kind::Message(message) = kind {
+            if !node.is_null() || is_json(kind) {
+                self.message(message, label, node, out);
+            }
+            return delimit(field.number(), start, out);
+        }
+        encode_key(field.number(), wire_type(kind), out);
+        let value = out.len();
+        self.report(label, node, scalar(kind, node, out));
+        let is_default = out[value..].iter().all(|byte| *byte == 0);
+        if is_default && !field.is_list() && !field.supports_presence() {
+            out.truncate(start);
+        }
+    }
+
+    fn map(
+        &mut self,
+        field: &FieldDescriptor,
+        entry: &MessageDescriptor,
+        node: &Node<'_>,
+        out: &mut Vec<u8>,
+    ) {
+        let label = field.name();
+        if !self.expect_object(label, node) {
+            return;
+        }
+        let (key, value) = (entry.map_entry_key_field(), entry.map_entry_value_field());
+        let (key_kind, value_kind) = (key.kind(), value.kind());
+        // Envoy accepts the merge key as the name of an entry if this entry can be any object.
+        let entries = match is_json(&value_kind) || is_well_known(&value_kind, "Struct") {
+            true => Cow::Borrowed(self.literal_entries(node)),
+            false => {
+                if node.merged().is_some() {
+                    self.warn_of_merge_key(node, "is expanded here, but Envoy would not expand it");
+                }
+                node.fields()
+            }
+        };
+        let mut sorted: Vec<_> = entries.iter().collect();
+        sorted.sort_by_key(|entry| &entry.key);
+        for entry in sorted {
+            let name = Node {
+                at: entry.at,
+                value: Value::Text(Cow::Borrowed(&entry.key)),
+            };
+            let start = out.len();
+            self.single(&key, &key_kind, label, &name, out);
+            self.single(&value, &value_kind, label, &entry.node, out);
+            delimit(field.number(), start, out);
+        }
+    }
+
+    /// The entries of an object in which each key is valid.
+    fn literal_entries<'n, 't>(&mut self, node: &'n Node<'t>) -> &'n [Entry<'t>] {
+        if node.merged().is_some() {
+            self.warn_of_merge_key(node, "merges nothing: as for Envoy, it is a key here");
+        }
+        node.entries()
+    }
+
+    fn warn_of_merge_key(&mut self, node: &Node<'_>, effect: &str) {
+        let key = node.find(&|entry| entry.key == MERGE_KEY);
+        let at = key.map_or(node.at, |key| key.at);
+        let reason = || format!("`{MERGE_KEY}` {effect}");
+        self.problems.add(Severity::Warning, at, reason);
+    }
+
+    pub(crate) fn expect_object(&mut self, label: &str, node: &Node<'_>) -> bool {
+        if !node.is_object() {
+            let reason = format!("must be an object, and is {}", node.kind());
+            self.report(label, node, Err(reason));
+        }
+        node.is_object()
+    }
+
+    fn report(&mut self, label: &str, node: &Node<'_>, result: Result<(), String>) {
+        if let Err(reason) = result {
+            self.problems.error(node.at, format!("{label}: {reason}"));
+        }
+    }
+}
+
+/// Makes the bytes from `start` on the value of a field with a length.
+pub(crate) fn delimit(number: u32, start: usize, out: &mut Vec<u8>) {
+    let end = out.len();
+    encode_key(number, WireType::LengthDelimited, out);
+    encode_varint((end - start) as u64, out);
+    let header = out.len() - end;
+    out[start..].rotate_right(header);
+}
+
+/// Whether `null` is a value of this type.
+fn is_json(kind: &Kind) -> bool {
+    is_well_known(kind, "Value")
+}
+
+fn is_well_known(kind: &Kind, name: &str) -> bool {
+    let message = kind.as_message();
+    message.is_some_and(|message| well_known::name_of(message) == Some(name))
+}

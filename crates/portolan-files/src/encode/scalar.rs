@@ -1,0 +1,199 @@
+//! Scalars and enums, by the rules of protobuf's JSON parser with the options that Envoy sets.
+
+use base64::Engine as _;
+use base64::alphabet::STANDARD;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use prost::encoding::{WireType, encode_varint};
+use prost_reflect::{EnumDescriptor, Kind};
+
+use crate::node::{Node, Value};
+
+/// The number of enum names in an error message.
+const MAX_NAMES: usize = 12;
+
+/// The length of the longest text that an error shows. A longer one can be a misplaced secret.
+const MAX_SHOWN: usize = 24;
+
+/// Doubles represent all integers up to this one.
+const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
+
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
+);
+
+pub(super) fn wire_type(kind: &Kind) -> WireType {
+    match kind {
+        Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => WireType::SixtyFourBit,
+        Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => WireType::ThirtyTwoBit,
+        Kind::String | Kind::Bytes | Kind::Message(_) => WireType::LengthDelimited,
+        _ => WireType::Varint,
+    }
+}
+
+/// Appends a scalar without its key. Null is the default value. The error is the reason.
+pub(super) fn scalar(kind: &Kind, node: &Node<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+    if node.is_null() {
+        out.extend(match wire_type(kind) {
+            WireType::SixtyFourBit => &[0; 8][..],
+            WireType::ThirtyTwoBit => &[0; 4],
+            _ => &[0],
+        });
+        return Ok(());
+    }
+    let zigzag = |number: i64| ((number << 1) ^ (number >> 63)) as u64;
+    let signed = || integer(node, i32::MIN, i32::MAX);
+    let large = || integer(node, i64::MIN, i64::MAX);
+    match kind {
+        Kind::Double => out.extend(real(node)?.to_le_bytes()),
+        Kind::Float => {
+            let number = real(node)?;
+            if number.is_finite() && !(number as f32).is_finite() {
+                return Err(must_be("a number in the range of 32 bits", node));
+            }
+            out.extend((number as f32).to_le_bytes());
+        }
+        Kind::Int32 => encode_varint(i64::from(signed()?) as u64, out),
+        Kind::Int64 => encode_varint(large()? as u64, out),
+        Kind::Sint32 => encode_varint(zigzag(signed()?.into()), out),
+        Kind::Sint64 => encode_varint(zigzag(large()?), out),
+        Kind::Uint32 => encode_varint(integer(node, 0, u32::MAX)?.into(), out),
+        Kind::Uint64 => encode_varint(integer(node, 0, u64::MAX)?, out),
+        Kind::Sfixed32 => out.extend(signed()?.to_le_bytes()),
+        Kind::Sfixed64 => out.extend(large()?.to_le_bytes()),
+        Kind::Fixed32 => out.extend(integer(node, 0, u32::MAX)?.to_le_bytes()),
+        Kind::Fixed64 => out.extend(integer(node, 0, u64::MAX)?.to_le_bytes()),
+        Kind::Bool => out.push(boolean(node)?.into()),
+        Kind::Enum(choices) => encode_varint(i64::from(choice(choices, node)?) as u64, out),
+        Kind::String | Kind::Message(_) => with_length(string(node)?.as_bytes(), out),
+        Kind::Bytes => {
+            let standard = string(node)?.replace('-', "+").replace('_', "/");
+            let bytes = BASE64.decode(standard);
+            with_length(&bytes.map_err(|_| "must be Base64 in one line")?, out);
+        }
+    }
+    Ok(())
+}
+
+fn with_length(bytes: &[u8], out: &mut Vec<u8>) {
+    encode_varint(bytes.len() as u64, out);
+    out.extend_from_slice(bytes);
+}
+
+/// The reason for a wrong value. It shows the value if it is short.
+pub(super) fn must_be(expected: &str, node: &Node<'_>) -> String {
+    let found = match node.value.untagged() {
+        Value::Int(number) => number.to_string(),
+        Value::Number(text) if text.len() <= MAX_SHOWN => (*text).to_owned(),
+        Value::Text(text) if text.len() <= MAX_SHOWN => format!("{text:?}"),
+        _ => node.kind().to_owned(),
+    };
+    format!("must be {expected}, and is {found}")
+}
+
+pub(super) fn string<'n>(node: &'n Node<'_>) -> Result<&'n str, String> {
+    let found = node.kind();
+    match &node.value {
+        Value::Text(text) => Ok(text),
+        Value::Tagged(tagged) => Ok(&tagged.0),
+        // The same text is a string in YAML.
+        Value::Number(text) if text.contains(['.', 'e', 'E']) => Ok(text),
+        Value::Bool(_) | Value::Int(_) | Value::Number(_) => Err(format!(
+            "must be a string, and is {found}; put it in quotes"
+        )),
+        _ => Err(format!("must be a string, and is {found}")),
+    }
+}
+
+fn boolean(node: &Node<'_>) -> Result<bool, String> {
+    let is_one_of = |text: &str, words: [&str; 5]| {
+        let mut words = words.into_iter();
+        words.any(|word| word.eq_ignore_ascii_case(text))
+    };
+    match node.value.untagged() {
+        Value::Bool(value) => Ok(*value),
+        Value::Text(text) if is_one_of(text, ["true", "t", "yes", "y", "1"]) => Ok(true),
+        Value::Text(text) if is_one_of(text, ["false", "f", "no", "n", "0"]) => Ok(false),
+        _ => Err(must_be("true or false", node)),
+    }
+}
+
+fn real(node: &Node<'_>) -> Result<f64, String> {
+    let parse = |text: &str| {
+        let text = text.trim_ascii();
+        let number = text.parse().ok();
+        number.or_else(|| Some(with_radix(text)? as f64))
+    };
+    let number = match node.value.untagged() {
+        Value::Int(number) => Some(f64::from(*number)),
+        Value::Number(text) => parse(text),
+        Value::Text(text) => parse(text),
+        _ => None,
+    };
+    number.ok_or_else(|| must_be("a number", node))
+}
+
+fn integer<T>(node: &Node<'_>, min: T, max: T) -> Result<T, String>
+where
+    T: TryFrom<i128> + std::fmt::Display,
+{
+    let parse = |text: &str| {
+        let is_whole = |number: &f64| number.fract() == 0.0 && number.abs() <= MAX_EXACT;
+        let from_real = || Some(text.parse().ok().filter(is_whole)? as i128);
+        let number = text.parse().ok().or_else(from_real);
+        number.or_else(|| with_radix(text))
+    };
+    let number = match node.value.untagged() {
+        Value::Int(number) => Some(i128::from(*number)),
+        Value::Number(text) => parse(text),
+        Value::Text(text) => parse(text),
+        _ => None,
+    };
+    let number = number.and_then(|number| T::try_from(number).ok());
+    number.ok_or_else(|| must_be(&format!("an integer from {min} to {max}"), node))
+}
+
+/// An integer such as `0x1f`. `0o17`, `0b11` and `1_000` are errors for Envoy, but have only one meaning.
+fn with_radix(text: &str) -> Option<i128> {
+    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
+    let (radix, digits) = match digits.as_bytes() {
+        [b'0', b'x' | b'X', ..] => (16, &digits[2..]),
+        [b'0', b'o' | b'O', ..] => (8, &digits[2..]),
+        [b'0', b'b' | b'B', ..] => (2, &digits[2..]),
+        [b'1'..=b'9', ..] => (10, digits),
+        _ => return None,
+    };
+    let digits = Some(digits.replace('_', "")).filter(|digits| !digits.starts_with('+'))?;
+    let magnitude = i128::from(u64::from_str_radix(&digits, radix).ok()?);
+    Some(if text.starts_with('-') {
+        -magnitude
+    } else {
+        magnitude
+    })
+}
+
+/// The number of an enum value. Names are valid in any case.
+fn choice(choices: &EnumDescriptor, node: &Node<'_>) -> Result<i32, String> {
+    let named = node.text().and_then(|text| {
+        let mut values = choices.values();
+        let in_other_case = || values.find(|value| value.name().eq_ignore_ascii_case(text));
+        choices.get_value_by_name(text).or_else(in_other_case)
+    });
+    let number = named.map(|value| value.number());
+    let number = number.or_else(|| integer(node, i32::MIN, i32::MAX).ok());
+    number.ok_or_else(|| {
+        let found = match node.text() {
+            Some(text) => format!("{text:?}"),
+            None => node.kind().to_owned(),
+        };
+        let names: Vec<_> = choices
+            .values()
+            .map(|value| value.name().to_owned())
+            .collect();
+        let more = if names.len() > MAX_NAMES { ", …" } else { "" };
+        let names = names[..names.len().min(MAX_NAMES)].join(", ");
+        format!("unrecognized enum value {found}; use one of {names}{more}")
+    })
+}
