@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use portolan::resources::build::{self, setters::*};
@@ -9,9 +10,10 @@ use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan::types::envoy::config::cluster::v3::cluster::TransportSocketMatch;
 use portolan::types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
 use portolan::types::prost_types::Struct;
-use portolan_files::{GrpcBootstrap, GrpcServer, to_yaml};
+use portolan_files::{GrpcBootstrap, GrpcServer, SubscriptionFiles, to_yaml};
 use portolan_replicas::{Replica, bootstrap_cluster, rank};
 
+use crate::export::file_format;
 use crate::print::say;
 
 /// The name of the control plane's cluster in Envoy.
@@ -61,6 +63,12 @@ pub(crate) struct Args {
     /// Use the SotW variant of the protocol instead of delta.
     #[arg(long)]
     sotw: bool,
+    /// For an Envoy that follows the files of `portolan export` in this directory, instead of a control plane.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["host", "port", "replica", "ca", "grpc", "sotw"])]
+    files: Option<PathBuf>,
+    /// The files were written with --binary.
+    #[arg(long, requires = "files")]
+    binary: bool,
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
@@ -88,6 +96,14 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
         "" => DEFAULT_CLUSTER,
         group => group,
     };
+    if let Some(directory) = &args.files {
+        let files = SubscriptionFiles::new(directory)?.with_format(file_format(args.binary));
+        let mut bootstrap = files.bootstrap(build::node(&args.id, group));
+        if let Some(address) = args.admin {
+            bootstrap = bootstrap.with_admin(address);
+        }
+        return Ok(to_yaml(&bootstrap)?);
+    }
     let replicas = rank(&args.replica, group);
     let owner = replicas.first();
     let host = args.host.as_deref();

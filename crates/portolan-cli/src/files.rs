@@ -1,9 +1,10 @@
-//! The options for reading files, and the errors of files that cannot be read.
+//! The options for reading files.
 
 use std::path::PathBuf;
 
+use glob::{Pattern, PatternError};
 use portolan::core::{ResourceTypes, TypeUrl};
-use portolan_files::{Content, ReadError, Reader};
+use portolan_files::Reader;
 
 use crate::print::short;
 
@@ -12,6 +13,7 @@ pub(crate) type External = (TypeUrl, Option<String>);
 
 /// How files are read.
 #[derive(Clone, Debug, clap::Args)]
+#[command(after_help = limits())]
 pub(crate) struct FileOptions {
     /// The type of resources without `@type`: Cluster, or a full name.
     #[arg(long = "type", value_name = "TYPE")]
@@ -23,6 +25,10 @@ pub(crate) struct FileOptions {
     /// name: all resources of this type.
     #[arg(long, value_name = "TYPE[=NAME]", value_parser = external)]
     pub(crate) external: Vec<External>,
+    /// Ignore the files and folders whose name, or whose path in the directory, matches this glob: 'kustomization.yaml',
+    /// 'drafts', 'edge/*.old.yaml'.
+    #[arg(long, value_name = "GLOB", value_parser = pattern)]
+    pub(crate) exclude: Vec<Pattern>,
 }
 
 impl FileOptions {
@@ -44,25 +50,18 @@ impl FileOptions {
     }
 }
 
-/// Returns the content of all files, or the errors of all files that cannot be read.
-pub(crate) fn collect(
-    files: impl Iterator<Item = Result<Content, ReadError>>,
-) -> Result<Vec<Content>, Vec<String>> {
-    let mut contents = Vec::new();
-    let mut errors = Vec::new();
-    for file in files {
-        match file {
-            Ok(content) => contents.push(content),
-            Err(ReadError::Invalid(problems)) => {
-                errors.extend(problems.iter().map(ToString::to_string))
-            }
-            Err(error) => errors.push(error.to_string()),
-        }
-    }
-    match errors.is_empty() {
-        true => Ok(contents),
-        false => Err(errors),
-    }
+fn limits() -> String {
+    format!(
+        "Limits of a file: {} MiB, {} nested objects and lists, and aliases that repeat at most {} values or {0} MiB.",
+        Reader::MAX_BYTES >> 20,
+        Reader::MAX_DEPTH,
+        Reader::MAX_ALIASED_VALUES,
+    )
+}
+
+/// Parses a glob. As in `.gitignore`, a folder can have a slash at its end.
+fn pattern(text: &str) -> Result<Pattern, PatternError> {
+    Pattern::new(text.trim_start_matches("./").trim_end_matches('/'))
 }
 
 /// Parses `TYPE` or `TYPE=NAME`. The type is a message name, with or without its package.

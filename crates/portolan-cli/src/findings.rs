@@ -1,140 +1,261 @@
 //! Checks the resources of files, and describes each fault with its place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
+use std::path::{Path, PathBuf};
 
 use portolan::consistency::schema::Validator;
 use portolan::consistency::{Checks, Finding, FindingKind, Severity};
 use portolan::core::{Snapshot, TypeUrl};
 use portolan::resources::EnvoyReferences;
-use portolan_files::{Content, Merged};
+use portolan_files::{Content, LocalReference, Place, ReadError};
 
 use crate::files::External;
 use crate::print::short;
+use crate::terminal::escape;
 
 /// The maximum number of names in a hint.
 const MOST_NAMES: usize = 5;
 
-/// A fault of the resources. `text` starts with its place, and can have a second line with a hint.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The kind of the errors that keep a file from being read.
+const UNREADABLE: &str = "unreadable";
+
+/// A fault of the files.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) severity: Severity,
-    pub(crate) text: String,
+    pub(crate) kind: String,
+    pub(crate) file: Option<PathBuf>,
+    /// Line and column. If there is a `field`, they are those of its resource until [`locate`] has run.
+    pub(crate) position: Option<(u32, u32)>,
+    /// The path to the field in its resource.
+    pub(crate) field: String,
+    pub(crate) message: String,
+    pub(crate) hint: Option<String>,
+    /// The folders in which a shared resource has this fault, unless it has the fault everywhere.
+    pub(crate) folders: Vec<String>,
 }
 
-/// Finds the faults of files that make one snapshot. Resources of the types `elsewhere` can be missing.
-pub(crate) fn find<'a>(
-    contents: &[Content],
-    merged: &Merged,
-    external: &[External],
-    elsewhere: impl IntoIterator<Item = &'a TypeUrl>,
-) -> Vec<Found> {
-    let warnings = contents.iter().flat_map(Content::warnings);
-    let warnings = warnings.map(|warning| Found {
-        severity: Severity::Warning,
-        text: format!("{}: warning[unread]: {}", warning.place(), warning.text()),
-    });
-    let conflicts = merged.conflicts().iter().map(|conflict| Found {
-        severity: Severity::Error,
-        text: format!(
-            "{}: error[duplicate]: {}",
-            conflict.place(),
-            conflict.text()
-        ),
-    });
-    let mut found: Vec<_> = warnings.chain(conflicts).collect();
+impl Found {
+    pub(crate) fn new(severity: Severity, kind: &str, message: impl Display) -> Self {
+        Self {
+            severity,
+            kind: kind.to_owned(),
+            file: None,
+            position: None,
+            field: String::new(),
+            message: message.to_string(),
+            hint: None,
+            folders: Vec::new(),
+        }
+    }
 
-    let mut checks = Checks::new(EnvoyReferences::default())
+    pub(crate) fn unreadable(message: impl Display) -> Self {
+        Self::new(Severity::Error, UNREADABLE, message)
+    }
+
+    pub(crate) fn at<'p>(mut self, place: impl Into<Option<&'p Place>>) -> Self {
+        if let Some(place) = place.into() {
+            (self.file, self.position) = (Some(place.file()), place.line_and_column());
+        }
+        self
+    }
+
+    pub(crate) fn in_file(mut self, file: &Path) -> Self {
+        self.file = Some(file.to_owned());
+        self
+    }
+
+    pub(crate) fn with_hint(mut self, hint: impl Into<Option<String>>) -> Self {
+        self.hint = hint.into();
+        self
+    }
+
+    pub(crate) fn is_error(&self) -> bool {
+        self.severity == Severity::Error
+    }
+
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.kind == UNREADABLE
+    }
+
+    pub(crate) fn is(&self, kind: FindingKind) -> bool {
+        self.kind == kind.to_string()
+    }
+
+    /// A finding of the checks, at the place of its resource.
+    pub(crate) fn of(finding: &Finding, snapshot: &Snapshot, place: Option<&Place>) -> Self {
+        let hint = match finding.kind() {
+            FindingKind::Missing => finding.target().map(|url| others(url, finding, snapshot)),
+            _ => finding.remedy().map(str::to_owned),
+        };
+        let found = Self::new(finding.severity(), &finding.kind().to_string(), finding);
+        Self {
+            field: finding.path().to_owned(),
+            ..found.at(place).with_hint(hint)
+        }
+    }
+}
+
+/// The form of a compiler's message. Control characters of names and paths are escaped.
+impl Display for Found {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(file) = &self.file {
+            write!(f, "{}", escape(&file.to_string_lossy()))?;
+            if let Some((line, column)) = self.position {
+                write!(f, ":{line}:{column}")?;
+            }
+            f.write_str(": ")?;
+        }
+        if !self.is_unreadable() {
+            write!(f, "{}[{}]: ", self.severity, self.kind)?;
+        }
+        write!(f, "{}", escape(&self.message))?;
+        if !self.folders.is_empty() {
+            let names = some_of(self.folders.iter(), self.folders.len());
+            write!(f, "\n  in folders: {names}")?;
+        }
+        match &self.hint {
+            Some(hint) => write!(f, "\n  hint: {}", escape(hint)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The checks that `check`, `serve` and `export` share.
+pub(crate) fn checks(external: &[External]) -> Checks {
+    let checks = Checks::new(EnvoyReferences::default())
         .with_schema(Validator::new())
         .with_most_shown(usize::MAX);
-    for (url, name) in external {
-        checks = match name {
+    external
+        .iter()
+        .fold(checks, |checks, (url, name)| match name {
             Some(name) => checks.with_external(url.clone(), [name.as_str()]),
             None => checks.with_external_type(url.clone()),
+        })
+}
+
+pub(crate) fn of_unreadable(error: &ReadError) -> Vec<Found> {
+    match error {
+        ReadError::Invalid(problems) => {
+            let problems = problems.iter();
+            let found =
+                problems.map(|problem| Found::unreadable(problem.text()).at(problem.place()));
+            found.collect()
+        }
+        ReadError::Io { place, source, .. } => vec![Found::unreadable(source).at(place)],
+        error => vec![Found::unreadable(error)],
+    }
+}
+
+/// The warnings that a file has by itself.
+pub(crate) fn of_file(content: &Content, external: &[External]) -> Vec<Found> {
+    let kind = if content.is_blank() {
+        "blank"
+    } else {
+        "unread"
+    };
+    let warnings = content.warnings().iter();
+    let warnings = warnings.map(|it| Found::new(Severity::Warning, kind, it.text()).at(it.place()));
+    let is_external = |reference: &LocalReference| {
+        external.iter().any(|(url, name)| {
+            reference.target.as_ref() == Some(url) && (name.is_none() || *name == reference.name)
+        })
+    };
+    let local = content.local_references().iter();
+    let local = local.filter(|(_, reference)| !is_external(reference));
+    let local = local.map(|(place, reference)| of_local(reference).at(place));
+    warnings.chain(local).collect()
+}
+
+fn of_local(reference: &LocalReference) -> Found {
+    let kind = reference.target.as_ref().map_or("resource", short);
+    let (subject, option) = match &reference.name {
+        Some(name) => (format!("{kind} {name:?}"), format!("{kind}={name}")),
+        None => (format!("this {kind}"), kind.to_owned()),
+    };
+    let (message, remedy) = match &reference.path {
+        Some(path) => (
+            format!(
+                "Envoy reads {subject} from its own file {path:?}, and not from the control plane"
+            ),
+            "replace path_config_source by `ads: {}`",
+        ),
+        None => (
+            format!("without sds_config, Envoy looks for {subject} only in its own bootstrap"),
+            "add `sds_config: {ads: {}}`",
+        ),
+    };
+    let hint = match reference.target {
+        Some(_) => format!("to serve it, {remedy}; if Envoy has it, use --external {option}"),
+        None => format!("to serve it, {remedy}"),
+    };
+    Found::new(Severity::Warning, "local", message).with_hint(hint)
+}
+
+/// The resources that files refer to without the control plane. Such a resource counts as unreferenced, but is needed.
+pub(crate) struct Local<'a>(BTreeMap<&'a TypeUrl, BTreeSet<Option<&'a str>>>);
+
+impl<'a> Local<'a> {
+    pub(crate) fn of(contents: impl Iterator<Item = &'a Content>) -> Self {
+        let mut local = Self(BTreeMap::new());
+        for (_, reference) in contents.flat_map(Content::local_references) {
+            if let Some(url) = &reference.target {
+                let names = local.0.entry(url).or_default();
+                names.insert(reference.name.as_deref());
+            }
+        }
+        local
+    }
+
+    pub(crate) fn explains(&self, finding: &Finding) -> bool {
+        let names = self.0.get(finding.type_url());
+        finding.kind() == FindingKind::Unreferenced
+            && names.is_some_and(|names| {
+                names.contains(&None) || names.contains(&Some(finding.name().as_str()))
+            })
+    }
+}
+
+/// Moves each position from the resource to the field. Parses each file with such findings once.
+pub(crate) fn locate<'c>(found: &mut [Found], content: impl Fn(&Path) -> Option<&'c Content>) {
+    let mut by_file = BTreeMap::<PathBuf, Vec<&mut Found>>::new();
+    for found in found.iter_mut().filter(|found| !found.field.is_empty()) {
+        if let (Some(file), Some(_)) = (found.file.clone(), found.position) {
+            by_file.entry(file).or_default().push(found);
+        }
+    }
+    for (file, found) in by_file {
+        let Some(content) = content(&file) else {
+            continue;
         };
-    }
-    for url in elsewhere {
-        checks = checks.with_external_type(url.clone());
-    }
-    let snapshot = merged.snapshot();
-    for finding in checks.check(snapshot).findings() {
-        let place = merged.place(finding.type_url(), finding.name());
-        let place = place.map(|place| format!("{place}: ")).unwrap_or_default();
-        let (severity, kind) = (finding.severity(), finding.kind());
-        let mut text = format!("{place}{severity}[{kind}]: {finding}");
-        if let Some(hint) = hint(finding, snapshot) {
-            text += &format!("\n  hint: {hint}");
+        let fields = found.iter();
+        let fields = fields.map(|found| (found.position.unwrap_or_default(), &*found.field));
+        let positions = content.locate(&fields.collect::<Vec<_>>());
+        for (found, position) in found.into_iter().zip(positions) {
+            found.position = Some(position);
         }
-        found.push(Found { severity, text });
-    }
-    found
-}
-
-/// The numbers of resources and findings.
-#[derive(Debug, Default)]
-pub(crate) struct Counts {
-    resources: usize,
-    findings: BTreeMap<Severity, usize>,
-}
-
-impl Counts {
-    pub(crate) fn of_resources(resources: usize) -> Self {
-        Self {
-            resources,
-            findings: BTreeMap::new(),
-        }
-    }
-
-    pub(crate) fn add(&mut self, severity: Severity) {
-        *self.findings.entry(severity).or_default() += 1;
-    }
-
-    pub(crate) fn of(&self, severity: Severity) -> usize {
-        self.findings.get(&severity).copied().unwrap_or_default()
-    }
-}
-
-impl Display for Counts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [errors, warnings, notes] =
-            [Severity::Error, Severity::Warning, Severity::Info].map(|of| self.of(of));
-        let count = |count, one| format!("{count} {one}{}", if count == 1 { "" } else { "s" });
-        write!(
-            f,
-            "{}: {}, {}, {}",
-            count(self.resources, "resource"),
-            count(errors, "error"),
-            count(warnings, "warning"),
-            count(notes, "info"),
-        )
-    }
-}
-
-/// Suggests how to correct a finding.
-pub(crate) fn hint(finding: &Finding, snapshot: &Snapshot) -> Option<String> {
-    match finding.kind() {
-        FindingKind::Missing => finding.target().map(|url| others(url, finding, snapshot)),
-        _ => finding.remedy().map(str::to_owned),
     }
 }
 
 /// Lists the existing resources of the type, for a finding about a missing one.
 fn others(url: &TypeUrl, finding: &Finding, snapshot: &Snapshot) -> String {
-    let set = snapshot.set(url).into_iter().flat_map(|set| set.iter());
-    let names: Vec<_> = set
-        .map(|resource| format!("{:?}", resource.name()))
-        .collect();
-    let kind = short(url);
-    let there = match names.len() {
-        0 => format!("there is no {kind}"),
-        1..=MOST_NAMES => format!("there are {}", names.join(", ")),
-        many => format!(
-            "there are {many}, among them {}",
-            names[..MOST_NAMES].join(", ")
-        ),
+    let (kind, name) = (short(url), finding.value());
+    let there = match snapshot.set(url).filter(|set| !set.is_empty()) {
+        Some(set) => {
+            let names = some_of(set.iter().map(|resource| resource.name()), set.len());
+            format!("there are {names}")
+        }
+        None => format!("there is no {kind}"),
     };
-    format!(
-        "{there}; if clients get it from elsewhere, use --external {kind}={}",
-        finding.value()
-    )
+    format!("{there}; if clients get it from elsewhere, use --external {kind}={name}")
+}
+
+/// The first of `len` names.
+pub(crate) fn some_of(names: impl Iterator<Item = impl fmt::Debug>, len: usize) -> String {
+    let names: Vec<_> = names.take(MOST_NAMES).map(|it| format!("{it:?}")).collect();
+    match len > MOST_NAMES {
+        true => format!("{len}, among them {}", names.join(", ")),
+        false => names.join(", "),
+    }
 }

@@ -4,8 +4,10 @@
 
 mod bootstrap;
 mod check;
+mod export;
 mod files;
 mod findings;
+mod folders;
 mod operate;
 mod print;
 mod reference;
@@ -25,6 +27,7 @@ use clap_complete::Shell;
 enum Command {
     Serve(Box<serve::Args>),
     Check(check::Args),
+    Export(export::Args),
     Bootstrap(bootstrap::Args),
     #[command(flatten)]
     Operate(operate::Command),
@@ -42,6 +45,7 @@ fn main() -> ExitCode {
     let text = match Command::parse() {
         Command::Serve(args) => return serve::run(*args),
         Command::Check(args) => return check::run(args),
+        Command::Export(args) => return export::run(args),
         Command::Bootstrap(args) => return bootstrap::run(args),
         Command::Operate(command) => return operate::run(command),
         Command::Completions { shell } => completions(shell),

@@ -34,6 +34,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::listing::Directory;
+#[doc(hidden)]
+pub use crate::listing::Stamp;
 
 /// The content of each file, by its path relative to the directory.
 pub type Files = BTreeMap<PathBuf, Vec<u8>>;

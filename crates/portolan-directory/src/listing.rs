@@ -22,8 +22,9 @@ pub(crate) struct Directory {
 pub(crate) type Listing = BTreeMap<PathBuf, Stamp>;
 
 /// Changes with the content of a file.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Stamp {
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stamp {
     len: u64,
     modified: Option<SystemTime>,
     /// The inode and the time of its last change. `cp -p` and reproducible builds preserve the time of modification.
@@ -73,7 +74,9 @@ impl Directory {
 }
 
 impl Stamp {
-    fn of(metadata: &Metadata) -> Self {
+    /// The stamp of a file.
+    #[must_use]
+    pub fn of(metadata: &Metadata) -> Self {
         Self {
             len: metadata.len(),
             modified: metadata.modified().ok(),

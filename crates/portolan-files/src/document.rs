@@ -1,19 +1,22 @@
 //! Finds the resources in a document, whatever contains them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use portolan_core::well_known::LISTENER;
-use portolan_core::{Name, Resource, ResourceTypes, TypeUrl};
-use portolan_resources::inner_name;
+use portolan_core::{Name, Resource, ResourceError, ResourceTypes, TypeUrl};
+use portolan_resources::{bound_addresses, inner_name};
 use portolan_types::Any;
 use portolan_types::envoy::service::discovery::v3::Resource as Wrapper;
 use prost::{Message as _, Name as _};
-use prost_reflect::{Kind, MessageDescriptor};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
-use crate::encode::{Encoder, unknown_type};
-use crate::node::{Entry, Node, Value};
+use crate::encode::Encoder;
+use crate::node::{Entry, Node};
 use crate::place::Position;
 use crate::schema::Schema;
+
+const BOOTSTRAP: &str = "envoy.config.bootstrap.v3.Bootstrap";
 
 /// The kinds of documents, for error messages.
 const EXPECTED: &str = "expected a resource with `@type`, a list of resources, a discovery response, \
@@ -37,7 +40,7 @@ const CONTAINERS: &[(&str, &[&str])] = &[
     ("envoy.admin.v3.ConfigDump", &["configs"]),
     ("envoy.service.status.v3.ClientStatusResponse", &["config"]),
     (
-        "envoy.config.bootstrap.v3.Bootstrap",
+        BOOTSTRAP,
         &[
             "static_resources",
             "staticResources",
@@ -52,6 +55,11 @@ const CONTAINERS: &[(&str, &[&str])] = &[
         &["clusters", "listeners", "secrets"],
     ),
     ("envoy.service.discovery.v3.Resource", &["resource"]),
+    // A response in JSON leaves out an empty list.
+    (
+        "envoy.service.discovery.v3.DiscoveryResponse",
+        &["version_info", "versionInfo"],
+    ),
 ];
 
 /// The packages whose messages can contain resources.
@@ -79,9 +87,8 @@ pub(crate) struct Finder<'a> {
     pub(crate) default_type: Option<&'a MessageDescriptor>,
     pub(crate) types: ResourceTypes,
     pub(crate) found: Vec<(Position, Resource)>,
-    names: BTreeSet<(TypeUrl, Name)>,
-    /// Whether the resources are static, so that listeners need no name.
-    is_bootstrap: bool,
+    /// The resources from dumps.
+    dumped: BTreeSet<(TypeUrl, Name)>,
 }
 
 impl<'a> Finder<'a> {
@@ -91,23 +98,34 @@ impl<'a> Finder<'a> {
             default_type,
             types: ResourceTypes::well_known(),
             found: Vec::new(),
-            names: BTreeSet::new(),
-            is_bootstrap: false,
+            dumped: BTreeSet::new(),
         }
     }
 
-    pub(crate) fn document(&mut self, node: &Node) {
-        match &node.value {
-            Value::Null => {}
-            Value::List(nodes) => nodes.iter().for_each(|node| self.object(node)),
-            _ => self.object(node),
+    pub(crate) fn documents(&mut self, documents: &[Node<'_>]) {
+        // Other forms are not files for Envoy, so they have no meaning that could differ.
+        if let [first, second, ..] = documents
+            && first.get("@type").is_none()
+            && first
+                .field("resources")
+                .or_else(|| first.field("static_resources"))
+                .is_some()
+        {
+            let reason = "all documents are served, but Envoy would read only the first one";
+            self.encoder.problems.warning(second.at, reason.to_owned());
+        }
+        for document in documents {
+            document.for_each_element(&mut |node| self.object(node));
         }
     }
 
     /// An object whose type is in `@type`, or follows from its keys.
-    fn object(&mut self, node: &Node) {
+    fn object(&mut self, node: &Node<'_>) {
         if node.get("@type").is_some() {
-            return self.any(node);
+            if let Some(message) = self.type_of_resource(node) {
+                self.message(&message, node);
+            }
+            return;
         }
         let known = |message: &MessageDescriptor, key: &str| {
             message.get_field_by_json_name(key).is_some()
@@ -121,7 +139,7 @@ impl<'a> Finder<'a> {
         });
         let container = container.map(|(name, _)| Schema::known(name));
         match container.as_ref().or(self.default_type) {
-            Some(message) => self.message(&message.clone(), node),
+            Some(message) => self.message(message, node),
             None => {
                 let reason =
                     format!("{EXPECTED}; --type sets the type of resources without `@type`");
@@ -130,135 +148,178 @@ impl<'a> Finder<'a> {
         }
     }
 
-    fn any(&mut self, node: &Node) {
-        let type_url = node.get("@type").and_then(Node::text).unwrap_or_default();
-        let name = type_url.rsplit('/').next().unwrap_or(type_url);
-        match self.encoder.schema.find(name) {
-            Some(message) => self.message(&message, node),
-            None => self.encoder.problems.warning(node.at, unknown_type(name)),
+    /// The message in `@type`. An unknown one of Envoy is an error, because clients would lose the resource.
+    fn type_of_resource(&mut self, node: &Node<'_>) -> Option<MessageDescriptor> {
+        let errors = self.encoder.problems.errors.len();
+        let message = self.encoder.type_of(node, "not served");
+        if message.is_none()
+            && !self.encoder.is_dump
+            && self.encoder.problems.errors.len() == errors
+            && let Some(name) = node.type_name().filter(|name| name.starts_with("envoy."))
+        {
+            let reason = format!("unknown type {name:?}; --descriptors can add it");
+            self.encoder.problems.error(node.at, reason);
         }
+        message
     }
 
-    fn message(&mut self, message: &MessageDescriptor, node: &Node) {
+    fn message(&mut self, message: &MessageDescriptor, node: &Node<'_>) {
         let type_url = format!("type.googleapis.com/{}", message.full_name());
         if message.full_name() == Wrapper::full_name() {
             self.wrapper(message, node);
         } else if PACKAGES.contains(&message.package_name()) && !self.types.contains(&type_url) {
             self.container(message, node);
         } else {
-            let value = self.encoder.typed(message, node);
-            self.add(
-                node,
-                &Wrapper::default(),
-                Any {
-                    type_url,
-                    value: value.into(),
-                },
-            );
+            let value = self.encoder.resource(message, node).into();
+            self.add(node, &Wrapper::default(), &Any { type_url, value });
         }
     }
 
-    fn container(&mut self, message: &MessageDescriptor, node: &Node) {
-        let outside = (self.encoder.is_dump, self.is_bootstrap);
-        match message.package_name() {
-            "envoy.admin.v3" | "envoy.service.status.v3" => self.encoder.is_dump = true,
-            "envoy.config.bootstrap.v3" => self.is_bootstrap = true,
-            _ => {}
-        }
-        for entry in node.entries().iter().filter(|entry| entry.key != "@type") {
+    fn container(&mut self, message: &MessageDescriptor, node: &Node<'_>) {
+        let outside = self.encoder.is_dump;
+        self.encoder.is_dump |=
+            ["envoy.admin.v3", "envoy.service.status.v3"].contains(&message.package_name());
+        self.encoder.expect_object(message.name(), node);
+        for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
             let field = self.encoder.field_of(message, entry);
-            if let Some(field) = field.filter(|field| !PASSED_OVER.contains(&field.full_name()))
-                && let Kind::Message(inner) = field.kind()
+            let field = field.filter(|field| !PASSED_OVER.contains(&field.full_name()));
+            let Some(field) = field.filter(|_| !entry.node.is_null()) else {
+                continue;
+            };
+            if message.full_name() == BOOTSTRAP && field.name() != "static_resources" {
+                self.section(&field, entry);
+            } else if let Kind::Message(inner) = field.kind()
                 && !field.is_map()
             {
-                self.contained(&inner, entry);
+                self.contained(&field, &inner, &entry.node);
             }
         }
-        (self.encoder.is_dump, self.is_bootstrap) = outside;
+        self.encoder.is_dump = outside;
     }
 
-    fn contained(&mut self, message: &MessageDescriptor, entry: &Entry) {
-        let nodes = match &entry.node.value {
-            Value::List(nodes) => nodes.as_slice(),
-            _ => std::slice::from_ref(&entry.node),
-        };
+    /// A section of a bootstrap that xDS cannot carry. A message in it is no resource, even if it has the type of one.
+    fn section(&mut self, field: &FieldDescriptor, entry: &Entry<'_>) {
+        if !self.encoder.is_dump {
+            let name = field.name();
+            let reason =
+                format!("{name} is not served; it has an effect only in Envoy's own bootstrap");
+            self.encoder.problems.warning(entry.at, reason);
+            self.unserved(field, &entry.node);
+        }
+    }
+
+    /// Finds the problems of a field that is not a resource.
+    fn unserved(&mut self, field: &FieldDescriptor, node: &Node<'_>) {
+        self.encoder.is_served = false;
+        self.encoder.field(field, node, &mut Vec::new());
+        self.encoder.is_served = true;
+    }
+
+    fn contained(&mut self, field: &FieldDescriptor, message: &MessageDescriptor, node: &Node<'_>) {
         let type_url = format!("type.googleapis.com/{}", message.full_name());
-        for node in nodes
-            .iter()
-            .filter(|node| !matches!(node.value, Value::Null))
-        {
-            if message.full_name() == "google.protobuf.Any" {
-                self.object(node);
-            } else if PACKAGES.contains(&message.package_name()) || self.types.contains(&type_url) {
-                self.message(message, node);
-            } else if !self.encoder.is_dump {
-                // Not a resource: only its problems matter.
-                self.encoder.message(message, node);
+        let is_any = message.full_name() == "google.protobuf.Any";
+        if is_any || PACKAGES.contains(&message.package_name()) || self.types.contains(&type_url) {
+            node.for_each_element(&mut |node| match is_any {
+                _ if node.is_null() => {}
+                true => self.object(node),
+                false => self.message(message, node),
+            });
+        } else if !self.encoder.is_dump {
+            self.unserved(field, node);
+        }
+    }
+
+    /// A resource with a name, aliases and a TTL of its own.
+    fn wrapper(&mut self, message: &MessageDescriptor, node: &Node<'_>) {
+        let resource = node.get("resource");
+        let Some(inner) = resource.filter(|inner| !inner.entries().is_empty()) else {
+            let reason = "a wrapper without `resource`".to_owned();
+            return self.encoder.problems.error(node.at, reason);
+        };
+        if inner.get("@type").is_some() && self.type_of_resource(inner).is_none() {
+            return;
+        }
+        for name in ["resource_name", "cache_control", "metadata"] {
+            if let Some(entry) = node.field(name) {
+                let reason = format!("{name} of a wrapper is not served");
+                self.encoder.problems.warning(entry.at, reason);
             }
         }
-    }
-
-    /// A resource with a name and aliases of its own.
-    fn wrapper(&mut self, message: &MessageDescriptor, node: &Node) {
-        let resource = node
-            .get("resource")
-            .filter(|inner| !inner.entries().is_empty());
-        let Some(inner) = resource else {
-            return self
-                .encoder
-                .problems
-                .error(node.at, "a wrapper without `resource`".to_owned());
-        };
-        let type_url = inner.get("@type").and_then(Node::text).unwrap_or_default();
-        let name = type_url.rsplit('/').next().unwrap_or(type_url);
-        if !name.is_empty() && self.encoder.schema.find(name).is_none() {
-            return self.encoder.problems.warning(inner.at, unknown_type(name));
-        }
-        let encoded = self.encoder.typed(message, node);
-        let mut wrapper = Wrapper::decode(&*encoded).expect("the encoder writes valid messages");
-        if let Some(body) = wrapper.resource.take() {
-            self.add(node, &wrapper, body);
-        }
-    }
-
-    fn add(&mut self, node: &Node, wrapper: &Wrapper, body: Any) {
-        let url = body.type_url.as_str();
-        let build = |name: &str| {
-            let resource = Resource::builder(url, name, body.value.clone());
-            let aliases = wrapper.aliases.iter();
-            aliases
-                .fold(resource, |resource, alias| resource.alias(alias))
-                .build()
-        };
-        let placeholder = format!("unnamed, at {}:{}", node.at.line, node.at.column);
-        let mut resource = build(match wrapper.name.as_str() {
-            "" => &placeholder,
-            name => name,
-        });
-        if wrapper.name.is_empty()
-            && let Ok(unnamed) = &resource
-        {
-            match inner_name(unnamed).filter(|name| !name.is_empty()) {
-                Some(name) => resource = build(&name),
-                None if self.is_bootstrap && *unnamed.type_url() == LISTENER => {}
-                None => {
-                    let reason = format!(
-                        "{url} without a name; if the message has no name field, wrap it in a {} and set `name` there",
-                        Wrapper::type_url()
-                    );
-                    return self.encoder.problems.error(node.at, reason);
+        let encoded = self.encoder.resource(message, node);
+        match Wrapper::decode(&*encoded) {
+            Ok(mut wrapper) => {
+                if let Some(body) = wrapper.resource.take() {
+                    self.add(node, &wrapper, &body);
                 }
             }
+            Err(error) if self.encoder.problems.errors.is_empty() => {
+                self.encoder.problems.error(node.at, error.to_string());
+            }
+            Err(_) => {}
         }
-        match resource {
-            Ok(resource) => {
-                let key = (resource.type_url().clone(), resource.name().clone());
+    }
+
+    fn add(&mut self, node: &Node<'_>, wrapper: &Wrapper, body: &Any) {
+        // After an error the bytes can be malformed, and the file has no result.
+        if !self.encoder.problems.errors.is_empty() {
+            return;
+        }
+        match resource(wrapper, body) {
+            Ok(Some(resource)) => {
+                let key = || (resource.type_url().clone(), resource.name().clone());
                 // Dumps repeat resources. The first one is in use.
-                if self.names.insert(key) || !self.encoder.is_dump {
+                if !self.encoder.is_dump || self.dumped.insert(key()) {
                     self.found.push((node.at, resource));
                 }
             }
+            Ok(None) => {
+                let (url, wrapper) = (&body.type_url, Wrapper::type_url());
+                let reason = format!(
+                    "{url} without a name; if the message has no name field, wrap it in a {wrapper} and set `name` there"
+                );
+                self.encoder.problems.error(node.at, reason);
+            }
             Err(error) => self.encoder.problems.error(node.at, error.to_string()),
         }
+    }
+}
+
+/// Builds a resource. `None` if it has no name.
+fn resource(wrapper: &Wrapper, body: &Any) -> Result<Option<Resource>, ResourceError> {
+    let message = body.type_url.rsplit('/').next().unwrap_or_default();
+    let url = format!("type.googleapis.com/{message}");
+    let build = |name: &str, body: bytes::Bytes| {
+        let mut resource = Resource::builder(url.as_str(), name, body);
+        if let Some(ttl) = wrapper.ttl {
+            // The builder denies zero, and so a negative TTL.
+            resource = resource.ttl(Duration::try_from(ttl).unwrap_or_default());
+        }
+        let aliases = wrapper.aliases.iter();
+        let resource = aliases.fold(resource, |resource, alias| resource.alias(alias));
+        resource.build()
+    };
+    if !wrapper.name.is_empty() {
+        return build(&wrapper.name, body.value.clone()).map(Some);
+    }
+    let unnamed = build("unnamed", body.value.clone())?;
+    match inner_name(&unnamed).filter(|name| !name.is_empty()) {
+        Some(name) => build(&name, body.value.clone()).map(Some),
+        None if *unnamed.type_url() == LISTENER => {
+            // Envoy invents a name for each response, so an update would collide with the listener that it replaces.
+            let name = name_of_listener(&unnamed);
+            let mut named = Vec::new();
+            prost::encoding::string::encode(1, &name, &mut named);
+            named.extend_from_slice(&body.value);
+            build(&name, named.into()).map(Some)
+        }
+        None => Ok(None),
+    }
+}
+
+/// A name that an edit keeps: `tcp_0.0.0.0:80`. A listener without a fixed address has only its content.
+fn name_of_listener(listener: &Resource) -> String {
+    match bound_addresses(listener).first() {
+        Some(address) => address.replace(' ', "_"),
+        None => format!("listener_{}", listener.version()),
     }
 }

@@ -12,12 +12,15 @@
 //! | a bootstrap | its `static_resources` |
 //! | a config dump, or a client status response (CSDS) | the active resources |
 //!
-//! A file can have several documents. Names of fields can be in snake case or camel case, names of enum values in any
-//! case. Equal content has equal bytes, so that a file that is read again has equal versions.
+//! A file that Envoy accepts has the values that Envoy reads from it, or it gets an error or a warning with the place and
+//! the cause. In YAML, for instance, `0644` is octal, `on` is true, and `1.10` is a string. A file can also have several
+//! documents. Equal content has equal bytes, so that a file that is read again has equal versions.
 //!
 //! [`merge`] makes a snapshot of several files.
 //!
 //! # Writing
+//! [`SubscriptionFiles`] writes a snapshot as the files that Envoy follows without a control plane.
+//!
 //! [`to_yaml`] writes a message in the form that Envoy reads, for example its
 //! [`bootstrap`](portolan_resources::build::bootstrap). A [`GrpcBootstrap`] is the same for gRPC clients.
 //!
@@ -28,26 +31,36 @@
 //! # Limits
 //! The reader does not validate resources. Use the crate `portolan-consistency`. It does not read encoded messages.
 
+mod discovery;
 mod document;
 mod encode;
 mod grpc;
 mod json;
+mod local;
+mod locate;
 mod merge;
 mod node;
+mod parse;
 mod place;
 mod printer;
 mod problem;
 mod reader;
 mod redact;
-mod scalar;
 mod schema;
+mod subscription;
+mod unknown;
 mod write;
 
 pub use grpc::{GrpcBootstrap, GrpcServer};
 pub use json::{InvalidJson, from_json, to_json};
+#[doc(hidden)]
+pub use local::LocalReference;
+#[doc(hidden)]
+pub use merge::is_repetition;
 pub use merge::{Merged, merge};
 pub use place::Place;
 pub use printer::Printer;
 pub use problem::Problem;
 pub use reader::{Content, InvalidDescriptors, ReadError, Reader, UnknownType};
+pub use subscription::{FileFormat, SubscriptionError, SubscriptionFiles, Written};
 pub use write::{WriteError, to_yaml};

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{Name, Snapshot, TypeUrl};
+use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 use portolan_resources::EnvoyReferences;
 
 use crate::{Content, Place, Problem};
@@ -23,11 +23,16 @@ pub fn merge(files: &[Content]) -> Merged {
     let mut places: BTreeMap<(TypeUrl, Name), Place> = BTreeMap::new();
     let mut conflicts = Vec::new();
     let mut snapshot = Snapshot::builder();
-    let mut bodies = BTreeMap::new();
     for (place, resource) in files.iter().flat_map(Content::resources) {
         let key = (resource.type_url().clone(), resource.name().clone());
         let conflict = match places.get(&key) {
-            Some(_) if bodies.get(&key) == Some(&resource.body()) => continue,
+            Some(_)
+                if snapshot
+                    .get(&key.0, &key.1)
+                    .is_some_and(|first| is_repetition(first, resource)) =>
+            {
+                continue;
+            }
             Some(first) => {
                 let kind = key.0.message_name().rsplit('.').next().unwrap_or_default();
                 Some(format!(
@@ -43,7 +48,6 @@ pub fn merge(files: &[Content]) -> Merged {
         match conflict {
             Some(text) => conflicts.push(Problem::new(place.clone(), text)),
             None => {
-                bodies.insert(key.clone(), resource.body());
                 places.insert(key, place.clone());
             }
         }
@@ -53,6 +57,13 @@ pub fn merge(files: &[Content]) -> Merged {
         places,
         conflicts,
     }
+}
+
+/// Whether two definitions of one name are equal, so that it does not matter which one is served.
+#[doc(hidden)]
+#[must_use]
+pub fn is_repetition(one: &Resource, other: &Resource) -> bool {
+    (one.body(), one.ttl(), one.aliases()) == (other.body(), other.ttl(), other.aliases())
 }
 
 impl Merged {

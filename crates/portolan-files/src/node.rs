@@ -1,52 +1,105 @@
-//! The parsed text: a tree of values, each with its position.
+//! The parsed text: a tree of values, each with its position. An alias shares the lists and objects of its anchor.
 
-use std::fmt;
-
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_saphyr::{Location, Spanned};
+use std::borrow::Cow;
+use std::collections::HashSet;
+use std::rc::Rc;
 
 use crate::place::Position;
 
+/// The key with which YAML 1.1 includes other objects. For Envoy it is a key like any other.
+pub(crate) const MERGE_KEY: &str = "<<";
+
 #[derive(Clone, Debug)]
-pub(crate) struct Node {
+pub(crate) struct Node<'t> {
     pub(crate) at: Position,
-    pub(crate) value: Value,
+    pub(crate) value: Value<'t>,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Value {
+pub(crate) enum Value<'t> {
     Null,
     Bool(bool),
-    Unsigned(u64),
-    Signed(i64),
-    /// A number with its text, since `1.10` can also be a string.
-    Real(f64, String),
-    Text(String),
-    List(Vec<Node>),
-    /// Entries in the order of the file, each with the position of its key.
-    Map(Vec<Entry>),
+    /// The only kind of number in Envoy's YAML. Other numbers are text until a field gives them a type.
+    Int(i32),
+    /// A number in JSON, as it is written.
+    Number(&'t str),
+    Text(Cow<'t, str>),
+    /// A boolean or an integer with the tag `!!str`. Envoy ignores the tag, but a string field accepts the text.
+    Tagged(Box<(Cow<'t, str>, Self)>),
+    List(Rc<[Node<'t>]>),
+    /// Entries in the order of the file. The keys differ.
+    Map(Rc<[Entry<'t>]>),
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct Entry<'t> {
+    /// The position of the key.
     pub(crate) at: Position,
-    pub(crate) key: String,
-    pub(crate) node: Node,
+    pub(crate) key: Cow<'t, str>,
+    pub(crate) node: Node<'t>,
 }
 
-impl Node {
-    /// The entries of a map. Empty for other values.
-    pub(crate) fn entries(&self) -> &[Entry] {
+impl<'t> Node<'t> {
+    /// The entries of an object as they are written. Empty for other values.
+    pub(crate) fn entries(&self) -> &[Entry<'t>] {
         match &self.value {
             Value::Map(entries) => entries,
             _ => &[],
         }
     }
 
+    /// The entries of an object, with those that its merge key includes instead of this key.
+    pub(crate) fn fields(&self) -> Cow<'_, [Entry<'t>]> {
+        if self.merged().is_none() {
+            return Cow::Borrowed(self.entries());
+        }
+        let mut fields = Vec::new();
+        self.collect_fields(&mut HashSet::new(), &mut fields);
+        Cow::Owned(fields)
+    }
+
+    fn collect_fields<'n>(&'n self, keys: &mut HashSet<&'n str>, fields: &mut Vec<Entry<'t>>) {
+        let merged = self.merged();
+        let own = self.entries().iter();
+        let own = own.filter(|entry| merged.is_none() || entry.key != MERGE_KEY);
+        fields.extend(own.filter(|entry| keys.insert(&entry.key)).cloned());
+        for object in merged.into_iter().flatten() {
+            object.collect_fields(keys, fields);
+        }
+    }
+
+    /// The objects under the merge key. `None` if there is no such key, or if it has another kind of value.
+    pub(crate) fn merged(&self) -> Option<&[Self]> {
+        let entry = self.entries().iter().find(|entry| entry.key == MERGE_KEY)?;
+        let objects = match &entry.node.value {
+            Value::List(nodes) => nodes,
+            _ => std::slice::from_ref(&entry.node),
+        };
+        objects.iter().all(Self::is_object).then_some(objects)
+    }
+
+    /// The first of the [fields](Self::fields) that fits.
+    pub(crate) fn find(&self, fits: &dyn Fn(&Entry<'t>) -> bool) -> Option<&Entry<'t>> {
+        let own = self.entries().iter().find(|entry| fits(entry));
+        own.or_else(|| self.merged()?.iter().find_map(|object| object.find(fits)))
+    }
+
     /// The value of a key.
     pub(crate) fn get(&self, key: &str) -> Option<&Self> {
-        let entry = self.entries().iter().find(|entry| entry.key == key);
-        entry.map(|entry| &entry.node)
+        Some(&self.find(&|entry| entry.key == key)?.node)
+    }
+
+    /// The entry of a field in snake case or camel case, unless its value is null.
+    pub(crate) fn field(&self, name: &str) -> Option<&Entry<'t>> {
+        self.find(&|entry| is_same_name(&entry.key, name) && !entry.node.is_null())
+    }
+
+    /// The elements of a repeated field. As for Envoy, lists in the list are flattened, and another value is a list of one.
+    pub(crate) fn for_each_element<'n>(&'n self, visit: &mut dyn FnMut(&'n Self)) {
+        match &self.value {
+            Value::List(nodes) => nodes.iter().for_each(|node| node.for_each_element(visit)),
+            _ => visit(self),
+        }
     }
 
     /// The text of a string.
@@ -57,126 +110,47 @@ impl Node {
         }
     }
 
+    /// The name of the message in `@type`.
+    pub(crate) fn type_name(&self) -> Option<&str> {
+        self.get("@type")?.text()?.rsplit('/').next()
+    }
+
+    pub(crate) fn is_null(&self) -> bool {
+        matches!(self.value, Value::Null)
+    }
+
+    pub(crate) fn is_object(&self) -> bool {
+        matches!(self.value, Value::Map(_))
+    }
+
     /// The kind of the value, for error messages.
     pub(crate) fn kind(&self) -> &'static str {
-        match &self.value {
+        match self.value.untagged() {
             Value::Null => "null",
             Value::Bool(_) => "a boolean",
-            Value::Unsigned(_) | Value::Signed(_) | Value::Real(..) => "a number",
-            Value::Text(_) => "a string",
+            Value::Int(_) | Value::Number(_) => "a number",
+            Value::Text(_) | Value::Tagged(_) => "a string",
             Value::List(_) => "a list",
             Value::Map(_) => "an object",
         }
     }
+}
 
-    /// Sets the original text of each real number, which the parser does not keep.
-    pub(crate) fn restore_numbers(&mut self, source: &str) {
-        match &mut self.value {
-            Value::Real(_, text) => {
-                if let Some(original) = self.at.slice(source) {
-                    original.clone_into(text);
-                }
-            }
-            // The parser writes these for numbers that are too large, such as `7e999`.
-            Value::Text(text) if [".inf", "-.inf", ".nan"].contains(&text.as_str()) => {
-                let original = self.at.slice(source);
-                if let Some(original) = original.filter(|text| !text.starts_with(['"', '\''])) {
-                    original.clone_into(text);
-                }
-            }
-            Value::List(nodes) => nodes.iter_mut().for_each(|n| n.restore_numbers(source)),
-            Value::Map(entries) => {
-                let nodes = entries.iter_mut().map(|entry| &mut entry.node);
-                nodes.for_each(|node| node.restore_numbers(source));
-            }
-            _ => {}
+impl Value<'_> {
+    /// The value as Envoy reads it.
+    pub(crate) fn untagged(&self) -> &Self {
+        match self {
+            Self::Tagged(tagged) => &tagged.1,
+            value => value,
         }
     }
 }
 
-impl<'de> Deserialize<'de> for Node {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let spanned = Spanned::<Value>::deserialize(deserializer)?;
-        Ok(Self {
-            at: Position::of(spanned.defined),
-            value: spanned.value,
-        })
+/// Whether two names are equal except for case and underscores.
+pub(crate) fn is_same_name(one: &str, other: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        let letters = name.bytes().filter(|byte| *byte != b'_');
+        letters.map(|byte| byte.to_ascii_lowercase())
     }
-}
-
-impl<'de> Deserialize<'de> for Value {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ValueVisitor)
-    }
-}
-
-struct ValueVisitor;
-
-impl<'de> Visitor<'de> for ValueVisitor {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value")
-    }
-
-    fn visit_unit<E>(self) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
-        Ok(Value::Bool(value))
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
-        Ok(Value::Unsigned(value))
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
-        Ok(Value::Signed(value))
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
-        Ok(Value::Real(value, value.to_string()))
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
-        Ok(Value::Text(value.to_owned()))
-    }
-
-    fn visit_string<E>(self, value: String) -> Result<Value, E> {
-        Ok(Value::Text(value))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
-        let mut nodes = Vec::new();
-        while let Some(node) = list.next_element()? {
-            nodes.push(node);
-        }
-        Ok(Value::List(nodes))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        let mut entries = Vec::new();
-        while let Some((key, node)) = map.next_entry::<Spanned<String>, Node>()? {
-            entries.push(Entry {
-                at: Position::of(key.referenced),
-                key: key.value,
-                node,
-            });
-        }
-        Ok(Value::Map(entries))
-    }
-}
-
-impl Position {
-    pub(crate) fn of(location: Location) -> Self {
-        let span = location.span();
-        let span = span.byte_offset().zip(span.byte_len());
-        let index = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);
-        Self {
-            line: index(location.line()),
-            column: index(location.column()),
-            bytes: span.map_or((0, 0), |(start, len)| (index(start), index(len))),
-        }
-    }
+    letters(one).eq(letters(other))
 }

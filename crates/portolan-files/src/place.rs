@@ -3,22 +3,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A position in the text of a file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Position {
     /// Counted from 1. 0: unknown.
     pub(crate) line: u32,
     pub(crate) column: u32,
-    /// Start and length. Length 0: unknown.
-    pub(crate) bytes: (u32, u32),
 }
 
 impl Position {
-    /// The text at this position.
-    pub(crate) fn slice(self, source: &str) -> Option<&str> {
-        let (start, len) = (self.bytes.0 as usize, self.bytes.1 as usize);
-        source
-            .get(start..start.checked_add(len)?)
-            .filter(|text| !text.is_empty())
+    pub(crate) fn new(line: usize, column: usize) -> Self {
+        let index = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+        Self {
+            line: index(line),
+            column: index(column),
+        }
     }
 }
 
@@ -46,7 +44,7 @@ impl Place {
     /// Line and column, counted from 1. `None` for the whole file.
     #[must_use]
     pub fn line_and_column(&self) -> Option<(u32, u32)> {
-        let Position { line, column, .. } = self.position;
+        let Position { line, column } = self.position;
         (line > 0).then_some((line, column))
     }
 }

@@ -74,20 +74,34 @@ impl Problems {
     }
 
     pub(crate) fn error(&mut self, at: Position, text: String) {
-        self.add(Severity::Error, at, text);
+        self.add(Severity::Error, at, || text);
     }
 
     pub(crate) fn warning(&mut self, at: Position, text: String) {
-        self.add(Severity::Warning, at, text);
+        self.add(Severity::Warning, at, || text);
     }
 
-    pub(crate) fn add(&mut self, severity: Severity, at: Position, text: String) {
+    /// Calls `text` only below the limit. The last warning says that there are more.
+    pub(crate) fn add(&mut self, severity: Severity, at: Position, text: impl FnOnce() -> String) {
         let problems = match severity {
             Severity::Error => &mut self.errors,
             Severity::Warning => &mut self.warnings,
         };
-        if problems.len() < MAX_PROBLEMS {
-            problems.push(Problem::new(Place::new(&self.file, at), text));
+        if problems.len() == MAX_PROBLEMS {
+            return;
+        }
+        // Each alias of a value has the problems of its anchor.
+        let place = Place::new(&self.file, at);
+        if severity == Severity::Error && problems.iter().any(|error| error.place == place) {
+            return;
+        }
+        let text = match (MAX_PROBLEMS - problems.len(), severity) {
+            (1, Severity::Warning) => "this and later warnings are not shown".to_owned(),
+            _ => text(),
+        };
+        let problem = Problem::new(place, text);
+        if !problems.contains(&problem) {
+            problems.push(problem);
         }
     }
 }

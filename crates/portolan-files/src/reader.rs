@@ -1,36 +1,26 @@
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 use std::path::Path;
-use std::thread;
+use std::sync::Arc;
+use std::{fmt, thread};
 
 use portolan_core::Resource;
 use prost_reflect::{DescriptorError, MessageDescriptor};
-use serde_saphyr::budget;
 
 use crate::Place;
 use crate::document::Finder;
 use crate::encode::Encoder;
-use crate::node::Node;
+use crate::local::LocalReference;
+use crate::locate::locate;
+use crate::parse::{Parsed, parse};
 use crate::place::Position;
 use crate::problem::{Problem, Problems};
 use crate::schema::Schema;
 
-/// The maximum size of a file.
-const MAX_BYTES: usize = 64 * 1024 * 1024;
+/// The stack for reading a file. It suffices for the deepest file also without optimization, whatever stack the caller has.
+const STACK_BYTES: usize = 16 * 1024 * 1024;
 
-/// The maximum number of values in a file.
-const MAX_VALUES: usize = 16_000_000;
-
-/// The maximum number of values that YAML aliases repeat.
-const MAX_ALIASED: usize = 100_000;
-
-/// The maximum number of objects and lists in each other.
-const MAX_DEPTH: usize = 200;
-
-/// The stack for reading a file. The parser needs up to 30 KiB for each object or list around a value.
-const STACK_BYTES: usize = 32 * 1024 * 1024;
-
-/// Reads resources from files.
+/// Reads resources from files, with the values that Envoy would read from them.
 ///
 /// ```
 /// use portolan_files::Reader;
@@ -48,10 +38,15 @@ pub struct Reader {
 }
 
 /// The resources of a file.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Content {
     resources: Vec<(Place, Resource)>,
     warnings: Vec<Problem>,
+    local: Vec<(Place, LocalReference)>,
+    is_blank: bool,
+    file: Arc<Path>,
+    /// The positions of all fields would take more memory than the text, which is parsed again for a finding.
+    text: Arc<Vec<u8>>,
 }
 
 /// The reason why a file cannot be read.
@@ -84,6 +79,15 @@ pub struct InvalidDescriptors(#[from] DescriptorError);
 pub struct UnknownType(pub(crate) String);
 
 impl Reader {
+    /// The maximum size of a file, and of the text that its aliases repeat: 64 MiB.
+    pub const MAX_BYTES: usize = 64 * 1024 * 1024;
+
+    /// The maximum number of objects and lists in each other.
+    pub const MAX_DEPTH: usize = 200;
+
+    /// The maximum number of keys and values that the aliases of a YAML file repeat.
+    pub const MAX_ALIASED_VALUES: usize = 4_000_000;
+
     /// A reader that knows the types of the xDS APIs.
     #[must_use]
     pub fn new() -> Self {
@@ -109,75 +113,99 @@ impl Reader {
         Ok(self)
     }
 
-    /// Reads a file of at most 64 MiB.
+    /// Reads a file of at most 64 MiB. A larger one is refused by its size.
     ///
     /// # Errors
     /// The file does not exist, or its content is invalid.
     pub fn read_file(&self, path: impl AsRef<Path>) -> Result<Content, ReadError> {
-        let path = path.as_ref();
-        let mut text = Vec::new();
-        // Limit the read itself, since pipes and devices have no known size.
-        let most = MAX_BYTES as u64 + 1;
-        let read = File::open(path).and_then(|file| file.take(most).read_to_end(&mut text));
-        read.map_err(|source| ReadError::Io {
-            place: Place::new(&path.into(), Position::default()),
-            source,
-        })?;
-        self.read(path, &text)
+        self.read_file_again(path.as_ref(), None)
     }
 
-    /// Reads the content of a file: JSON, or YAML with any number of documents. `file` is its name in places.
+    /// Like `read_file`, but returns `previous` without parsing if the file still has its bytes.
+    #[doc(hidden)]
+    pub fn read_file_again(
+        &self,
+        path: &Path,
+        previous: Option<&Content>,
+    ) -> Result<Content, ReadError> {
+        let file = File::open(path).map_err(io_error(path))?;
+        let len = file.metadata().map_err(io_error(path))?.len();
+        let len = check_size(path, usize::try_from(len).unwrap_or(usize::MAX))?;
+        let text = read_limited(path, file, len)?;
+        match previous.filter(|previous| *previous.text == text) {
+            Some(previous) => Ok(previous.clone()),
+            None => self.read_text(path, text),
+        }
+    }
+
+    /// Reads a stream of at most 64 MiB, such as standard input. `file` is its name, as for [`read`](Self::read).
+    ///
+    /// # Errors
+    /// The stream fails, or its content is invalid.
+    pub fn read_from(
+        &self,
+        file: impl AsRef<Path>,
+        input: impl Read,
+    ) -> Result<Content, ReadError> {
+        let file = file.as_ref();
+        self.read_text(file, read_limited(file, input, 0)?)
+    }
+
+    /// Reads the content of a file: JSON, or YAML with any number of documents.
+    ///
+    /// `file` is its name in places. As for Envoy, the content is YAML if the name ends in `.yaml` or `.yml`. Otherwise it is
+    /// JSON if it has that syntax.
     ///
     /// # Errors
     /// The content is invalid.
     pub fn read(&self, file: impl AsRef<Path>, text: &[u8]) -> Result<Content, ReadError> {
-        let file = file.as_ref();
-        thread::scope(|scope| {
-            let reading = thread::Builder::new().stack_size(STACK_BYTES);
-            let reading = reading.spawn_scoped(scope, || self.read_here(file, text));
-            let reading = reading.map_err(|source| ReadError::Io {
-                place: Place::new(&file.into(), Position::default()),
-                source,
-            })?;
-            reading
-                .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })
+        check_size(file.as_ref(), text.len())?;
+        self.read_text(file.as_ref(), text.to_vec())
     }
 
-    fn read_here(&self, file: &Path, text: &[u8]) -> Result<Content, ReadError> {
+    fn read_text(&self, file: &Path, text: Vec<u8>) -> Result<Content, ReadError> {
+        let text = Arc::new(text);
+        let read = || parse(file, &text, &mut |parsed| self.content(file, &text, parsed));
+        let read = with_large_stack(read).map_err(io_error(file))?;
+        read.map_err(|(at, reason)| invalid(file, at, reason))?
+    }
+
+    fn content(
+        &self,
+        file: &Path,
+        text: &Arc<Vec<u8>>,
+        parsed: Parsed<'_>,
+    ) -> Result<Content, ReadError> {
         let mut problems = Problems::of(file);
-        let found = match parse(text) {
-            Ok(documents) => self.find(&documents, &mut problems),
-            Err((at, reason)) => {
-                problems.error(at, reason);
-                Vec::new()
+        let mut documents = parsed.documents;
+        documents.retain(|document| !document.is_null());
+        if documents.is_empty() {
+            let reason =
+                "the file has no value; for a file without resources, write `resources: []`";
+            problems.warning(Position::default(), reason.to_owned());
+        } else {
+            for (at, reason) in parsed.warnings {
+                problems.warning(at, reason);
             }
-        };
+        }
+        let encoder = Encoder::new(&self.schema, &mut problems);
+        let mut finder = Finder::new(encoder, self.default_type.as_ref());
+        finder.documents(&documents);
+        let (found, local) = (finder.found, finder.encoder.local.0);
         if !problems.errors.is_empty() {
             return Err(ReadError::Invalid(problems.errors));
         }
         let place = |at| Place::new(&problems.file, at);
+        let resources = found.into_iter().map(|(at, it)| (place(at), it));
+        let local = local.into_iter().map(|(it, at)| (place(at), it));
         Ok(Content {
-            resources: found
-                .into_iter()
-                .map(|(at, resource)| (place(at), resource))
-                .collect(),
+            resources: resources.collect(),
+            local: local.collect(),
             warnings: problems.warnings,
+            is_blank: documents.is_empty(),
+            file: problems.file,
+            text: Arc::clone(text),
         })
-    }
-
-    fn find(&self, documents: &[Node], problems: &mut Problems) -> Vec<(Position, Resource)> {
-        let encoder = Encoder {
-            schema: &self.schema,
-            problems,
-            is_dump: false,
-        };
-        let mut finder = Finder::new(encoder, self.default_type.as_ref());
-        for document in documents {
-            finder.document(document);
-        }
-        finder.found
     }
 }
 
@@ -188,69 +216,87 @@ impl Content {
         &self.resources
     }
 
-    /// Parts of the file that were not read: messages of unknown types, and unknown fields in dumps.
+    /// Parts of the file that were not read, or that have a surprising meaning for Envoy. There are at most 50.
     #[must_use]
     pub fn warnings(&self) -> &[Problem] {
         &self.warnings
     }
-}
 
-/// Parses YAML. JSON is a subset of it.
-fn parse(text: &[u8]) -> Result<Vec<Node>, (Position, String)> {
-    let at_start = Position::default();
-    if text.len() > MAX_BYTES {
-        return Err((at_start, format!("exceeds the limit of {MAX_BYTES} bytes")));
+    /// Whether the file has no value, but at most comments. A file is also blank while a program writes it anew, so
+    /// do not take that as the removal of its resources. A file with `resources: []` is not blank.
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        self.is_blank
     }
-    let text = std::str::from_utf8(text).map_err(|error| {
-        (
-            position_of(text, error.valid_up_to()),
-            "must be UTF-8".to_owned(),
-        )
-    })?;
-    let options = serde_saphyr::options! {
-        with_snippet: false,
-        emit_comments: false,
-        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
-        // Texts such as `1e999` can be strings.
-        reject_non_finite_typeless_float: false,
-        budget: budget! {
-            max_events: 4 * MAX_VALUES,
-            max_nodes: MAX_VALUES,
-            max_depth: MAX_DEPTH,
-            max_documents: MAX_VALUES,
-            max_total_scalar_bytes: MAX_BYTES,
-        },
-    };
-    let mut documents: Vec<Node> = serde_saphyr::from_multiple_with_options(text, options)
-        .map_err(|error| {
-            let at = error.location().map(Position::of).unwrap_or_default();
-            (at, without_place(&error.to_string()))
-        })?;
-    documents
-        .iter_mut()
-        .for_each(|document| document.restore_numbers(text));
-    Ok(documents)
-}
 
-/// The position of a byte.
-fn position_of(text: &[u8], at: usize) -> Position {
-    let before = &text[..at];
-    let lines = before.split(|byte| *byte == b'\n');
-    let column = lines.clone().next_back().map_or(0, <[u8]>::len);
-    let index = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-    Position {
-        line: index(lines.count()),
-        column: index(column + 1),
-        bytes: (0, 0),
+    /// The references that Envoy does not resolve through its control plane.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn local_references(&self) -> &[(Place, LocalReference)] {
+        &self.local
+    }
+
+    /// The lines and columns of fields, each given by those of its resource and by the path of a finding. Parses the file once.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn locate(&self, fields: &[((u32, u32), &str)]) -> Vec<(u32, u32)> {
+        let field = |&((line, column), path)| (Position { line, column }, path);
+        let wanted: Vec<_> = fields.iter().map(field).collect();
+        let find = || {
+            parse(&self.file, &self.text, &mut |p| {
+                locate(&p.documents, &wanted)
+            })
+        };
+        match with_large_stack(find) {
+            Ok(Ok(found)) => found.iter().map(|at| (at.line, at.column)).collect(),
+            _ => fields.iter().map(|(resource, _)| *resource).collect(),
+        }
     }
 }
 
-/// The first line of an error, without the location, which is printed in front, and without advice for developers.
-fn without_place(error: &str) -> String {
-    let says = error.lines().next().unwrap_or_default();
-    let ends = [" at line ", ", set DuplicateKeyPolicy"];
-    let says = ends.iter().fold(says, |says, end| {
-        says.split_once(end).map_or(says, |(says, _)| says)
-    });
-    says.to_owned()
+/// Leaves out the text, which can have private keys.
+impl fmt::Debug for Content {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Content")
+            .field("resources", &self.resources)
+            .field("warnings", &self.warnings)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Limits the read itself, since pipes and devices have no known size.
+fn read_limited(file: &Path, input: impl Read, expected: usize) -> Result<Vec<u8>, ReadError> {
+    let mut text = Vec::with_capacity(expected);
+    let mut input = input.take(Reader::MAX_BYTES as u64 + 1);
+    input.read_to_end(&mut text).map_err(io_error(file))?;
+    check_size(file, text.len())?;
+    Ok(text)
+}
+
+fn check_size(file: &Path, len: usize) -> Result<usize, ReadError> {
+    const MAX_BYTES: usize = Reader::MAX_BYTES;
+    if len > MAX_BYTES {
+        let reason = format!("exceeds the limit of {MAX_BYTES} bytes");
+        return Err(invalid(file, Position::default(), reason));
+    }
+    Ok(len)
+}
+
+fn with_large_stack<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().stack_size(STACK_BYTES);
+        let result = thread.spawn_scoped(scope, work)?.join();
+        Ok(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
+fn invalid(file: &Path, at: Position, reason: String) -> ReadError {
+    ReadError::Invalid(vec![Problem::new(Place::new(&file.into(), at), reason)])
+}
+
+fn io_error(file: &Path) -> impl Fn(io::Error) -> ReadError {
+    move |source| ReadError::Io {
+        place: Place::new(&file.into(), Position::default()),
+        source,
+    }
 }

@@ -26,8 +26,16 @@ impl Schema {
 
     /// A message type by its full name. An added set has priority, since it can have a newer version of a type.
     pub(crate) fn find(&self, name: &str) -> Option<MessageDescriptor> {
-        let mut pools = self.added.iter().rev().chain([&*XDS]);
-        pools.find_map(|pool| pool.get_message_by_name(name))
+        self.pools().find_map(|pool| pool.get_message_by_name(name))
+    }
+
+    pub(crate) fn pools(&self) -> impl Iterator<Item = &DescriptorPool> {
+        self.added.iter().rev().chain([&*XDS])
+    }
+
+    pub(crate) fn has_package(&self, name: &str) -> bool {
+        let mut files = self.pools().flat_map(DescriptorPool::files);
+        files.any(|file| file.package_name() == name)
     }
 
     /// A message type by its type URL, its full name, or the name of a resource type without its package.

@@ -1,44 +1,45 @@
 //! Validates the resources with a real Envoy.
 
 use std::error::Error;
-use std::path::PathBuf;
+use std::path::Path;
 
 use portolan::consistency::Severity;
 use portolan::core::well_known::CLUSTER;
-use portolan::envoy_gate::{EnvoyGate, EnvoyGateError, Verdict};
-use portolan_files::Merged;
+use portolan::core::{Name, Snapshot, TypeUrl};
+use portolan::envoy_gate::{EnvoyGate, Verdict};
+use portolan_files::Place;
 
 use crate::files::External;
-use crate::findings::Counts;
-use crate::print::{say, short};
+use crate::findings::Found;
+use crate::print::short;
 
-/// Prints the error of Envoy, if any.
-pub(crate) fn validate(
-    binary: PathBuf,
-    merged: &Merged,
+/// The error of Envoy, or the reason why it gives no verdict.
+pub(super) fn validate<'p>(
+    binary: &Path,
+    snapshot: &Snapshot,
     external: &[External],
-    counts: &mut Counts,
-) -> Result<(), EnvoyGateError> {
+    place: impl Fn(&TypeUrl, &Name) -> Option<&'p Place>,
+) -> Option<Found> {
     let clusters = external.iter().filter(|(url, _)| *url == CLUSTER);
     let names = clusters.filter_map(|(_, name)| name.as_ref());
     let gate = names.fold(EnvoyGate::new(binary), |gate, name| gate.with_cluster(name));
-    if let Verdict::Rejected(rejection) = gate.validate(merged.snapshot())? {
-        let at_fault = rejection.type_url().zip(rejection.name());
-        let place = at_fault.map(|(url, name)| {
-            let place = merged.place(url, name);
-            let place = place.map(|place| format!("{place}: ")).unwrap_or_default();
-            (place, format!("{} {name:?}: ", short(url)))
-        });
-        let (place, resource) = place.unwrap_or_default();
-        let says = rejection.message();
-        say(format_args!("{place}error[envoy]: {resource}{says}"));
-        counts.add(Severity::Error);
-    }
-    Ok(())
+    let rejection = match gate.validate(snapshot) {
+        Ok(Verdict::Rejected(rejection)) => rejection,
+        Ok(_) => return None,
+        Err(error) => return Some(Found::unreadable(with_causes(&error))),
+    };
+    let says = rejection.message();
+    Some(match rejection.type_url().zip(rejection.name()) {
+        Some((url, name)) => {
+            let message = format!("{} {name:?}: {says}", short(url));
+            Found::new(Severity::Error, "envoy", message).at(place(url, name))
+        }
+        None => Found::new(Severity::Error, "envoy", says),
+    })
 }
 
 /// An error with its causes, in one line.
-pub(crate) fn with_causes(error: &dyn Error) -> String {
+fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

@@ -2,27 +2,33 @@
 //! resources, invalid fields, and fields that do not fit together.
 
 mod envoy;
+mod report;
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use portolan::consistency::Severity;
-use portolan_files::{Content, Reader, merge};
+use portolan::consistency::{Checks, Severity};
+use portolan_files::{Content, merge};
 
-use crate::files::{self, FileOptions};
-use crate::findings::{self, Counts};
-use crate::print::{say, short};
+use self::report::{Format, GroupReport, Report};
+use crate::files::FileOptions;
+use crate::findings::{self, Found, Local};
+use crate::folders::{Folders, Verdict, is_excluded};
+use crate::print::short;
 
-/// Checks files of xDS resources. All files together are one snapshot, as one node would receive it.
+/// Checks files of xDS resources, or a directory as `portolan serve` reads it.
+///
+/// All files together are one snapshot, as one node would receive it. A directory has a verdict for each of its folders.
 ///
 /// A file is JSON or YAML with one or more documents. A document is a resource in the protobuf JSON format with its
 /// `@type`, a list of resources, a discovery response, a bootstrap, a config dump or a client status response. Use
-/// envoy.service.discovery.v3.Resource for a resource with aliases, or for a message without a name field.
+/// envoy.service.discovery.v3.Resource for a resource with aliases or a TTL, or for a message without a name field.
 ///
 /// Exit code: 0 without errors, 1 with errors, 2 if a file cannot be read.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The files to check.
+    /// The files to check, or one directory. The name `-` reads standard input.
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     #[command(flatten)]
@@ -30,47 +36,126 @@ pub(crate) struct Args {
     /// Also validate the resources with this Envoy binary.
     #[arg(long, value_name = "PATH")]
     envoy: Option<PathBuf>,
+    /// The form of the output.
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+    /// Exit with 1 also for warnings.
+    #[arg(long)]
+    deny_warnings: bool,
 }
 
 /// The exit code if a file cannot be read.
 const UNREADABLE: u8 = 2;
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    let reader = args.options.reader().map_err(|error| vec![error]);
-    let read =
-        |reader: Reader| files::collect(args.files.iter().map(|file| reader.read_file(file)));
-    let contents = match reader.and_then(read) {
-        Ok(contents) => contents,
-        Err(errors) => {
-            errors.iter().for_each(|error| eprintln!("{error}"));
-            return ExitCode::from(UNREADABLE);
-        }
+    let report = match &args.files[..] {
+        [directory] if directory.is_dir() => of_directory(directory, &args),
+        _ => read_files(&args).map(|contents| of_files(&contents, &args)),
     };
+    let report = report.unwrap_or_else(Report::unreadable);
+    report.print(args.format);
+    let has_warnings = report.count(Severity::Warning) > 0;
+    if report.findings.iter().any(Found::is_unreadable) {
+        ExitCode::from(UNREADABLE)
+    } else if report.count(Severity::Error) > 0 || args.deny_warnings && has_warnings {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    }
+}
+
+fn of_directory(path: &Path, args: &Args) -> Result<Report, Vec<Found>> {
+    let folders = Folders::load(path, &args.options).map_err(|found| vec![*found])?;
+    let mut report = Report {
+        findings: folders.findings(),
+        resources: Some(folders.groups().map(|(_, group)| group.own_len()).sum()),
+        ..Report::default()
+    };
+    report.findings.extend(folders.overrides());
+    folders.locate(&mut report.findings);
+    let mut binary = args.envoy.as_deref();
+    for (folder, group) in folders.groups() {
+        let mut obstacle = group.verdict().obstacle();
+        if let Some(envoy) = binary.filter(|_| group.verdict() == Verdict::Served) {
+            let place = |url: &_, name: &_| folders.place(group, url, name);
+            let external = &args.options.external;
+            if let Some(mut found) = envoy::validate(envoy, group.snapshot(), external, place) {
+                match found.is_unreadable() {
+                    true => binary = None,
+                    false => {
+                        obstacle = Some("Envoy rejects the resources");
+                        found.folders.extend(folder.map(str::to_owned));
+                    }
+                }
+                report.findings.push(found);
+            }
+        }
+        report.groups.push(GroupReport {
+            folder: folder.map(str::to_owned),
+            resources: group.snapshot().len(),
+            obstacle,
+        });
+    }
+    Ok(report)
+}
+
+/// Returns the content of all files, or the errors of all files that cannot be read.
+fn read_files(args: &Args) -> Result<Vec<Content>, Vec<Found>> {
+    let reader = args.options.reader();
+    let reader = reader.map_err(|error| vec![Found::unreadable(error)])?;
+    let (mut contents, mut errors) = (Vec::new(), Vec::new());
+    let files = args.files.iter();
+    for file in files.filter(|file| !is_excluded(&args.options.exclude, file)) {
+        let content = if file.as_os_str() == "-" {
+            reader.read_from("<stdin>", std::io::stdin().lock())
+        } else if file.is_dir() {
+            let reason = "is a directory, which must be the only input of a check";
+            errors.push(Found::unreadable(reason).in_file(file));
+            continue;
+        } else {
+            reader.read_file(file)
+        };
+        match content {
+            Ok(content) => contents.push(content),
+            Err(error) => errors.extend(findings::of_unreadable(&error)),
+        }
+    }
+    errors.is_empty().then_some(contents).ok_or(errors)
+}
+
+fn of_files(contents: &[Content], args: &Args) -> Report {
     let external = &args.options.external;
-    let merged = merge(&contents);
-    let resources = contents.iter().map(Content::resources).map(<[_]>::len);
-    let mut counts = Counts::of_resources(resources.sum());
+    let merged = merge(contents);
+    let warnings = contents.iter();
+    let warnings = warnings.flat_map(|content| findings::of_file(content, external));
+    let conflicts = merged.conflicts().iter();
+    let conflicts =
+        conflicts.map(|it| Found::new(Severity::Error, "duplicate", it.text()).at(it.place()));
+    let mut found: Vec<_> = warnings.chain(conflicts).collect();
+
     // A part of a configuration can be checked by itself.
     let absent = merged.absent_types();
-    for found in findings::find(&contents, &merged, external, absent.keys()) {
-        say(found.text);
-        counts.add(found.severity);
+    let elsewhere = absent.keys().cloned();
+    let checks = elsewhere.fold(findings::checks(external), Checks::with_external_type);
+    let (snapshot, local) = (merged.snapshot(), Local::of(contents.iter()));
+    for finding in checks.check(snapshot).findings() {
+        if !local.explains(finding) {
+            let place = merged.place(finding.type_url(), finding.name());
+            found.push(Found::of(finding, snapshot, place));
+        }
     }
-    for (url, references) in &absent {
-        let kind = short(url);
-        say(format_args!(
-            "no file has a {kind}; not checked: references to this type ({references})"
-        ));
+    let named = |content| Some((Content::resources(content).first()?.0.file(), content));
+    let by_file: BTreeMap<_, _> = contents.iter().filter_map(named).collect();
+    findings::locate(&mut found, |file| by_file.get(file).copied());
+    if let Some(binary) = &args.envoy {
+        let place = |url: &_, name: &_| merged.place(url, name);
+        found.extend(envoy::validate(binary, snapshot, external, place));
     }
-    if let Some(binary) = args.envoy
-        && let Err(error) = envoy::validate(binary, &merged, external, &mut counts)
-    {
-        eprintln!("{}", envoy::with_causes(&error));
-        return ExitCode::from(UNREADABLE);
-    }
-    say(&counts);
-    match counts.of(Severity::Error) {
-        0 => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
+    let unchecked = absent.iter().map(|(url, n)| (short(url).to_owned(), *n));
+    Report {
+        findings: found,
+        resources: Some(contents.iter().map(|it| it.resources().len()).sum()),
+        unchecked: unchecked.collect(),
+        groups: Vec::new(),
     }
 }

@@ -1,20 +1,30 @@
-//! Reads a directory of resources. Files of the directory itself are for all nodes, those of a folder for one group.
+//! Follows the directory of `portolan serve`, and publishes the resources of each valid group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
-use portolan::consistency::Severity;
-use portolan::core::well_known::{CLUSTER, SECRET};
-use portolan::core::{ResourceError, Snapshot, SnapshotBuilder};
-use portolan::translator::{Change, Follower, Publisher};
-use portolan_directory::{DirectorySource, Files};
-use portolan_files::{Content, Reader, merge};
+use portolan::consistency::Policy;
+use portolan::core::well_known::CLUSTER;
+use portolan::core::{Snapshot, SnapshotBuilder};
+use portolan::translator::{BoxError, Change, Feed, Follower, ModelSource, Publisher};
+use tokio::task::spawn_blocking;
 
-use crate::files::{External, FileOptions, collect};
-use crate::findings::{Found, find};
+use crate::files::FileOptions;
+use crate::findings::{Found, some_of};
+use crate::folders::{Folders, Group, Listing, Scope, Verdict};
 use crate::print::{complain, say};
+use crate::terminal::escape;
+
+/// The time between two listings. Files are read when none has changed for this time.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// The maximum number of groups without a folder that get a warning. Clients choose these names.
+const MAX_UNMATCHED: usize = 1_000;
 
 /// The directory of `portolan serve`, and how it is read.
 #[derive(Debug, clap::Args)]
@@ -45,7 +55,13 @@ impl DirectoryArgs {
 #[derive(Debug)]
 pub(super) struct Following {
     follower: Follower,
-    has_secrets: Arc<AtomicBool>,
+    flags: Arc<Flags>,
+}
+
+#[derive(Debug, Default)]
+struct Flags {
+    must_reload: AtomicBool,
+    has_secrets: AtomicBool,
 }
 
 impl Following {
@@ -53,11 +69,13 @@ impl Following {
         &self.follower
     }
 
-    /// The source lists the directory twice per second anyway.
-    pub(super) fn reload(&self) {}
+    /// Reads and publishes all files again, also those that look unchanged.
+    pub(super) fn reload(&self) {
+        self.flags.must_reload.store(true, Ordering::Relaxed);
+    }
 
     pub(super) fn has_secrets(&self) -> bool {
-        self.has_secrets.load(Ordering::Relaxed)
+        self.flags.has_secrets.load(Ordering::Relaxed)
     }
 }
 
@@ -66,149 +84,280 @@ pub(super) async fn follow(
     args: DirectoryArgs,
     publisher: &Publisher<Resources, String>,
 ) -> Result<Following, String> {
-    let directory = Directory {
-        path: args.directory.clone(),
-        reader: args.options.reader()?,
-        external: args.options.external,
+    let flags = Arc::<Flags>::default();
+    let poller = Poller {
+        folders: Folders::new(&args.directory, &args.options, Policy::Ignore)?,
+        publisher: publisher.clone(),
+        change: match args.allow_mass_deletion {
+            true => Change::config().allow_mass_deletion(),
+            false => Change::config(),
+        },
+        flags: Arc::clone(&flags),
+        listing: None,
+        has_read: false,
+        printed: Vec::new(),
+        published: None,
     };
-    let change = match args.allow_mass_deletion {
-        true => Change::config().allow_mass_deletion(),
-        false => Change::config(),
-    };
-    let source = DirectorySource::new(args.directory, ["json", "yaml", "yml"], move |files| {
-        read(&directory, files)
-    });
-    let sink = publisher.clone();
-    let has_secrets = Arc::<AtomicBool>::default();
-    let seen = Arc::clone(&has_secrets);
-    let follower = Follower::spawn("directory", source, move |resources: Resources| {
-        seen.store(resources.has_secrets(), Ordering::Relaxed);
-        if let Err(error) = sink.update_with(resources, change.clone()) {
-            complain(format_args!("error: {error}"));
-        }
-    });
+    let follower = Follower::spawn("directory", Source(Arc::new(poller.into())), drop);
     publisher.show_source(&follower);
-    Ok(Following {
-        follower,
-        has_secrets,
-    })
-}
-
-/// Parses the files, and prints their errors, their warnings and the number of resources.
-fn read(directory: &Directory, files: &Files) -> Result<Resources, &'static str> {
-    let (resources, warnings) = directory.read(files).map_err(|errors| {
-        errors.iter().for_each(complain);
-        "the files have errors, so clients keep the previous resources"
-    })?;
-    warnings.iter().for_each(|warning| complain(&warning.text));
-    let path = directory.path.display();
-    let (common, groups) = resources.counts();
-    say(format_args!("{path}: {common} resources"));
-    for (group, count) in groups {
-        say(format_args!("{path}/{group}: {count} resources"));
-    }
-    Ok(resources)
-}
-
-/// The directory and how to read it.
-#[derive(Clone, Debug)]
-pub(super) struct Directory {
-    pub(super) path: PathBuf,
-    pub(super) reader: Reader,
-    pub(super) external: Vec<External>,
+    Ok(Following { follower, flags })
 }
 
 /// The resources of each group.
 #[derive(Clone, Debug)]
 pub(super) struct Resources {
+    directory: PathBuf,
     /// The resources of nodes without a folder.
-    common: Snapshot,
-    groups: BTreeMap<String, Snapshot>,
+    common: Offer,
+    groups: BTreeMap<String, Offer>,
+    /// The folders that were served and then deleted, while there are no shared files.
+    deleted: BTreeSet<String>,
+    has_secrets: bool,
+    /// The groups that were reported to have no folder.
+    unmatched: Arc<Mutex<BTreeSet<String>>>,
 }
 
-/// The errors of the files, each with its place.
-pub(super) type Errors = Vec<String>;
+/// The last valid resources of a group, or the reason why it has none.
+type Offer = Result<Snapshot, &'static str>;
 
 impl Resources {
-    pub(super) fn has_secrets(&self) -> bool {
-        let mut snapshots = self.groups.values().chain([&self.common]);
-        snapshots.any(|snapshot| snapshot.set(&SECRET).is_some_and(|set| !set.is_empty()))
-    }
-
-    /// Copies the resources of a group.
+    /// Copies the resources of a group. After an error, its nodes keep the resources that they have.
     pub(super) fn translate(
         &self,
         group: &String,
         out: &mut SnapshotBuilder,
-    ) -> Result<(), ResourceError> {
-        let resources = self.groups.get(group).unwrap_or(&self.common);
+    ) -> Result<(), BoxError> {
+        let offer = match self.groups.get(group) {
+            Some(offer) => offer,
+            None if self.deleted.contains(group) => return Ok(()),
+            None => {
+                self.warn_of_unmatched(group);
+                &self.common
+            }
+        };
+        let directory = self.directory.display();
+        let resources = offer.as_ref().map_err(|reason| {
+            format!("{directory} has no resources for this group, because {reason}")
+        })?;
         for (type_url, set) in resources.sets() {
             out.put_set(type_url, set.clone())?;
         }
         Ok(())
     }
 
-    /// The number of resources of nodes without a folder, and of the nodes of each folder.
-    pub(super) fn counts(&self) -> (usize, impl Iterator<Item = (&str, usize)>) {
-        let len = |snapshot: &Snapshot| snapshot.sets().map(|(_, set)| set.len()).sum();
-        let groups = self.groups.iter();
-        (
-            len(&self.common),
-            groups.map(move |(name, snapshot)| (name.as_str(), len(snapshot))),
-        )
+    pub(super) fn has_secrets(&self) -> bool {
+        self.has_secrets
+    }
+
+    fn warn_of_unmatched(&self, group: &str) {
+        let name: String = group.chars().take(100).collect();
+        let mut reported = self
+            .unmatched
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if self.groups.is_empty()
+            || reported.len() >= MAX_UNMATCHED
+            || !reported.insert(name.clone())
+        {
+            return;
+        }
+        drop(reported);
+        let effect = match self.common {
+            Ok(_) => "only the shared resources",
+            Err(_) => "nothing",
+        };
+        let directory = self.directory.display();
+        let folders = some_of(self.groups.keys(), self.groups.len());
+        complain(format_args!(
+            "{directory}: warning[no-folder]: the group {name:?} has no folder, so its nodes receive {effect}\n  hint: the folders are {folders}; --group-by chooses the field of a node that names its folder"
+        ));
+    }
+
+    fn is_like(&self, other: &Self) -> bool {
+        let is_same = |one: &Offer, other: &Offer| match (one, other) {
+            (Ok(one), Ok(other)) => one.id() == other.id(),
+            (one, other) => one.as_ref().err() == other.as_ref().err(),
+        };
+        let mut offers = self.groups.values().zip(other.groups.values());
+        is_same(&self.common, &other.common)
+            && self.groups.keys().eq(other.groups.keys())
+            && offers.all(|(one, other)| is_same(one, other))
     }
 }
 
-impl Directory {
-    /// Parses and checks the files. Returns the warnings as well, or all errors.
-    pub(super) fn read(&self, files: &Files) -> Result<(Resources, Vec<Found>), Errors> {
-        let contents = files
-            .iter()
-            .map(|(file, text)| self.reader.read(self.path.join(file), text));
-        let mut common = Vec::new();
-        let mut folders = BTreeMap::<String, Vec<Content>>::new();
-        for (file, content) in files.keys().zip(collect(contents)?) {
-            match file.iter().collect::<Vec<_>>()[..] {
-                [] | [_] => common.push(content),
-                [folder, _] => {
-                    let group = folder.to_string_lossy().into_owned();
-                    folders.entry(group).or_default().push(content);
-                }
-                [folder, nested, ..] => {
-                    let nested = self.path.join(folder).join(nested);
-                    let place = nested.display();
-                    return Err(vec![format!(
-                        "{place}: a folder cannot contain other folders"
-                    )]);
+/// The poller publishes by itself, because some groups can be valid while the source as a whole is not.
+struct Source(Arc<Mutex<Poller>>);
+
+impl ModelSource for Source {
+    type Model = ();
+
+    async fn watch(&mut self, feed: &mut Feed<()>) -> Result<Infallible, BoxError> {
+        loop {
+            let poller = Arc::clone(&self.0);
+            let poll = move || poller.lock().unwrap_or_else(PoisonError::into_inner).poll();
+            match spawn_blocking(poll).await?? {
+                Polled::Unchanged => feed.confirm(),
+                Polled::Changing => {}
+                Polled::Read { is_first, result } => {
+                    // The status has a model only after a valid update.
+                    if is_first && result.is_err() {
+                        feed.update(|| Ok::<_, String>(())).await;
+                    }
+                    feed.update(move || result).await;
                 }
             }
+            tokio::time::sleep(INTERVAL).await;
         }
+    }
+}
 
-        let mut found = Vec::new();
-        let groups = folders.into_iter().map(|(name, files)| {
-            let all: Vec<_> = common.iter().cloned().chain(files).collect();
-            (name, self.snapshot(&all, &mut found))
-        });
-        let groups = groups.collect();
-        let common = self.snapshot(&common, &mut found);
-        let resources = Resources { common, groups };
-        let (errors, warnings): (Vec<_>, Vec<_>) = found
-            .into_iter()
-            .partition(|found| found.severity == Severity::Error);
-        match errors.is_empty() {
-            true => Ok((resources, warnings)),
-            false => Err(errors.into_iter().map(|error| error.text).collect()),
+struct Poller {
+    folders: Folders,
+    publisher: Publisher<Resources, String>,
+    change: Change<String>,
+    flags: Arc<Flags>,
+    /// The previous listing.
+    listing: Option<Listing>,
+    has_read: bool,
+    /// The findings of the previous read.
+    printed: Vec<Found>,
+    published: Option<Arc<Resources>>,
+}
+
+enum Polled {
+    Unchanged,
+    Changing,
+    Read {
+        /// Whether this read made the first publication.
+        is_first: bool,
+        result: Result<(), String>,
+    },
+}
+
+impl Poller {
+    fn poll(&mut self) -> io::Result<Polled> {
+        let listing = self.list()?;
+        let must_reload = self.flags.must_reload.load(Ordering::Relaxed);
+        if self.has_read && !must_reload && self.folders.is_current(&listing) {
+            self.listing = Some(listing);
+            return Ok(Polled::Unchanged);
+        }
+        if self.listing.as_ref() != Some(&listing) {
+            self.listing = Some(listing);
+            return Ok(Polled::Changing);
+        }
+        let must_reload = self.flags.must_reload.swap(false, Ordering::Relaxed);
+        let reads = self.folders.read(&listing, must_reload);
+        // Files that changed meanwhile may not fit together.
+        if self.list()? != listing {
+            let flag = &self.flags.must_reload;
+            flag.fetch_or(must_reload, Ordering::Relaxed);
+            return Ok(Polled::Changing);
+        }
+        let changed = self.folders.update(&listing, reads);
+        self.has_read = true;
+        self.print(&changed, must_reload);
+        let had_published = self.published.is_some();
+        let result = self.publish(must_reload);
+        let is_first = !had_published && self.published.is_some();
+        Ok(Polled::Read { is_first, result })
+    }
+
+    fn list(&self) -> io::Result<Listing> {
+        let path = self.folders.path().display();
+        let listing = self.folders.list();
+        listing.map_err(|error| io::Error::new(error.kind(), format!("{path}: {error}")))
+    }
+
+    /// Prints new warnings, all errors if they have changed, and the sizes of the changed groups.
+    fn print(&mut self, changed: &BTreeSet<Scope>, everything: bool) {
+        let found = self.folders.findings();
+        if everything {
+            self.printed.clear();
+        }
+        let printed = self.printed.iter();
+        let known: BTreeSet<_> = printed.clone().map(|it| (&it.file, &it.message)).collect();
+        let errors = found.iter().filter(|it| it.is_error());
+        let has_other_errors = !errors.eq(printed.filter(|it| it.is_error()));
+        let is_new = |it: &&Found| match it.is_error() {
+            true => has_other_errors,
+            false => !known.contains(&(&it.file, &it.message)),
+        };
+        let mut new: Vec<_> = found.iter().filter(is_new).cloned().collect();
+        self.folders.locate(&mut new);
+        new.iter().for_each(complain);
+        self.printed = found;
+
+        let path = self.folders.path().display();
+        for scope in changed {
+            let group = self.folders.group(scope);
+            if let Some(group) = group.filter(|group| group.verdict() == Verdict::Served) {
+                let len = group.snapshot().len();
+                match scope {
+                    Some(name) => say(format_args!("{path}/{}: {len} resources", escape(name))),
+                    None => say(format_args!("{path}: {len} resources")),
+                }
+            }
         }
     }
 
-    /// Merges the files of a group. Adds errors and warnings to `found`, unless another group has them as well.
-    fn snapshot(&self, files: &[Content], found: &mut Vec<Found>) -> Snapshot {
-        let merged = merge(files);
-        for fault in find(files, &merged, &self.external, []) {
-            if fault.severity != Severity::Info && !found.contains(&fault) {
-                found.push(fault);
+    /// Publishes the groups if one has changed. The error names the invalid ones.
+    fn publish(&mut self, always: bool) -> Result<(), String> {
+        let groups = self.folders.groups();
+        let invalid = groups.filter(|(_, group)| group.verdict() == Verdict::Invalid);
+        let invalid: Vec<_> = invalid.map(|(folder, _)| folder).collect();
+        let resources = self.resources();
+        let must_publish = match &self.published {
+            Some(published) => always || !published.is_like(&resources),
+            None => {
+                let mut offers = resources.groups.values().chain([&resources.common]);
+                invalid.is_empty() || offers.any(Result::is_ok)
             }
+        };
+        if must_publish {
+            let flag = &self.flags.has_secrets;
+            flag.store(resources.has_secrets, Ordering::Relaxed);
+            let resources = Arc::new(resources);
+            let change = self.change.clone();
+            let update = self.publisher.update_with(Arc::clone(&resources), change);
+            update.map_err(|error| error.to_string())?;
+            self.published = Some(resources);
         }
-        merged.snapshot().clone()
+        match &invalid[..] {
+            [] => Ok(()),
+            [None, ..] => {
+                Err("the files have errors, so clients keep the previous resources".into())
+            }
+            folders => Err(format!(
+                "folders have errors, so their clients keep the previous resources: {}",
+                some_of(folders.iter().flatten(), folders.len())
+            )),
+        }
+    }
+
+    fn resources(&self) -> Resources {
+        let offer = |group: &Group| match (group.verdict(), group.last_served()) {
+            (Verdict::Served | Verdict::Invalid, Some(snapshot)) => Ok(snapshot.clone()),
+            (verdict, _) => Err(verdict.obstacle().unwrap_or_default()),
+        };
+        let shared = self.folders.shared();
+        let groups = self.folders.groups();
+        let groups = groups.filter_map(|(name, group)| Some((name?.to_owned(), offer(group))));
+        let groups: BTreeMap<_, _> = groups.collect();
+        let mut deleted = BTreeSet::new();
+        if let (Some(published), Verdict::Blank) = (&self.published, shared.verdict()) {
+            let served = published.groups.iter().filter(|(_, offer)| offer.is_ok());
+            let known = served.map(|(name, _)| name).chain(&published.deleted);
+            deleted.extend(known.filter(|name| !groups.contains_key(*name)).cloned());
+        }
+        let unmatched = self.published.as_ref().map(|it| Arc::clone(&it.unmatched));
+        Resources {
+            directory: self.folders.path().to_owned(),
+            common: offer(shared),
+            groups,
+            deleted,
+            has_secrets: self.folders.groups().any(|(_, group)| group.has_secrets()),
+            unmatched: unmatched.unwrap_or_default(),
+        }
     }
 }

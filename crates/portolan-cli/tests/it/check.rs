@@ -4,9 +4,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-const PORTOLAN: &str = env!("CARGO_BIN_EXE_portolan");
+pub(crate) const PORTOLAN: &str = env!("CARGO_BIN_EXE_portolan");
 
-const TABLE: &str = r#"
+pub(crate) const TABLE: &str = r#"
 "@type": type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 name: routes
 virtual_hosts:
@@ -17,7 +17,7 @@ virtual_hosts:
     route: { cluster: web }
 "#;
 
-const LISTENER: &str = r#"
+pub(crate) const LISTENER: &str = r#"
 - "@type": type.googleapis.com/envoy.config.listener.v3.Listener
   name: ingress
   address: { socket_address: { address: 0.0.0.0, port_value: 80 } }
@@ -30,7 +30,7 @@ const LISTENER: &str = r#"
         rds: { config_source: { ads: {} }, route_config_name: routes }
 "#;
 
-const CLUSTERS: &str = r#"{ "version_info": "1", "resources": [
+pub(crate) const CLUSTERS: &str = r#"{ "version_info": "1", "resources": [
     { "@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster", "name": "web", "type": "STATIC", "connectTimeout": "1.5s" },
     { "name": "api", "@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster" }
 ]}"#;
@@ -67,7 +67,7 @@ fn json_and_yaml_files_are_checked_as_one_snapshot() {
 
 #[test]
 fn all_documents_of_a_file_are_checked_as_one_snapshot() {
-    let all = format!("{CLUSTERS}\n---\n{TABLE}---\n{LISTENER}---\n");
+    let all = format!("{TABLE}---\n{CLUSTERS}\n---\n{LISTENER}---\n");
     let (code, found, _) = check(&[("all.yaml", &all)], &[]);
     assert_eq!(found, "4 resources: 0 errors, 0 warnings, 0 infos\n");
     assert_eq!(code, 0);
@@ -87,9 +87,9 @@ fn findings_have_a_location_a_kind_and_a_hint() {
     ];
     let (code, found, complaints) = check(&files, &[]);
     let expected = "\
-listeners.yaml:2:3: error[address-clash]: Listener \"ingress\" › address \"tcp 0.0.0.0:80\": also used by Listener \"again\"
+listeners.yaml:4:3: error[address-clash]: Listener \"ingress\" › address \"tcp 0.0.0.0:80\": also used by Listener \"again\"
   hint: use a different address or port for each listener
-routes.yaml:2:1: error[missing]: RouteConfiguration \"routes\" › virtual_hosts[0] › routes[0] › route › cluster \"wbe\": there is no such Cluster
+routes.yaml:9:14: error[missing]: RouteConfiguration \"routes\" › virtual_hosts[0] › routes[0] › route › cluster \"wbe\": there is no such Cluster
   hint: there are \"api\", \"web\"; if clients get it from elsewhere, use --external Cluster=wbe
 5 resources: 2 errors, 0 warnings, 0 infos
 ";
@@ -126,7 +126,7 @@ fn an_invalid_field_is_an_error() {
         ("clusters.json", CLUSTERS),
     ];
     let (code, found, _) = check(&files, &[]);
-    let expected = "routes.yaml:2:1: error[schema]: RouteConfiguration \"routes\" › virtual_hosts[0] › name: must have at least 1 character, and has 0\n";
+    let expected = "routes.yaml:5:3: error[schema]: RouteConfiguration \"routes\" › virtual_hosts[0] › name: must have at least 1 character, and has 0\n";
     assert!(found.starts_with(expected), "{found}");
     assert_eq!(code, 1);
 }
@@ -193,7 +193,7 @@ fn parse_errors_have_a_location() {
         (
             "enum.yaml",
             format!("{CLUSTER}\nname: web\ntype: NOPE\n"),
-            "enum.yaml:3:7: unrecognized enum value \"NOPE\"",
+            "enum.yaml:3:7: type: unrecognized enum value \"NOPE\"",
         ),
         (
             "field.yaml",
@@ -208,7 +208,7 @@ fn parse_errors_have_a_location() {
         (
             "open.json",
             "{ \"resources\": [\n}".to_owned(),
-            "open.json:1:16: mismatched bracket",
+            "open.json:2:1: expected a value",
         ),
         (
             "text.yaml",

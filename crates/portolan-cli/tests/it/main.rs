@@ -7,6 +7,7 @@
 
 mod bootstrap;
 mod check;
+mod folders;
 mod operate;
 mod production;
 mod released;

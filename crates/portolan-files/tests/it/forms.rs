@@ -46,13 +46,15 @@ static_resources:
     let content = read(text);
     assert_eq!(
         names(&content),
-        ["Cluster a", "Listener unnamed, at 6:15", "Secret s"]
+        ["Cluster a", "Listener tcp_127.0.0.1:80", "Secret s"]
     );
     assert_eq!(content.resources()[0].0.to_string(), "f:5:14");
     let typo = text.replace("admin: { address", "admin: { adress");
     assert_eq!(
         errors(&Reader::new(), typo.as_bytes()),
-        ["f:3:10: envoy.config.bootstrap.v3.Admin has no field \"adress\""]
+        [
+            "f:3:10: envoy.config.bootstrap.v3.Admin has no field \"adress\"; did you mean \"address\"?"
+        ]
     );
 }
 

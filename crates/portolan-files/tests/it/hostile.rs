@@ -15,7 +15,7 @@ fn first(text: &[u8]) -> String {
 fn malformed_text_is_an_error_with_its_place() {
     for (text, expected) in [
         ("{ \"resources\": [\n}", "f:1:16: mismatched bracket"),
-        ("a: 1\na: 2", "f:2:1: duplicate mapping key: a"),
+        ("a: 1\na: 2", "f:2:1: duplicate key \"a\""),
         ("\"\\ud800\"", "f:1:"),
         ("a: *b", "f:1:4: "),
         ("{", "f:"),
@@ -47,11 +47,21 @@ fn aliases_that_multiply_are_an_error() {
     let text: String = std::iter::once("a: &a [x, x, x, x, x, x, x, x, x]\n".to_owned())
         .chain(lists)
         .collect();
+    let error = first(text.as_bytes());
     assert!(
-        first(text.as_bytes()).starts_with("f:"),
-        "{}",
-        first(text.as_bytes())
+        error.starts_with("f:7:") && error.contains("aliases exceed"),
+        "{error}"
     );
+    let text = format!("a: &a {}\nb: [{}]", "x".repeat(1 << 20), "*a, ".repeat(65));
+    assert!(first(text.as_bytes()).starts_with("f:2:261: aliases exceed"));
+    assert!(first(b"a: &a [*a]").starts_with("f:1:8: an alias cannot"));
+}
+
+#[test]
+fn nesting_through_aliases_counts_for_the_limit() {
+    let (open, close) = ("[".repeat(150), "]".repeat(150));
+    let text = format!("a: &a {open}{close}\nb: {open}*a{close}");
+    assert!(first(text.as_bytes()).starts_with("f:2:154: exceeds the limit of 200 nested"));
 }
 
 #[test]
@@ -60,7 +70,7 @@ fn errors_are_bounded_in_number_and_length() {
     for at in 0..1_000 {
         text += &format!("{}{at}: 1\n", "x".repeat(1_000));
     }
-    assert!(first(text.as_bytes()).starts_with("f:3:7: unrecognized enum value"));
+    assert!(first(text.as_bytes()).starts_with("f:3:7: type: unrecognized enum value"));
 }
 
 #[test]

@@ -6,10 +6,12 @@
 )]
 
 mod dumps;
+mod envoy;
 mod forms;
 mod hostile;
 mod keys;
 mod secrets;
+mod subscription;
 mod values;
 
 use portolan_core::Resource;

@@ -32,7 +32,9 @@ fn enum_names_are_read_in_any_case() {
     }
     let error = error("type: NOPE");
     assert!(
-        error.starts_with("f:3:7: unrecognized enum value \"NOPE\"; use one of STATIC, STRICT_DNS"),
+        error.starts_with(
+            "f:3:7: type: unrecognized enum value \"NOPE\"; use one of STATIC, STRICT_DNS"
+        ),
         "{error}"
     );
 }
@@ -60,11 +62,11 @@ fn numbers_without_quotes_are_strings_only_if_envoy_reads_them_so() {
     );
     assert_eq!(
         error("alt_stat_name: 7"),
-        "f:3:16: must be a string, and is a number; put it in quotes"
+        "f:3:16: alt_stat_name: must be a string, and is a number; put it in quotes"
     );
     assert_eq!(
         error("alt_stat_name: on"),
-        "f:3:16: must be a string, and is a boolean; put it in quotes"
+        "f:3:16: alt_stat_name: must be a string, and is a boolean; put it in quotes"
     );
 }
 
@@ -73,21 +75,21 @@ fn values_of_a_wrong_kind_are_errors() {
     for (fields, expected) in [
         (
             "connect_timeout: 1",
-            "f:3:18: must be a duration in seconds, such as \"1.5s\", and is a number",
+            "f:3:18: connect_timeout: must be a duration in seconds, such as 0.5s, and is 1",
         ),
         ("connect_timeout: 1 minute", "f:3:18: "),
         (
             "respect_dns_ttl: 'x'",
-            "f:3:18: must be a boolean, and is a string",
+            "f:3:18: respect_dns_ttl: must be true or false, and is \"x\"",
         ),
         ("max_requests_per_connection: -1", "f:3:30: "),
         (
-            "health_checks: { timeout: 1s }",
-            "f:3:16: must be a list, and is an object",
+            "health_checks: 1s",
+            "f:3:16: health_checks: must be an object, and is a string",
         ),
         (
             "load_assignment: [x]",
-            "f:3:18: must be an object, and is a list",
+            "f:3:18: load_assignment: must be an object, and is a list",
         ),
         (
             "nmae: x",
@@ -103,7 +105,7 @@ fn values_of_a_wrong_kind_are_errors() {
         ),
         (
             "transport_socket: { typed_config: { a: b } }",
-            "f:3:35: must be an object with `@type`",
+            "f:3:35: typed_config: must be an object with `@type`",
         ),
     ] {
         let error = error(fields);

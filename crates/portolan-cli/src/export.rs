@@ -1,0 +1,128 @@
+//! `portolan export`: writes the resources of a group as the files of Envoy's filesystem subscription.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use portolan::consistency::Severity;
+use portolan_files::{FileFormat, SubscriptionFiles};
+
+use crate::files::FileOptions;
+use crate::findings::some_of;
+use crate::folders::{Folders, is_ignored};
+use crate::print::{complain, say};
+
+/// Writes the resources in a directory as files that Envoy follows without a control plane.
+///
+/// The directory is read and checked as by `portolan serve`. Run the command again after each change: it replaces the changed
+/// files by atomic moves, new clusters before their routes and removed clusters last. `portolan bootstrap --files` prints the
+/// bootstrap for these files.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The directory with the resources.
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// The directory that Envoy reads. It is created if necessary.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// Write the resources of this folder together with the shared ones.
+    #[arg(long, value_name = "FOLDER")]
+    group: Option<String>,
+    /// The path under which Envoy finds the written directory, for instance in its container [default: the absolute path
+    /// of --to].
+    #[arg(long, value_name = "PATH")]
+    path_for_envoy: Option<String>,
+    /// Write encoded messages instead of JSON. Types from --descriptors need this.
+    #[arg(long)]
+    binary: bool,
+    /// The time between changed clusters and changed listeners or routes.
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = humantime::parse_duration)]
+    warming_time: Duration,
+    /// The time for which a removed cluster outlives the listeners and routes that used it.
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = humantime::parse_duration)]
+    grace_period: Duration,
+    #[command(flatten)]
+    options: FileOptions,
+}
+
+pub(crate) fn run(args: Args) -> ExitCode {
+    match export(args) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            complain(format_args!("error: {error}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
+    let folders = Folders::load(&args.directory, &args.options).map_err(|it| it.to_string())?;
+    if is_read_again(&args) {
+        return Err(
+            "--to is in the directory of the resources, where its files would be read as resources"
+                .into(),
+        );
+    }
+    let mut found = folders.findings();
+    found.retain(|found| found.severity != Severity::Info);
+    folders.locate(&mut found);
+    found.iter().for_each(complain);
+
+    let names: Vec<_> = folders.groups().filter_map(|(name, _)| name).collect();
+    let hint = match names.len() {
+        0 => String::new(),
+        len => format!(
+            "; the folders for --group are {}",
+            some_of(names.iter(), len)
+        ),
+    };
+    let group = folders.group(&args.group);
+    let group = group.ok_or_else(|| format!("--group names no folder with resources{hint}"))?;
+    if let Some(reason) = group.verdict().obstacle() {
+        let hint = if args.group.is_none() { &*hint } else { "" };
+        return Err(format!("nothing is written, because {reason}{hint}").into());
+    }
+    // Unlike `serve`, this command does not know the resources that the file had.
+    if group.has_blank_file() || folders.shared().has_blank_file() {
+        return Err("nothing is written, because a file has no value, and a program may still be writing it".into());
+    }
+
+    let mut files = SubscriptionFiles::new(&args.to)?
+        .with_format(file_format(args.binary))
+        .with_warming_time(args.warming_time)
+        .with_grace_period(args.grace_period);
+    if let Some(path) = args.path_for_envoy {
+        files = files.with_path_for_envoy(path);
+    }
+    let written = files.write(group.snapshot())?;
+    for (verb, paths) in [
+        ("wrote", written.replaced()),
+        ("deleted", written.removed()),
+    ] {
+        for path in paths {
+            say(format_args!("{verb} {}", args.to.join(path).display()));
+        }
+    }
+    let len = group.snapshot().len();
+    say(format_args!("{}: {len} resources", args.to.display()));
+    Ok(())
+}
+
+/// Whether the output is the directory of the resources, or a folder of it that is neither hidden nor excluded.
+fn is_read_again(args: &Args) -> bool {
+    let real = |path: &PathBuf| path.canonicalize().or_else(|_| std::path::absolute(path));
+    let (Ok(input), Ok(output)) = (real(&args.directory), real(&args.to)) else {
+        return false;
+    };
+    output.strip_prefix(input).is_ok_and(|inner| {
+        let mut folders = inner.ancestors();
+        !folders.any(|folder| is_ignored(&args.options.exclude, folder))
+    })
+}
+
+pub(crate) fn file_format(is_binary: bool) -> FileFormat {
+    match is_binary {
+        true => FileFormat::Binary,
+        false => FileFormat::Json,
+    }
+}

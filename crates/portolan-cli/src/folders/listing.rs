@@ -1,0 +1,126 @@
+//! Lists the files of a directory by group, without reading them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use glob::{MatchOptions, Pattern};
+use portolan_directory::Stamp;
+
+/// The limit for the search in nested folders, since symbolic links can form a cycle.
+const MAX_DEPTH: usize = 16;
+
+/// The name of a folder. `None`: the directory itself.
+pub(crate) type Scope = Option<String>;
+
+/// The files of a scope. Their paths start with the directory.
+pub(super) type Entries = BTreeMap<PathBuf, Entry>;
+
+/// The directory itself, and each folder with entries.
+pub(crate) type Listing = BTreeMap<Scope, Entries>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Entry {
+    File(Stamp),
+    /// A file in one of the formats of protobuf, which Envoy reads too.
+    Protobuf,
+    Unreadable(String),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Directory {
+    pub(super) path: PathBuf,
+    pub(super) exclude: Vec<Pattern>,
+}
+
+impl Directory {
+    /// Fails only if the directory itself cannot be listed. Another error is an entry, and so concerns one scope.
+    pub(super) fn list(&self) -> io::Result<Listing> {
+        let mut listing = Listing::new();
+        let mut folders = Vec::new();
+        self.list_folder(
+            Path::new(""),
+            listing.entry(None).or_default(),
+            &mut folders,
+        )?;
+        for folder in folders {
+            let (mut entries, mut nested) = (Entries::new(), Vec::new());
+            if let Err(error) = self.list_folder(&folder, &mut entries, &mut nested) {
+                let error = Entry::Unreadable(error.to_string());
+                entries.insert(self.path.join(&folder), error);
+            }
+            for nested in nested.iter().filter(|nested| self.has_entries(nested)) {
+                let error = Entry::Unreadable("a folder cannot contain other folders".to_owned());
+                entries.insert(self.path.join(nested), error);
+            }
+            if !entries.is_empty() {
+                listing.insert(Some(folder.to_string_lossy().into_owned()), entries);
+            }
+        }
+        Ok(listing)
+    }
+
+    /// Whether a folder still exists. A broken link in its place is an error, and does not send its nodes to another group.
+    pub(super) fn has(&self, folder: &str, listing: &Listing) -> bool {
+        listing.contains_key(&Some(folder.to_owned()))
+            || listing[&None].contains_key(&self.path.join(folder))
+    }
+
+    /// Whether ignoring a nested folder could lose resources.
+    fn has_entries(&self, folder: &Path) -> bool {
+        let (mut entries, mut nested) = (Entries::new(), Vec::new());
+        folder.iter().count() > MAX_DEPTH
+            || self.list_folder(folder, &mut entries, &mut nested).is_err()
+            || !entries.is_empty()
+            || nested.iter().any(|nested| self.has_entries(nested))
+    }
+
+    fn list_folder(
+        &self,
+        folder: &Path,
+        entries: &mut Entries,
+        folders: &mut Vec<PathBuf>,
+    ) -> io::Result<()> {
+        for entry in fs::read_dir(self.path.join(folder))? {
+            let relative = folder.join(entry?.file_name());
+            if is_ignored(&self.exclude, &relative) {
+                continue;
+            }
+            let path = self.path.join(&relative);
+            let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+            let entry = match (fs::metadata(&path), extension.to_str()) {
+                // A broken link is an error whatever its name, because its target may be a folder.
+                (Err(error), _) => Entry::Unreadable(error.to_string()),
+                (Ok(metadata), _) if metadata.is_dir() => {
+                    folders.push(relative);
+                    continue;
+                }
+                (Ok(metadata), Some("json" | "yaml" | "yml")) if metadata.is_file() => {
+                    Entry::File(Stamp::of(&metadata))
+                }
+                (_, Some("pb" | "pb_text" | "pb_length_delimited")) => Entry::Protobuf,
+                _ => continue,
+            };
+            entries.insert(path, entry);
+        }
+        Ok(())
+    }
+}
+
+/// Whether a path in the directory is hidden or excluded.
+pub(crate) fn is_ignored(patterns: &[Pattern], path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default();
+    name.as_encoded_bytes().starts_with(b".") || is_excluded(patterns, path)
+}
+
+/// Whether a pattern matches the whole path, or its last name.
+pub(crate) fn is_excluded(patterns: &[Pattern], path: &Path) -> bool {
+    let options = MatchOptions {
+        require_literal_separator: true,
+        ..MatchOptions::new()
+    };
+    let name = Path::new(path.file_name().unwrap_or_default());
+    let mut patterns = patterns.iter();
+    patterns.any(|it| it.matches_path_with(path, options) || it.matches_path_with(name, options))
+}

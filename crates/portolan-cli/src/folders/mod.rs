@@ -1,0 +1,372 @@
+//! A directory of resources, as `serve`, `check` and `export` understand it.
+//!
+//! The files of the directory itself are shared. A folder adds the resources of one group, and can replace shared ones.
+//! Each group has its own verdict, so an error stops only the groups that would receive it.
+
+mod files;
+mod layer;
+mod listing;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use portolan::consistency::{Checker, Checks, Finding, FindingKind, Policy, Severity};
+use portolan::core::{Name, Snapshot, TypeUrl};
+use portolan_files::{Place, Reader};
+
+use self::files::{Files, Reads};
+use self::listing::{Directory, Entry};
+pub(crate) use self::listing::{Listing, Scope, is_excluded, is_ignored};
+use crate::files::{External, FileOptions};
+use crate::findings::{self, Found, Local};
+
+/// A folder with more resources keeps a checker, so that an edit costs only its difference. Smaller ones take turns at
+/// one checker, so that the shared resources are not checked for each of them.
+const MAX_FOR_COMMON_CHECKER: usize = 1_000;
+
+#[derive(Debug)]
+pub(crate) struct Folders {
+    directory: Directory,
+    reader: Reader,
+    external: Vec<External>,
+    checks: Arc<Checks>,
+    common_checker: Checker,
+    /// The nodes without a folder. Their files are the shared ones.
+    shared: Group,
+    folders: BTreeMap<String, Group>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Group {
+    files: Files,
+    checker: Option<Checker>,
+    /// The result of the last check, and its findings.
+    snapshot: Snapshot,
+    findings: Vec<Finding>,
+    verdict: Verdict,
+    last_served: Option<Snapshot>,
+}
+
+/// Whether the nodes of a group receive the current files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Served,
+    Invalid,
+    /// The shared resources refer to some that only folders have.
+    Incomplete,
+    /// No file has had a value. A wrong path or a late mount looks the same, so nodes must not lose their resources.
+    Blank,
+}
+
+impl Folders {
+    /// `infos` decides whether there are findings without an effect.
+    pub(crate) fn new(path: &Path, options: &FileOptions, infos: Policy) -> Result<Self, String> {
+        let checks = findings::checks(&options.external);
+        let checks = Arc::new(checks.with_policy(FindingKind::Unreferenced, infos));
+        Ok(Self {
+            directory: Directory {
+                path: path.to_owned(),
+                exclude: options.exclude.clone(),
+            },
+            reader: options.reader()?,
+            external: options.external.clone(),
+            common_checker: Checker::new(Arc::clone(&checks)),
+            checks,
+            shared: Group::new(),
+            folders: BTreeMap::new(),
+        })
+    }
+
+    /// Reads a directory once.
+    pub(crate) fn load(path: &Path, options: &FileOptions) -> Result<Self, Box<Found>> {
+        let mut folders = Self::new(path, options, Policy::Warn).map_err(Found::unreadable)?;
+        let listing = folders.list();
+        let listing = listing.map_err(|error| Found::unreadable(error).in_file(path))?;
+        let reads = folders.read(&listing, false);
+        folders.update(&listing, reads);
+        Ok(folders)
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.directory.path
+    }
+
+    pub(crate) fn list(&self) -> io::Result<Listing> {
+        self.directory.list()
+    }
+
+    /// Whether an [update](Self::update) with this listing would change nothing.
+    pub(crate) fn is_current(&self, listing: &Listing) -> bool {
+        self.folders
+            .keys()
+            .all(|name| self.directory.has(name, listing))
+            && listing.iter().all(|(scope, entries)| {
+                let group = self.group(scope);
+                group.is_some_and(|group| group.files.are_current(entries))
+            })
+    }
+
+    /// Reads the files that have changed, or `all`. Parses only those with other bytes.
+    pub(crate) fn read(&self, listing: &Listing, all: bool) -> Reads {
+        let mut reads = Reads::new();
+        for (scope, entries) in listing {
+            let files = self.group(scope).map(|group| &group.files);
+            for (path, entry) in entries {
+                let is_current = files.is_some_and(|files| files.is_current(path, entry));
+                if matches!(entry, Entry::File(_)) && (all || !is_current) {
+                    let previous = files.and_then(|files| files.content(path));
+                    reads.insert(path.clone(), self.reader.read_file_again(path, previous));
+                }
+            }
+        }
+        reads
+    }
+
+    /// Takes the files that were [read](Self::read), and checks the groups that they concern. Returns these groups.
+    pub(crate) fn update(&mut self, listing: &Listing, mut reads: Reads) -> BTreeSet<Scope> {
+        let mut changed = BTreeSet::new();
+        let directory = &self.directory;
+        self.folders.retain(|name, _| directory.has(name, listing));
+        // The directory itself is first.
+        for (scope, entries) in listing {
+            let group = match scope {
+                Some(name) => self.folders.entry(name.clone()).or_insert_with(Group::new),
+                None => &mut self.shared,
+            };
+            if group.files.update(entries, &mut reads, &self.external) || changed.contains(&None) {
+                changed.insert(scope.clone());
+            }
+        }
+        let is_readable = self.shared.files.is_readable();
+        if changed.contains(&None) {
+            self.shared.snapshot = self.shared.files.layer.snapshot().clone();
+            let checker = &mut self.common_checker;
+            self.shared.check(is_readable.then_some(checker), None);
+        }
+        let shared = &self.shared.files;
+        for name in changed.iter().flatten() {
+            let Some(group) = self.folders.get_mut(name) else {
+                continue;
+            };
+            let mut own = group.checker.take();
+            if group.files.layer.snapshot().len() > MAX_FOR_COMMON_CHECKER {
+                own.get_or_insert_with(|| Checker::new(Arc::clone(&self.checks)));
+            }
+            let checker = own.as_mut().unwrap_or(&mut self.common_checker);
+            let is_readable = is_readable && group.files.is_readable();
+            group.snapshot = group.files.layer.over(&shared.layer, &group.snapshot);
+            group.check(is_readable.then_some(checker), Some(shared));
+            group.checker = own;
+            let has_errors = group.findings.iter().any(is_error);
+            group.decide(has_errors || !is_readable, shared);
+        }
+        self.decide_without_folder(is_readable);
+        changed
+    }
+
+    /// The verdict for nodes without a folder. It depends on all folders.
+    fn decide_without_folder(&mut self, is_readable: bool) {
+        let errors = self.shared.findings.iter().filter(|it| is_error(it));
+        let (completed, others): (Vec<_>, Vec<_>) = errors.partition(|it| self.is_in_a_folder(it));
+        let is_incomplete = !completed.is_empty();
+        let group = &self.shared;
+        let verdict = match group.files.contents().next() {
+            _ if !is_readable || !others.is_empty() || group.files.layer.has_conflicts() => {
+                Verdict::Invalid
+            }
+            _ if is_incomplete => Verdict::Incomplete,
+            None if group.last_served.is_none() => Verdict::Blank,
+            _ => Verdict::Served,
+        };
+        self.shared.set(verdict);
+    }
+
+    /// Whether a finding is about a missing resource that a folder has.
+    fn is_in_a_folder(&self, finding: &Finding) -> bool {
+        let target = finding.target();
+        let target = target.filter(|_| finding.kind() == FindingKind::Missing);
+        target.is_some_and(|url| {
+            let folders = self.folders.values();
+            let mut sets = folders.filter_map(|group| group.files.layer.snapshot().set(url));
+            sets.any(|set| set.identified_by(finding.value()).next().is_some())
+        })
+    }
+
+    pub(crate) fn group(&self, scope: &Scope) -> Option<&Group> {
+        match scope {
+            Some(name) => self.folders.get(name),
+            None => Some(&self.shared),
+        }
+    }
+
+    pub(crate) fn shared(&self) -> &Group {
+        &self.shared
+    }
+
+    /// The nodes without a folder, and then each folder.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (Option<&str>, &Group)> {
+        let folders = self.folders.iter();
+        let folders = folders.map(|(name, group)| (Some(name.as_str()), group));
+        [(None, &self.shared)].into_iter().chain(folders)
+    }
+
+    /// The place of a resource that the nodes of a group receive.
+    pub(crate) fn place<'a>(
+        &'a self,
+        group: &'a Group,
+        url: &TypeUrl,
+        name: &Name,
+    ) -> Option<&'a Place> {
+        let own = group.files.layer.place(url, name);
+        own.or_else(|| self.shared.files.layer.place(url, name))
+    }
+
+    /// All findings, those of shared resources once. They are not [located](Self::locate) yet.
+    pub(crate) fn findings(&self) -> Vec<Found> {
+        let mut all = Vec::new();
+        // For each finding of a shared resource: its index, and its folders. The empty name is the directory itself.
+        let mut of_shared = HashMap::<_, (usize, Vec<&str>)>::new();
+        for (folder, group) in self.groups() {
+            all.extend(group.files.problems());
+            for finding in &group.findings {
+                if folder.is_none() && self.is_in_a_folder(finding) {
+                    continue;
+                }
+                let (url, name) = (finding.type_url(), finding.name());
+                let found = || Found::of(finding, &group.snapshot, self.place(group, url, name));
+                if folder.is_some() && group.files.layer.place(url, name).is_some() {
+                    all.push(found());
+                    continue;
+                }
+                let (_, scopes) = of_shared.entry(finding.to_string()).or_insert_with(|| {
+                    all.push(found());
+                    (all.len() - 1, Vec::new())
+                });
+                scopes.push(folder.unwrap_or_default());
+            }
+        }
+        let mut is_dropped = vec![false; all.len()];
+        for (at, scopes) in of_shared.into_values() {
+            // Another group uses the resource.
+            is_dropped[at] =
+                all[at].is(FindingKind::Unreferenced) && scopes.len() <= self.folders.len();
+            if !scopes.contains(&"") {
+                all[at].folders = scopes.into_iter().map(str::to_owned).collect();
+            }
+        }
+        let mut is_dropped = is_dropped.into_iter();
+        all.retain(|_| is_dropped.next() == Some(false));
+        if self
+            .groups()
+            .all(|(_, group)| group.verdict == Verdict::Blank)
+        {
+            let message =
+                "has no JSON or YAML file with a value, so nodes keep the resources that they have";
+            all.push(Found::new(Severity::Warning, "blank", message).in_file(self.path()));
+        }
+        all
+    }
+
+    /// A note for each resource of a folder that replaces a shared one.
+    pub(crate) fn overrides(&self) -> impl Iterator<Item = Found> {
+        let layers = self.folders.values().map(|group| &group.files.layer);
+        layers.flat_map(|layer| layer.overrides(&self.shared.files.layer))
+    }
+
+    /// Moves each position from the resource to the field.
+    pub(crate) fn locate(&self, found: &mut [Found]) {
+        findings::locate(found, |path| {
+            let name = path.parent().and_then(Path::file_name);
+            let folder = name.and_then(|name| self.folders.get(&*name.to_string_lossy()));
+            let in_folder = folder.and_then(|group| group.files.content(path));
+            in_folder.or_else(|| self.shared.files.content(path))
+        });
+    }
+}
+
+impl Group {
+    fn new() -> Self {
+        Self {
+            files: Files::new(),
+            checker: None,
+            snapshot: Snapshot::builder().build(),
+            findings: Vec::new(),
+            verdict: Verdict::Blank,
+            last_served: None,
+        }
+    }
+
+    /// There is no checker if a file cannot be read, because its resources would count as missing.
+    fn check(&mut self, checker: Option<&mut Checker>, shared: Option<&Files>) {
+        let report = checker.map(|checker| checker.check(&self.snapshot));
+        let scopes = shared.into_iter().chain([&self.files]);
+        let local = Local::of(scopes.flat_map(Files::contents));
+        let findings = report.iter().flat_map(|report| report.findings());
+        self.findings = findings.filter(|it| !local.explains(it)).cloned().collect();
+    }
+
+    fn decide(&mut self, has_errors: bool, shared: &Files) {
+        let scopes = [shared, &self.files];
+        let has_value = scopes.iter().any(|it| it.contents().next().is_some());
+        let verdict = if has_errors || scopes.iter().any(|it| it.layer.has_conflicts()) {
+            Verdict::Invalid
+        } else if has_value || self.last_served.is_some() {
+            Verdict::Served
+        } else {
+            Verdict::Blank
+        };
+        self.set(verdict);
+    }
+
+    fn set(&mut self, verdict: Verdict) {
+        self.verdict = verdict;
+        if verdict == Verdict::Served {
+            self.last_served = Some(self.snapshot.clone());
+        }
+    }
+
+    pub(crate) fn verdict(&self) -> Verdict {
+        self.verdict
+    }
+
+    /// The resources of the current files, whatever their verdict.
+    pub(crate) fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
+    }
+
+    /// The resources that last had the verdict [`Verdict::Served`].
+    pub(crate) fn last_served(&self) -> Option<&Snapshot> {
+        self.last_served.as_ref()
+    }
+
+    /// The number of resources in the group's own files.
+    pub(crate) fn own_len(&self) -> usize {
+        self.files.layer.snapshot().len()
+    }
+
+    pub(crate) fn has_blank_file(&self) -> bool {
+        self.files.problems().any(|found| found.kind == "blank")
+    }
+
+    pub(crate) fn has_secrets(&self) -> bool {
+        self.files.has_secrets()
+    }
+}
+
+impl Verdict {
+    /// Why nodes do not receive the files.
+    pub(crate) fn obstacle(self) -> Option<&'static str> {
+        match self {
+            Self::Served => None,
+            Self::Invalid => Some("the files have errors"),
+            Self::Incomplete => Some("the shared resources refer to some that only folders have"),
+            Self::Blank => Some("no file has a value"),
+        }
+    }
+}
+
+fn is_error(finding: &Finding) -> bool {
+    finding.severity() == Severity::Error
+}

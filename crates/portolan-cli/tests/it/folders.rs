@@ -1,0 +1,207 @@
+//! Directories with folders, for `portolan check`, `serve` and `export`.
+
+use std::fs;
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::check::{CLUSTERS, LISTENER, PORTOLAN, TABLE};
+use crate::serve::{Client, Server, write};
+
+fn directory(files: &[(&str, &str)]) -> TempDir {
+    let directory = TempDir::new().unwrap();
+    for (name, text) in files {
+        let path = directory.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    directory
+}
+
+/// Runs the command in the directory. Returns the exit code, and both outputs.
+fn run(directory: &TempDir, line: &str, input: &str) -> (i32, String) {
+    let mut process = Command::new(PORTOLAN)
+        .current_dir(directory.path())
+        .args(line.split(' '))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut stdin = process.stdin.take().unwrap();
+    stdin.write_all(input.as_bytes()).unwrap();
+    drop(stdin);
+    let output = process.wait_with_output().unwrap();
+    let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+    (output.status.code().unwrap(), text)
+}
+
+#[test]
+fn a_shared_listener_needs_its_routes_in_each_folder() {
+    let files = directory(&[
+        ("listener.yaml", LISTENER),
+        ("clusters.json", CLUSTERS),
+        ("edge/routes.yaml", TABLE),
+        ("inner/clusters.JSON", &CLUSTERS.replace("1.5s", "2s")),
+    ]);
+    let (code, output) = run(&files, "check . --format json", "");
+    let report: Value = serde_json::from_str(&output).unwrap();
+    let column = |list: &str, key: &str| -> Value {
+        let entries = report[list].as_array().unwrap().iter();
+        entries.map(|entry| entry[key].clone()).collect()
+    };
+    assert_eq!(code, 1);
+    assert_eq!(column("groups", "folder"), json!([null, "edge", "inner"]));
+    assert_eq!(column("groups", "served"), json!([false, true, false]));
+    assert_eq!(
+        column("findings", "kind"),
+        json!(["missing", "override", "override"])
+    );
+    assert_eq!(column("findings", "folders")[0], json!(["inner"]));
+    assert_eq!(column("findings", "line")[0], 11);
+
+    let (code, output) = run(&files, "check . --exclude inner/", "");
+    let expected = "\
+nodes without a folder: not served, because the shared resources refer to some that only folders have
+folder edge: 4 resources
+4 resources: 0 errors, 0 warnings, 0 infos
+";
+    assert_eq!((code, &*output), (0, expected));
+}
+
+#[test]
+fn annotations_have_the_line_and_keep_the_text_of_a_file_in_one_line() {
+    let table = TABLE.replace("cluster: web", r#"cluster: "a\n::error::%0A""#);
+    let files = directory(&[("a,b.yaml", &table)]);
+    let (code, output) = run(&files, "check . --format github", "");
+    let first = output.lines().next().unwrap();
+    assert!(
+        first.starts_with("::error file=a%2Cb.yaml,line=9,col=14,title=missing::"),
+        "{first}"
+    );
+    assert!(first.ends_with(r"Cluster=a\n::error::%250A"), "{first}");
+    assert_eq!((code, output.matches("\n::error").count()), (1, 0));
+}
+
+#[test]
+fn standard_input_is_checked_and_warnings_can_fail() {
+    let nothing = directory(&[]);
+    let text = LISTENER.replace("ads: {}", "path_config_source: { path: /rds.yaml }");
+    let (code, output) = run(&nothing, "check -", &text);
+    assert!(
+        code == 0 && output.starts_with("<stdin>:11:31: warning[local]"),
+        "{output}"
+    );
+    assert_eq!(run(&nothing, "check - --deny-warnings", &text).0, 1);
+    let declared = "check - --deny-warnings --external RouteConfiguration=routes";
+    assert_eq!(run(&nothing, declared, &text).0, 0);
+}
+
+#[test]
+fn the_help_has_the_limits() {
+    let (_, help) = run(&directory(&[]), "serve --help", "");
+    assert!(help.contains("64 MiB, 200 nested"), "{help}");
+}
+
+#[tokio::test]
+async fn a_broken_file_stops_only_its_group_also_at_the_start() {
+    let files = directory(&[("edge/a.yaml", "name: ["), ("inner/a.yaml", "[]")]);
+    let path = files.path();
+    write(path, "all.yaml", &["web"]);
+    let server = Server::start(path);
+    let mut inner = Client::connect(&server, "inner").await;
+    let mut edge = Client::connect(&server, "edge").await;
+    assert_eq!(inner.next().await, ["web"]);
+
+    write(path, "all.yaml", &["web", "shop"]);
+    assert_eq!(inner.next().await, ["shop"]);
+    write(path, "edge/a.yaml", &["api"]);
+    assert_eq!(edge.next().await, ["api", "shop", "web"]);
+
+    let _typo = Client::connect(&server, "egde").await;
+    server.expect(r#"the group "egde" has no folder"#);
+}
+
+#[tokio::test]
+async fn a_folder_replaces_a_shared_resource_only_for_its_group() {
+    let files = directory(&[("all.json", CLUSTERS), ("edge/own.json", "[]")]);
+    let server = Server::start(files.path());
+    let mut edge = Client::connect(&server, "edge").await;
+    let mut other = Client::connect(&server, "other").await;
+    assert_eq!(edge.next().await, other.next().await);
+
+    let own = files.path().join("edge/own.json");
+    fs::write(&own, CLUSTERS.replace("1.5s", "2s")).unwrap();
+    assert_eq!(edge.next().await, ["web"]);
+    write(files.path(), "more.yaml", &["shop"]);
+    assert_eq!(other.next().await, ["shop"]);
+    assert_eq!(edge.next().await, ["shop"]);
+    fs::remove_file(own).unwrap();
+    assert_eq!(edge.next().await, ["web"]);
+}
+
+#[tokio::test]
+async fn a_file_that_becomes_empty_keeps_its_resources() {
+    let files = directory(&[]);
+    let path = files.path();
+    write(path, "a.yaml", &["api"]);
+    write(path, "b.yaml", &["web"]);
+    let server = Server::start(path);
+
+    fs::write(path.join("a.yaml"), "").unwrap();
+    server.expect("its previous resources are still served");
+    write(path, "b.yaml", &["web", "shop"]);
+    let mut client = Client::connect(&server, "").await;
+    let mut names = client.next().await;
+    if names.len() < 3 {
+        names.extend(client.next().await);
+        names.sort();
+    }
+    assert_eq!(names, ["api", "shop", "web"]);
+
+    fs::write(path.join("a.yaml"), "resources: []").unwrap();
+    let response = client.responses.message().await.unwrap().unwrap();
+    assert_eq!(response.removed_resources, ["api"]);
+}
+
+#[tokio::test]
+async fn an_empty_directory_sends_nothing_until_it_has_resources() {
+    let files = directory(&[]);
+    let server = Server::start(files.path());
+    let mut client = Client::connect(&server, "edge").await;
+    server.expect("has no resources for this group");
+    write(files.path(), "all.yaml", &["web"]);
+    assert_eq!(client.next().await, ["web"]);
+}
+
+#[test]
+fn export_writes_a_valid_group_and_nothing_else() {
+    let files = directory(&[
+        ("in/listener.yaml", LISTENER),
+        ("in/clusters.json", CLUSTERS),
+        ("in/edge/routes.yaml", TABLE),
+    ]);
+    for (line, reason) in [
+        ("export in --to out", "the folders for --group are \"edge\""),
+        ("export in --to out --group egde", "names no folder"),
+        (
+            "export in --to in/out --group edge",
+            "would be read as resources",
+        ),
+    ] {
+        let (code, output) = run(&files, line, "");
+        assert!(code == 1 && output.contains(reason), "{output}");
+    }
+    assert!(!files.path().join("out").exists());
+    let expected =
+        "wrote out/rds/routes.json\nwrote out/cds.json\nwrote out/lds.json\nout: 4 resources\n";
+    let line = "export in --to out --group edge";
+    assert_eq!(run(&files, line, ""), (0, expected.to_owned()));
+
+    fs::write(files.path().join("in/generated.yaml"), "").unwrap();
+    assert_eq!(run(&files, line, "").0, 1);
+    let (_, bootstrap) = run(&files, "bootstrap --id a --files /xds", "");
+    assert!(bootstrap.contains("path: /xds/cds.json"), "{bootstrap}");
+}

@@ -1,0 +1,174 @@
+//! The messages of `google.protobuf` that have a form of their own in JSON.
+
+use portolan_types::Any;
+use portolan_types::prost_types::value::Kind as Json;
+use portolan_types::prost_types::{self, Duration, FieldMask, ListValue, Struct, Timestamp};
+use prost::Message as _;
+use prost::encoding::string;
+use prost_reflect::MessageDescriptor;
+
+use super::scalar::{must_be, string as text_of};
+use super::{Encoder, delimit};
+use crate::node::{Node, Value};
+use crate::problem::Severity;
+
+/// The type that stands for one that the schema does not have. Envoy reads it as the other.
+const TYPED_STRUCT: &str = "type.googleapis.com/xds.type.v3.TypedStruct";
+
+/// 10,000 years.
+const MAX_SECONDS: u64 = 315_576_000_000;
+
+/// The name of a message that has a form of its own.
+pub(super) fn name_of(message: &MessageDescriptor) -> Option<&str> {
+    let name = message.full_name().strip_prefix("google.protobuf.")?;
+    let is_special = matches!(
+        name,
+        "Any" | "Duration" | "FieldMask" | "Struct" | "Timestamp"
+    );
+    (is_special || name.ends_with("Value") && name != "EnumValue").then_some(name)
+}
+
+impl Encoder<'_> {
+    /// Encodes a message of any type. `label` names it in errors.
+    pub(super) fn message(
+        &mut self,
+        message: &MessageDescriptor,
+        label: &str,
+        node: &Node<'_>,
+        out: &mut Vec<u8>,
+    ) {
+        let bytes = match name_of(message) {
+            Some("Any") => return self.any(label, node, out),
+            Some("Value") => Ok(self.json(node).encode_to_vec()),
+            Some(_) if node.is_null() => return,
+            Some("Struct") if !self.expect_object(label, node) => return,
+            Some("Struct") => Ok(self.json_object(node, None).encode_to_vec()),
+            // Envoy also reads durations and wrappers that are written as messages.
+            Some(_) if node.is_object() => return self.fields(message, label, node, out),
+            None => return self.fields(message, label, node, out),
+            Some("ListValue") => match self.json(node).kind {
+                Some(Json::ListValue(list)) => Ok(list.encode_to_vec()),
+                _ => Err(format!("must be a list, and is {}", node.kind())),
+            },
+            Some("Duration") => duration(node),
+            Some("Timestamp") => timestamp(node),
+            Some("FieldMask") => text_of(node).map(field_mask),
+            Some(_) => match message.get_field(1) {
+                Some(field) => return self.single(&field, &field.kind(), label, node, out),
+                None => return self.fields(message, label, node, out),
+            },
+        };
+        self.report(label, node, bytes.map(|bytes| out.extend(bytes)));
+    }
+
+    /// Encodes a message of the type in `@type`. An empty object is an `Any` without a message.
+    fn any(&mut self, label: &str, node: &Node<'_>, out: &mut Vec<u8>) {
+        if !self.expect_object(label, node) || node.entries().is_empty() {
+            return;
+        }
+        let Some(type_url) = node.get("@type") else {
+            let reason = "must be an object with `@type`".to_owned();
+            return self.report(label, node, Err(reason));
+        };
+        let type_url = type_url.text().unwrap_or_default().to_owned();
+        let Some(message) = self.type_of(node, "not checked") else {
+            let fields = self.json_object(node, Some("@type"));
+            return out.extend(typed_struct(&type_url, &fields).encode_to_vec());
+        };
+        string::encode(1, &type_url, out);
+        let start = out.len();
+        // Go's protobuf writes `Empty` like the types with a form of their own.
+        if name_of(&message).is_none() && message.full_name() != "google.protobuf.Empty" {
+            self.fields(&message, label, node, out);
+        } else {
+            for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
+                match &*entry.key {
+                    "value" => self.message(&message, label, &entry.node, out),
+                    key => self.problems.add(Severity::Error, entry.at, || {
+                        let name = message.full_name();
+                        format!("{label}: {name} has only the key \"value\" here, not {key:?}")
+                    }),
+                }
+            }
+        }
+        if out.len() > start {
+            delimit(2, start, out);
+        }
+    }
+
+    fn json_object(&mut self, node: &Node<'_>, except: Option<&str>) -> Struct {
+        // An object with a type is a message, in which the merge key cannot be a field.
+        let entries = match except {
+            Some(_) => node.fields(),
+            None => self.literal_entries(node).into(),
+        };
+        let entries = entries.iter().filter(|entry| Some(&*entry.key) != except);
+        let fields = entries.map(|entry| (entry.key.to_string(), self.json(&entry.node)));
+        Struct {
+            fields: fields.collect(),
+        }
+    }
+
+    fn json(&mut self, node: &Node<'_>) -> prost_types::Value {
+        if let Value::Tagged(_) = node.value {
+            let kind = node.kind();
+            let reason =
+                || format!("as for Envoy, this is {kind} despite `!!str`; use only quotes");
+            self.problems.add(Severity::Warning, node.at, reason);
+        }
+        let kind = match node.value.untagged() {
+            Value::Null | Value::Tagged(_) => Json::NullValue(0),
+            Value::Bool(value) => Json::BoolValue(*value),
+            Value::Int(number) => Json::NumberValue((*number).into()),
+            Value::Number(text) => {
+                Json::NumberValue(text.parse().expect("the parser checks each number"))
+            }
+            Value::Text(text) => Json::StringValue(text.to_string()),
+            Value::List(nodes) => Json::ListValue(ListValue {
+                values: nodes.iter().map(|node| self.json(node)).collect(),
+            }),
+            Value::Map(_) => Json::StructValue(self.json_object(node, None)),
+        };
+        prost_types::Value { kind: Some(kind) }
+    }
+}
+
+/// A message of a type that the schema does not have.
+pub(crate) fn typed_struct(type_url: &str, fields: &Struct) -> Any {
+    let mut value = Vec::new();
+    string::encode(1, &type_url.to_owned(), &mut value);
+    prost::encoding::message::encode(2, fields, &mut value);
+    Any {
+        type_url: TYPED_STRUCT.to_owned(),
+        value: value.into(),
+    }
+}
+
+fn duration(node: &Node<'_>) -> Result<Vec<u8>, String> {
+    let duration = node.text().and_then(|text| text.parse::<Duration>().ok());
+    match duration.filter(|duration| duration.seconds.unsigned_abs() <= MAX_SECONDS) {
+        Some(duration) => Ok(duration.encode_to_vec()),
+        None => Err(must_be("a duration in seconds, such as 0.5s", node)),
+    }
+}
+
+fn timestamp(node: &Node<'_>) -> Result<Vec<u8>, String> {
+    // The parser asserts that its input is ASCII.
+    let text = node.text().filter(|text| text.is_ascii());
+    match text.and_then(|text| text.parse::<Timestamp>().ok()) {
+        Some(time) => Ok(time.encode_to_vec()),
+        None => Err(must_be("a time such as 2026-01-02T03:04:05Z", node)),
+    }
+}
+
+/// Paths in camel case, separated by commas.
+fn field_mask(text: &str) -> Vec<u8> {
+    let mut snake_case = String::new();
+    for letter in text.chars() {
+        snake_case.extend(letter.is_ascii_uppercase().then_some('_'));
+        snake_case.push(letter.to_ascii_lowercase());
+    }
+    let paths = snake_case.split(',').filter(|_| !text.is_empty());
+    let paths = paths.map(str::to_owned).collect();
+    FieldMask { paths }.encode_to_vec()
+}

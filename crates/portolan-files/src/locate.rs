@@ -1,0 +1,98 @@
+//! Finds the position of a field by its path, such as `filter_chains[0].filters[1].http_connection_manager.rds`.
+//!
+//! In a path, the type of a message replaces the name of the `Any` field that contains it.
+
+use std::collections::HashMap;
+
+use crate::node::{Node, Value, is_same_name};
+use crate::place::Position;
+
+/// The positions of fields, each given by the position of its resource and by its path. If the file does not have the
+/// field, the result is the innermost enclosing one that it has.
+pub(crate) fn locate(documents: &[Node<'_>], fields: &[(Position, &str)]) -> Vec<Position> {
+    let mut resources = fields.iter().map(|(at, _)| (*at, None)).collect();
+    for document in documents {
+        find_objects(document, &mut resources);
+    }
+    let mut lists = Lists::new();
+    let locate = |&(at, path): &(Position, &str)| match resources[&at] {
+        Some(resource) => descend(resource, path, &mut lists),
+        None => at,
+    };
+    fields.iter().map(locate).collect()
+}
+
+/// The flattened elements of the lists that were visited, since many findings can be in one long list.
+type Lists<'n, 't> = HashMap<*const Node<'t>, Vec<&'n Node<'t>>>;
+
+fn find_objects<'n, 't>(node: &'n Node<'t>, wanted: &mut HashMap<Position, Option<&'n Node<'t>>>) {
+    match &node.value {
+        Value::List(nodes) => nodes.iter().for_each(|node| find_objects(node, wanted)),
+        Value::Map(entries) => match wanted.get_mut(&node.at) {
+            Some(found) => *found = Some(node),
+            None => entries.iter().for_each(|e| find_objects(&e.node, wanted)),
+        },
+        _ => {}
+    }
+}
+
+fn descend<'n, 't>(resource: &'n Node<'t>, mut path: &str, lists: &mut Lists<'n, 't>) -> Position {
+    let wrapped = resource.get("resource").filter(|inner| inner.is_object());
+    let (mut node, mut at) = (wrapped.unwrap_or(resource), resource.at);
+    while let Some((step, rest)) = first_step(path) {
+        let next = match step {
+            Step::Name(name) => named(node, name),
+            Step::Key(quoted) => {
+                let entry = node.find(&|entry| format!("{:?}", entry.key) == quoted);
+                entry.map(|entry| (&entry.node, entry.at))
+            }
+            Step::Index(index) => {
+                let elements = lists.entry(node).or_insert_with(|| {
+                    let mut elements = Vec::new();
+                    node.for_each_element(&mut |element| elements.push(element));
+                    elements
+                });
+                elements.get(index).map(|element| (*element, element.at))
+            }
+        };
+        let Some(next) = next else {
+            break;
+        };
+        ((node, at), path) = (next, rest);
+    }
+    at
+}
+
+/// The field of this name, or else the message of this type.
+fn named<'n, 't>(node: &'n Node<'t>, name: &str) -> Option<(&'n Node<'t>, Position)> {
+    let has_type = |node: &Node<'_>| {
+        let short = node.type_name().and_then(|full| full.rsplit('.').next());
+        short.is_some_and(|short| is_same_name(short, name))
+    };
+    let entry = node.find(&|entry| is_same_name(&entry.key, name));
+    match entry.or_else(|| node.find(&|entry| has_type(&entry.node))) {
+        Some(entry) => Some((&entry.node, entry.at)),
+        None => has_type(node).then_some((node, node.at)),
+    }
+}
+
+enum Step<'p> {
+    Name(&'p str),
+    Index(usize),
+    /// The key of a map, with its quotes and escapes.
+    Key(&'p str),
+}
+
+fn first_step(path: &str) -> Option<(Step<'_>, &str)> {
+    let path = path.strip_prefix('.').unwrap_or(path);
+    let Some(inner) = path.strip_prefix('[') else {
+        let (name, rest) = path.split_at(path.find(['.', '[']).unwrap_or(path.len()));
+        return (!name.is_empty()).then_some((Step::Name(name), rest));
+    };
+    if inner.starts_with('"') {
+        let (quoted, rest) = inner.split_at(inner.find("\"]")? + 1);
+        return Some((Step::Key(quoted), &rest[1..]));
+    }
+    let (index, rest) = inner.split_once(']')?;
+    Some((Step::Index(index.parse().ok()?), rest))
+}

@@ -1,0 +1,75 @@
+//! Three forms of malformed YAML that yaml-cpp reads, and that real files therefore contain.
+//!
+//! The parser stops at each of them. A repair writes the same value in valid YAML, in the same line, and the parser starts again.
+
+use std::borrow::Cow;
+
+use granit_parser::{ErrorKind, ScanError};
+
+use super::yaml::{self, Error};
+use super::{Parsed, Remark};
+
+/// The maximum number of bytes that are parsed again. A file that needs more gets the error of the parser.
+const MAX_REPEATED_BYTES: usize = 16 * 1024 * 1024;
+
+pub(super) fn parse_yaml<T>(
+    text: &str,
+    then: &mut dyn FnMut(Parsed<'_>) -> T,
+) -> Result<T, Remark> {
+    let mut text = Cow::Borrowed(text);
+    let (mut repeated, mut unindented) = (0, None);
+    loop {
+        let error = match yaml::parse(&text) {
+            Ok(parsed) => return Ok(then(parsed)),
+            Err(Error::Syntax(error)) => error,
+            Err(error) => return Err(error.into()),
+        };
+        repeated += text.len();
+        let repaired = (repeated <= MAX_REPEATED_BYTES).then(|| repair(&text, &error));
+        let Some(repaired) = repaired.flatten() else {
+            // A missing quote also looks like a line without indentation, and that line is nearer to the cause.
+            let cause = unindented.filter(|_| is_about_quotes(error.kind()));
+            return Err(Error::Syntax(cause.unwrap_or(error)).into());
+        };
+        text = Cow::Owned(repaired);
+        if *error.kind() == ErrorKind::InvalidQuotedScalarIndent {
+            unindented.get_or_insert(error);
+        }
+    }
+}
+
+fn repair(text: &str, error: &ScanError) -> Option<String> {
+    let (before, after) = text.split_at_checked(error.marker().byte_offset()?)?;
+    match error.kind() {
+        // `"a"# comment`
+        ErrorKind::CommentNotSeparated if before.ends_with(['"', '\'', ']', '}']) => {
+            Some(format!("{before} {after}"))
+        }
+        // A further line of a string in quotes. Its indentation is not a part of the string.
+        ErrorKind::InvalidQuotedScalarIndent => Some(format!("{before}{:64}{after}", "")),
+        // `"it\'s"`. The position is that of the opening quote.
+        ErrorKind::UnknownQuotedScalarEscape => {
+            let mut bytes = after.strip_prefix('"')?.bytes().enumerate();
+            loop {
+                match bytes.next()? {
+                    (_, b'"') => return None,
+                    (at, b'\\') if bytes.next()?.1 == b'\'' => {
+                        return Some(format!("{before}{}{}", &after[..=at], &after[at + 2..]));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        _ => None,
+    }
+}
+
+fn is_about_quotes(kind: &ErrorKind) -> bool {
+    matches!(
+        kind,
+        ErrorKind::InvalidTrailingDoubleQuotedScalar
+            | ErrorKind::InvalidTrailingSingleQuotedScalar
+            | ErrorKind::InvalidQuotedScalarIndent
+            | ErrorKind::UnclosedQuotedScalar
+    )
+}

@@ -1,0 +1,107 @@
+//! Turns the bytes of a file into trees of values, by the rules of Envoy.
+//!
+//! Envoy reads a file whose name ends in `.yaml` or `.yml` with yaml-cpp, and other text files with the JSON parser of
+//! protobuf. Equal text can have different values in both: `1.10` is a string in YAML, and a number in JSON.
+
+mod encoding;
+mod json;
+mod lenient;
+mod plain;
+mod yaml;
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use self::encoding::Decoded;
+use crate::Reader;
+use crate::node::{Entry, Node, Value};
+use crate::place::Position;
+
+/// The maximum number of values that are written in a file.
+const MAX_VALUES: usize = 16_000_000;
+
+/// A problem of the text, with its position.
+pub(crate) type Remark = (Position, String);
+
+/// The content of a file.
+#[derive(Debug, Default)]
+pub(crate) struct Parsed<'t> {
+    pub(crate) documents: Vec<Node<'t>>,
+    pub(crate) warnings: Vec<Remark>,
+}
+
+/// Parses a file and passes its content to `then`, because the content borrows from a decoded copy of the bytes.
+pub(crate) fn parse<T>(
+    file: &Path,
+    bytes: &[u8],
+    then: &mut dyn FnMut(Parsed<'_>) -> T,
+) -> Result<T, Remark> {
+    let Decoded { text, is_lossy } = encoding::decode(bytes)?;
+    let mut then = |parsed: Parsed<'_>| {
+        let mut documents = parsed.documents.iter().filter(|_| is_lossy);
+        match documents.find_map(replaced_character) {
+            Some(at) => Err((at, "must be UTF-8".to_owned())),
+            None => Ok(then(parsed)),
+        }
+    };
+    let extension = file.extension().unwrap_or_default();
+    let has_extension = |name| extension.eq_ignore_ascii_case(name);
+    if has_extension("yaml") || has_extension("yml") {
+        return lenient::parse_yaml(&text, &mut then)?;
+    }
+    let (at, reason) = match json::parse(&text) {
+        Ok(parsed) => return then(parsed),
+        Err(error) => error,
+    };
+    if !has_extension("json") {
+        return lenient::parse_yaml(&text, &mut then)?;
+    }
+    let as_yaml = lenient::parse_yaml(&text, &mut |mut parsed| {
+        let warning = format!("is not JSON ({reason}), and is read as YAML; rename it to .yaml");
+        parsed.warnings.push((at, warning));
+        then(parsed)
+    });
+    as_yaml.map_err(|_| (at, reason))?
+}
+
+/// Finds a key or a string with bytes that were not text. Such bytes are harmless only in comments.
+fn replaced_character(node: &Node<'_>) -> Option<Position> {
+    let is_replaced = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
+    match &node.value {
+        Value::Text(text) => is_replaced(text).then_some(node.at),
+        Value::List(nodes) => nodes.iter().find_map(replaced_character),
+        Value::Map(entries) => entries.iter().find_map(|entry| {
+            let in_key = is_replaced(&entry.key).then_some(entry.at);
+            in_key.or_else(|| replaced_character(&entry.node))
+        }),
+        _ => None,
+    }
+}
+
+/// Fails for a key that occurs twice. Envoy keeps the last value, which is rarely what the author of both meant.
+fn check_keys(entries: &[Entry<'_>]) -> Result<(), Remark> {
+    // Most objects are too small to be worth a hash table.
+    let mut keys = HashSet::new();
+    let mut numbered = entries.iter().enumerate();
+    let repeated = numbered.find(|(at, entry)| match entries.len() {
+        ..=16 => entries[..*at].iter().any(|other| other.key == entry.key),
+        _ => !keys.insert(&entry.key),
+    });
+    match repeated {
+        Some((_, Entry { at, key, .. })) => Err((*at, format!("duplicate key {key:?}"))),
+        None => Ok(()),
+    }
+}
+
+/// Fails if a value at this position would pass a limit. `depth` is the number of objects and lists around it.
+fn check_limits(at: Position, depth: usize, values: usize) -> Result<(), Remark> {
+    const MAX_DEPTH: usize = Reader::MAX_DEPTH;
+    if depth > MAX_DEPTH {
+        let reason = format!("exceeds the limit of {MAX_DEPTH} nested objects and lists");
+        return Err((at, reason));
+    }
+    match values > MAX_VALUES {
+        true => Err((at, format!("exceeds the limit of {MAX_VALUES} values"))),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,147 @@
+//! Replaces each `ConfigSource` that means "the server of this resource" by the path of a file.
+//!
+//! The walk copies the encoded form, so that fields and messages that the schema does not have stay as they are.
+
+use std::collections::BTreeSet;
+
+use portolan_core::{Name, Resource, TypeUrl};
+use portolan_types::Any;
+use prost::Message as _;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+
+use super::layout::Layout;
+use crate::discovery::Discovery;
+use crate::encode::delimit;
+use crate::schema::Schema;
+
+/// The limit of protobuf's parsers.
+const MAX_DEPTH: usize = 100;
+
+/// The numbers of `ads` and `self` in a `ConfigSource`.
+const FROM_SENDER: [u32; 2] = [3, 5];
+
+const MALFORMED: &str = "the message is malformed";
+
+pub(super) struct Rewriter<'a> {
+    layout: &'a Layout,
+    /// The resources whose files the rewritten ones name.
+    pub(super) referred: BTreeSet<(TypeUrl, Name)>,
+}
+
+/// An encoded field.
+struct Field<'b> {
+    number: u32,
+    /// With its key.
+    whole: &'b [u8],
+    /// The content of a message or string.
+    value: Option<&'b [u8]>,
+}
+
+impl<'a> Rewriter<'a> {
+    pub(super) fn new(layout: &'a Layout) -> Self {
+        Self {
+            layout,
+            referred: BTreeSet::new(),
+        }
+    }
+
+    /// The error is the reason why files cannot express the resource.
+    pub(super) fn resource(&mut self, resource: &Resource) -> Result<Any, String> {
+        let any = Any {
+            type_url: resource.type_url().to_string(),
+            value: resource.body(),
+        };
+        self.any(any, "", 0)
+    }
+
+    fn any(&mut self, mut any: Any, name: &str, depth: usize) -> Result<Any, String> {
+        let full_name = any.type_url.rsplit('/').next().unwrap_or_default();
+        if let Some(message) = Schema::pool().get_message_by_name(full_name) {
+            let mut value = Vec::with_capacity(any.value.len());
+            self.message(&message, &any.value, name, depth + 1, &mut value)?;
+            any.value = value.into();
+        }
+        Ok(any)
+    }
+
+    /// `name` is that of the innermost enclosing message that has one.
+    fn message(
+        &mut self,
+        message: &MessageDescriptor,
+        bytes: &[u8],
+        name: &str,
+        depth: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        if depth > MAX_DEPTH {
+            return Err(format!("has more than {MAX_DEPTH} nested messages"));
+        }
+        if message.full_name() == "google.protobuf.Any" {
+            let any = Any::decode(bytes).map_err(|_| MALFORMED)?;
+            out.extend(self.any(any, name, depth)?.encode_to_vec());
+            return Ok(());
+        }
+        let fields = fields(bytes).ok_or(MALFORMED)?;
+        let text = |name: &str| {
+            let field = message.get_field_by_name(name)?;
+            let field = fields.iter().rfind(|own| own.number == field.number())?;
+            str::from_utf8(field.value?).ok().filter(|t| !t.is_empty())
+        };
+        let name = text("name").unwrap_or(name);
+        for field in &fields {
+            let known = message.get_field(field.number);
+            let (Some(value), Some((Kind::Message(inner), known))) =
+                (field.value, known.map(|known| (known.kind(), known)))
+            else {
+                out.extend_from_slice(field.whole);
+                continue;
+            };
+            let start = out.len();
+            if inner.full_name() == Discovery::CONFIG_SOURCE && is_from_sender(value) {
+                let discovery = Discovery::of(&known).ok_or_else(|| unsupported(&known))?;
+                let name = discovery.name_field.and_then(text).unwrap_or(name);
+                let name = Name::from(&*Name::canonical(name));
+                let path = self.layout.path(&discovery.target, &name);
+                out.extend(self.layout.source(&path).encode_to_vec());
+                self.referred.insert((discovery.target.clone(), name));
+            } else {
+                self.message(&inner, value, name, depth + 1, out)?;
+            }
+            delimit(field.number, start, out);
+        }
+        Ok(())
+    }
+}
+
+fn unsupported(field: &FieldDescriptor) -> String {
+    let field = field.full_name();
+    format!("{field} names the control plane, and files cannot replace it there")
+}
+
+fn is_from_sender(source: &[u8]) -> bool {
+    let mut fields = fields(source).into_iter().flatten();
+    fields.any(|field| FROM_SENDER.contains(&field.number))
+}
+
+fn fields(mut bytes: &[u8]) -> Option<Vec<Field<'_>>> {
+    let mut fields = Vec::new();
+    while !bytes.is_empty() {
+        let before = bytes;
+        let (number, wire_type) = decode_key(&mut bytes).ok()?;
+        let mut value = None;
+        if wire_type == WireType::LengthDelimited {
+            let len = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
+            let (content, rest) = bytes.split_at_checked(len)?;
+            (value, bytes) = (Some(content), rest);
+        } else {
+            skip_field(wire_type, number, &mut bytes, DecodeContext::default()).ok()?;
+        }
+        fields.push(Field {
+            number,
+            whole: &before[..before.len() - bytes.len()],
+            value,
+        });
+    }
+    Some(fields)
+}

@@ -1,0 +1,121 @@
+//! Explains names that the schema does not have, and suggests the right ones.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use prost_reflect::MessageDescriptor;
+use strsim::osa_distance;
+
+use crate::node::is_same_name;
+use crate::schema::Schema;
+
+/// The number of unknown types in a file that are compared with all known ones.
+const MAX_SEARCHES: usize = 50;
+
+/// The number of edits by which a typo differs from the right name.
+const MAX_EDITS: usize = 2;
+
+/// The messages of v3 by their names in v2.
+static SUCCESSORS: LazyLock<HashMap<String, String>> = LazyLock::new(|| {
+    let pool = Schema::pool();
+    let versioning = pool.get_extension_by_name("udpa.annotations.versioning");
+    let names = |message: MessageDescriptor| {
+        let options = message.options();
+        let annotation = options.get_extension(versioning.as_ref()?);
+        let annotation = annotation.as_message()?;
+        let previous = annotation.get_field_by_name("previous_message_type")?;
+        let previous = previous.as_str().filter(|name| !name.is_empty())?;
+        Some((previous.to_owned(), message.full_name().to_owned()))
+    };
+    pool.all_messages().filter_map(names).collect()
+});
+
+/// The reason for a key that is no field of its message.
+pub(crate) fn field(message: &MessageDescriptor, key: &str) -> String {
+    let edits = |name: &str| match is_same_name(name, &key.replace('-', "_")) {
+        true => Some(0),
+        false => edits(name, key).filter(|edits| 2 * edits < name.len()),
+    };
+    let fields = message.fields();
+    let near = fields.filter_map(|field| Some((edits(field.name())?, field.name().to_owned())));
+    let hint = match near.min() {
+        Some((_, name)) => format!("; did you mean {name:?}?"),
+        None if key.starts_with("x-") || key.starts_with(['.', '_']) => {
+            "; write `!ignore` before a key that only holds anchors".to_owned()
+        }
+        None => String::new(),
+    };
+    format!("{} has no field {key:?}{hint}", message.full_name())
+}
+
+/// Tells mistakes from the types of other schemas, and remembers the results for one file.
+#[derive(Default)]
+pub(crate) struct UnknownTypes(HashMap<String, Option<String>>);
+
+impl UnknownTypes {
+    /// The reason why an unknown type is a mistake. `None` if it can be an extension that Envoy knows.
+    pub(crate) fn mistake(&mut self, schema: &Schema, name: &str) -> Option<String> {
+        if let Some(known) = self.0.get(name) {
+            return known.clone();
+        }
+        if let Some(successor) = SUCCESSORS.get(name) {
+            return Some(format!(
+                "{name:?} is a type of the API v2, which Envoy no longer reads; use {successor:?}"
+            ));
+        }
+        let package = name.split_once(|c: char| c.is_ascii_uppercase());
+        let package = package.map_or(name, |(package, _)| package);
+        let package = package.rsplit_once('.').map_or("", |(package, _)| package);
+        let is_v2 = name.starts_with("envoy.") && name.contains(".v2");
+        let may_search = self.0.len() < MAX_SEARCHES;
+        let nearest = may_search.then(|| nearest(schema, name)).flatten();
+        let reason = match nearest {
+            Some(nearest) => Some(format!("unknown type {name:?}; did you mean {nearest:?}?")),
+            None if is_v2 => Some(format!(
+                "{name:?} is a type of the API v2, which Envoy no longer reads"
+            )),
+            None => (package.is_empty() || schema.has_package(package)).then(|| {
+                format!(
+                    "unknown type {name:?}; if it is from a newer API, --descriptors can add it"
+                )
+            }),
+        };
+        if may_search {
+            self.0.insert(name.to_owned(), reason.clone());
+        }
+        reason
+    }
+}
+
+/// The known message whose name differs by a typo, by its case, by its version, or by a missing package.
+fn nearest(schema: &Schema, name: &str) -> Option<String> {
+    fn without_version(name: &str) -> impl Iterator<Item = &str> {
+        let is_version = |part: &str| matches!(part.as_bytes(), [b'v', b'0'..=b'9', ..]);
+        name.split('.').filter(move |part| !is_version(part))
+    }
+    let edits = |known: &MessageDescriptor| {
+        let full = known.full_name();
+        let is_envoys = name.starts_with("envoy.");
+        let is_same = full.eq_ignore_ascii_case(name)
+            || known.name() == name
+            || is_envoys && without_version(full).eq(without_version(name));
+        if is_same { Some(0) } else { edits(full, name) }
+    };
+    let messages = schema.pools().flat_map(|pool| pool.all_messages());
+    let near = messages.filter_map(|known| Some((edits(&known)?, known.full_name().to_owned())));
+    near.min().map(|(_, name)| name)
+}
+
+/// The number of edits between two names, if one can be a typo of the other.
+fn edits(known: &str, given: &str) -> Option<usize> {
+    if known.len().abs_diff(given.len()) > MAX_EDITS {
+        return None;
+    }
+    // Each edit changes the counts of at most two letters, which rules out most names at little cost.
+    let mut counts = [0_i32; 256];
+    known.bytes().for_each(|at| counts[usize::from(at)] += 1);
+    given.bytes().for_each(|at| counts[usize::from(at)] -= 1);
+    let changed: u32 = counts.iter().map(|count| count.unsigned_abs()).sum();
+    let edits = (changed as usize <= 2 * MAX_EDITS).then(|| osa_distance(known, given));
+    edits.filter(|edits| *edits <= MAX_EDITS)
+}
