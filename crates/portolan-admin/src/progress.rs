@@ -137,7 +137,9 @@ impl Progress {
         {
             match cause {
                 HoldCause::Rollout => progress.rolling_out.push(&group, &reason),
-                HoldCause::Rollback | HoldCause::Quarantine => progress.held.push(&group, &reason),
+                HoldCause::Rollback | HoldCause::NoEarlierConfig | HoldCause::Quarantine => {
+                    progress.held.push(&group, &reason)
+                }
                 _ => {}
             }
         }
@@ -153,13 +155,17 @@ impl Progress {
         let worst = verdicts.map(|(stream, ty)| Verdict::of_type(stream, ty, types));
         let worst = worst.max_by_key(|verdict| verdict.state);
         let has_settled = |stream: &StreamStatus| {
-            let settled = stream.settlement().map(|last| last.generation());
+            let settled = stream.group_settlement().map(|last| last.generation());
             settled.is_some() && settled >= changed
         };
         // The answer to a response in flight can end a NACK.
         let is_resent =
             |(_, ty): (&StreamStatus, &TypeStatus)| ty.is_rejecting() && ty.is_pending();
-        let is_sent = |stream: &StreamStatus| stream.generation() >= changed;
+        // With further sources, a stream has numbers of its own, and only its settlement has those of the group.
+        let is_sent = |stream: &StreamStatus| {
+            let has_group_numbers = stream.settlement() == stream.group_settlement();
+            has_settled(stream) || (has_group_numbers && stream.generation() >= changed)
+        };
         match worst.and_then(|worst| Some((worst.state, worst.reason?))) {
             Some((verdict::State::Nacking, reason))
                 if node.streams().iter().all(is_sent) && !node.types().any(is_resent) =>

@@ -1,7 +1,7 @@
 //! The name and the body of a command.
 
 use portolan_core::LogLimit;
-use portolan_steering::Until;
+use portolan_steering::{Steering, Until};
 use serde::Deserialize;
 
 use crate::reply::Problem;
@@ -128,6 +128,11 @@ pub(super) struct Signature {
 }
 
 impl Signature {
+    /// A handle that stores the signature with its decisions.
+    pub(super) fn sign(&self, steering: &Steering) -> Steering {
+        steering.on_behalf_of(&self.author, &self.reason)
+    }
+
     /// The name from a hook replaces the one that the client claims.
     pub(super) fn new(verified: Option<String>, arguments: &Arguments) -> Result<Self, Problem> {
         let checked = |field: &str, text: &Option<String>, max: usize| {

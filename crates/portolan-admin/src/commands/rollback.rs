@@ -1,6 +1,6 @@
 //! Rolls one group or the whole fleet back.
 
-use portolan_steering::Until;
+use portolan_steering::{GroupRollback, Revision, Until};
 
 use super::Desk;
 use super::plan::{Affected, Plan, nothing_to_do};
@@ -13,7 +13,7 @@ impl Desk {
         // Someone else's next change must not end a rollback by surprise.
         let until = arguments.until.unwrap_or(Until::Released);
         let Some(group) = arguments.group.clone() else {
-            return Err(Problem::invalid("a rollback needs a group"));
+            return self.plan_rollback_of_fleet(arguments);
         };
         let (steering, history) = (self.steering()?, self.histories.of(&group)?);
         let target = history.find(arguments.to.as_deref().unwrap_or("previous"))?;
@@ -61,7 +61,8 @@ impl Desk {
             name: group.clone(),
             effect,
         }];
-        let action = move |_: Signature| async move {
+        let action = move |signature: Signature| async move {
+            let steering = signature.sign(&steering);
             steering.rollback(&group, to, until).await.map_err(problem)
         };
         let mut plan = self.new_plan(
@@ -70,6 +71,82 @@ impl Desk {
             action,
         );
         (plan.report.warnings, plan.report.diff, plan.report.to) = (warnings, Some(diff), Some(to));
+        Ok(plan)
+    }
+
+    fn plan_rollback_of_fleet(&self, arguments: &Arguments) -> Result<Plan, Problem> {
+        let to = match (
+            &arguments.to,
+            arguments.time.as_deref().map(humantime::parse_rfc3339),
+        ) {
+            (Some(label), _) => Revision::Label(label.clone()),
+            (_, Some(Ok(time))) => Revision::Time(time),
+            (_, Some(Err(_))) => {
+                return Err(Problem::invalid(
+                    "the time must have the form 2026-01-31T14:05:00Z",
+                ));
+            }
+            (None, None) => {
+                return Err(Problem::invalid(
+                    "a rollback of all groups needs a label or a time",
+                ));
+            }
+        };
+        if arguments
+            .until
+            .is_some_and(|until| until != Until::Released)
+        {
+            return Err(Problem::invalid(
+                "a rollback of all groups always lasts until it is released",
+            ));
+        }
+        let steering = self.steering()?;
+        let preview = steering.preview_fleet_rollback(&to).map_err(problem)?;
+        let is_repeated = steering
+            .fleet_status()
+            .rollback
+            .is_some_and(|rollback| rollback.to == to);
+        if is_repeated && preview.changed.is_empty() {
+            return Err(nothing_to_do(format!(
+                "the fleet is already rolled back to {to}"
+            )));
+        }
+        let mut warnings = Vec::new();
+        if let Some((group, reason)) = preview.unavailable.first() {
+            warnings.push(format!(
+                "groups that cannot be rolled back: {}, such as {group:?} ({reason}); their running nodes keep their configuration, and new nodes get none",
+                preview.unavailable.len()
+            ));
+        }
+        if preview.unchanged > 0 {
+            warnings.push(format!(
+                "groups that keep their configuration, but get no later change either: {}",
+                preview.unchanged
+            ));
+        }
+        let diff = match &preview.changed[..] {
+            [
+                GroupRollback {
+                    group, from, to, ..
+                },
+            ] => {
+                let history = self.histories.of(group)?;
+                let [from, to] = [from, to].map(|id| history.find(&id.to_string()).ok());
+                from.zip(to).map(|(from, to)| from.difference_to(to))
+            }
+            _ => None,
+        };
+        let groups = preview.changed.into_iter().map(|change| Affected {
+            effect: format!("from {} to {}", change.from, change.to),
+            name: change.group,
+        });
+        let summary = format!("Roll the fleet back to {to}, until it is released");
+        let action = move |signature: Signature| async move {
+            let steering = signature.sign(&steering);
+            steering.rollback_fleet(to).await.map(drop).map_err(problem)
+        };
+        let mut plan = self.new_plan(summary, groups.collect(), action);
+        (plan.report.warnings, plan.report.diff) = (warnings, diff);
         Ok(plan)
     }
 }

@@ -1,9 +1,11 @@
 //! The commands that end a rollback, a rollout or a quarantine.
 
+use std::collections::HashSet;
+
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
 use portolan_core::LogLimit;
-use portolan_steering::{GroupStatus, HoldCause, Steering, SteeringError};
+use portolan_steering::{ConfigId, GroupStatus, HoldCause, Steering, SteeringError};
 
 use super::Desk;
 use super::plan::{Affected, Plan, all_succeeded, fingerprint, nothing_to_do};
@@ -13,8 +15,9 @@ use crate::reply::Problem;
 /// The number of groups whose commands wait for the store at the same time.
 const MAX_PARALLEL: usize = 64;
 /// The holds that a release can end.
-const RELEASED: [HoldCause; 4] = [
+const RELEASED: [HoldCause; 5] = [
     HoldCause::Rollback,
+    HoldCause::NoEarlierConfig,
     HoldCause::ReplicasDiffer,
     HoldCause::Restored,
     HoldCause::StoreFailed,
@@ -22,21 +25,8 @@ const RELEASED: [HoldCause; 4] = [
 
 impl Desk {
     pub(super) fn plan_release(&self, arguments: &Arguments) -> Result<Plan, Problem> {
-        let effect = |status: &GroupStatus| {
-            let holds = RELEASED
-                .iter()
-                .flat_map(|cause| status.holds.iter().find(|hold| hold.cause == *cause));
-            let hold = holds.into_iter().next()?;
-            Some(format!(
-                "gets the model {}; now: {} {}",
-                status.model,
-                hold.cause.name(),
-                hold.reason
-            ))
-        };
-        let (statuses, groups) = self.select(arguments, "rollback", effect)?;
         let summary = format!("Release {}", arguments.describe_target());
-        let mut plan = self.plan_each(Command::Release, summary, groups)?;
+        let (mut plan, statuses) = self.plan_each(Command::Release, arguments, summary)?;
         plan.report.expect = fingerprint(statuses.iter().map(|status| status.model));
         let is_denied =
             |status: &&GroupStatus| status.history.first().is_some_and(|model| model.is_denied);
@@ -48,7 +38,9 @@ impl Desk {
         }
         if let [status] = &statuses[..] {
             let history = self.histories.of(&status.name)?;
-            plan.report.diff = Some(history.served().difference_to(history.model()));
+            // This replica can lack the configuration that the nodes have.
+            let served = history.find(&status.served.to_string()).ok();
+            plan.report.diff = served.map(|served| served.difference_to(history.model()));
         }
         Ok(plan)
     }
@@ -59,25 +51,9 @@ impl Desk {
         arguments: &Arguments,
     ) -> Result<Plan, Problem> {
         let completes = command == Command::CompleteRollout;
-        let effect = |status: &GroupStatus| {
-            let rollout = status.rollout.as_ref()?;
-            let effect = match completes {
-                true => format!("all nodes get {}", rollout.to),
-                false => format!(
-                    "the canaries return from {} to {}",
-                    rollout.to, status.served
-                ),
-            };
-            let (step, steps, acked, nacked) =
-                (rollout.step, rollout.steps, rollout.acked, rollout.nacked);
-            Some(format!(
-                "{effect}; now in step {step} of {steps}, {acked} ACKed, {nacked} NACKed"
-            ))
-        };
-        let (statuses, groups) = self.select(arguments, "rollout in progress", effect)?;
         let verb = if completes { "Complete" } else { "Cancel" };
         let summary = format!("{verb} the rollout in {}", arguments.describe_target());
-        let mut plan = self.plan_each(command, summary, groups)?;
+        let (mut plan, statuses) = self.plan_each(command, arguments, summary)?;
         let targets = || {
             statuses
                 .iter()
@@ -103,19 +79,13 @@ impl Desk {
         &self,
         arguments: &Arguments,
     ) -> Result<Plan, Problem> {
-        let effect = |status: &GroupStatus| {
-            let holds = status.holds.iter();
-            let holds = holds
-                .filter(|hold| matches!(hold.cause, HoldCause::Quarantine | HoldCause::Probing));
-            let reasons: Vec<_> = holds.map(|hold| hold.reason.as_str()).collect();
-            (!reasons.is_empty()).then(|| LogLimit::cut(reasons.join("; ")))
-        };
-        let (_, groups) = self.select(arguments, "quarantine", effect)?;
         let summary = format!(
             "Send the quarantined resources of {} again",
             arguments.describe_target()
         );
-        self.plan_each(Command::ReleaseQuarantine, summary, groups)
+        Ok(self
+            .plan_each(Command::ReleaseQuarantine, arguments, summary)?
+            .0)
     }
 
     pub(super) fn steering(&self) -> Result<Steering, Problem> {
@@ -124,14 +94,14 @@ impl Desk {
         })
     }
 
-    /// The groups on which a command has an effect. Steering itself accepts a release without one.
-    fn select(
+    /// A plan that gives a command to each group on which it has an effect. Also returns these groups.
+    fn plan_each(
         &self,
+        command: Command,
         arguments: &Arguments,
-        lack: &str,
-        effect: impl Fn(&GroupStatus) -> Option<String>,
-    ) -> Result<(Vec<GroupStatus>, Vec<Affected>), Problem> {
-        let steering = self.steering()?;
+        summary: String,
+    ) -> Result<(Plan, Vec<GroupStatus>), Problem> {
+        let (steering, is_for_all) = (self.steering()?, arguments.all);
         let statuses = match &arguments.group {
             Some(group) => vec![
                 steering
@@ -141,41 +111,130 @@ impl Desk {
             None => steering.statuses().collect(),
         };
         let selected = statuses.into_iter().filter_map(|status| {
-            let (name, effect) = (status.name.clone(), effect(&status)?);
+            let (name, effect) = (status.name.clone(), effect(command, &status)?);
             Some((status, Affected { name, effect }))
         });
         let (statuses, groups): (Vec<_>, Vec<_>) = selected.unzip();
-        match groups.is_empty() {
-            true => Err(nothing_to_do(format!(
-                "{} has no {lack}",
-                arguments.describe_target()
-            ))),
-            false => Ok((statuses, groups)),
+        let lack = match command {
+            Command::Release => "rollback",
+            Command::ReleaseQuarantine => "quarantine",
+            _ => "rollout in progress",
+        };
+        let nothing = nothing_to_do(format!("{} has no {lack}", arguments.describe_target()));
+        let fleet = steering.fleet_status();
+        // The rollback of the fleet outlasts the groups of this replica, and so does an unreadable record of it.
+        let is_fleet_held = || {
+            fleet.rollback.is_some()
+                || steering
+                    .holds()
+                    .iter()
+                    .any(|hold| hold.cause == HoldCause::StoreFailed)
+        };
+        if groups.is_empty() && !(is_for_all && command == Command::Release && is_fleet_held()) {
+            return Err(nothing);
+        }
+        let shared = statuses.first().and_then(|status| shared(command, status));
+        let shared = fleet
+            .rollouts
+            .iter()
+            .find(|rollout| Some(rollout.id) == shared && rollout.groups > 1);
+        let warning = shared.filter(|_| !is_for_all).map(|rollout| {
+            let (groups, names) = (rollout.groups, LogLimit::cut(rollout.names.join(", ")));
+            format!(
+                "{groups} groups share this rollout, and the command acts on all of them: {names}"
+            )
+        });
+        let names: Vec<_> = groups.iter().map(|group| group.name.clone()).collect();
+        let action = move |signature: Signature| async move {
+            let has_effect =
+                give_all(signature.sign(&steering), command, names, is_for_all).await?;
+            has_effect.then_some(()).ok_or(nothing)
+        };
+        let mut plan = self.new_plan(summary, groups, action);
+        plan.report.warnings.extend(warning);
+        Ok((plan, statuses))
+    }
+}
+
+/// `None` if the command would not change the group.
+fn effect(command: Command, status: &GroupStatus) -> Option<String> {
+    let of = |cause: HoldCause| status.holds.iter().filter(move |hold| hold.cause == cause);
+    match command {
+        Command::Release => {
+            let hold = RELEASED.into_iter().flat_map(of).next()?;
+            Some(format!(
+                "gets the model {}; now: {} {}",
+                status.model,
+                hold.cause.name(),
+                hold.reason
+            ))
+        }
+        Command::ReleaseQuarantine => {
+            let holds = [HoldCause::Quarantine, HoldCause::Probing]
+                .into_iter()
+                .flat_map(of);
+            let reasons: Vec<_> = holds.map(|hold| hold.reason.as_str()).collect();
+            (!reasons.is_empty()).then(|| LogLimit::cut(reasons.join("; ")))
+        }
+        _ => {
+            let rollout = status.rollout.as_ref()?;
+            let effect = match command == Command::CompleteRollout {
+                true => format!("all nodes get {}", rollout.to),
+                false => format!(
+                    "the canaries return from {} to {}",
+                    rollout.to, status.served
+                ),
+            };
+            let (step, steps, acked, nacked) =
+                (rollout.step, rollout.steps, rollout.acked, rollout.nacked);
+            Some(format!(
+                "{effect}; now in step {step} of {steps}, {acked} ACKed, {nacked} NACKed"
+            ))
         }
     }
+}
 
-    /// A plan that gives the same command to each of these groups.
-    fn plan_each(
-        &self,
-        command: Command,
-        summary: String,
-        groups: Vec<Affected>,
-    ) -> Result<Plan, Problem> {
-        let steering = self.steering()?;
-        let names: Vec<_> = groups.iter().map(|group| group.name.clone()).collect();
-        let action = move |_: Signature| async move {
-            let commands = iter(names).map(move |name| give(steering.clone(), command, name));
-            let mut results: Vec<_> = commands.buffer_unordered(MAX_PARALLEL).collect().await;
-            // The command for one group ends a rollout that others share.
-            if results.iter().any(|(_, result)| result.is_ok()) {
-                results.retain(|(_, result)| !matches!(result, Err(SteeringError::NoRollout)));
-            }
-            let results = results
-                .into_iter()
-                .map(|(name, result)| (name, result.map_err(problem)));
-            all_succeeded(results.collect())
-        };
-        Ok(self.new_plan(summary, groups, action))
+/// The shared rollout on which a command for this group acts.
+fn shared(command: Command, status: &GroupStatus) -> Option<ConfigId> {
+    match command {
+        Command::Release => status.rollback.as_ref()?.shared,
+        Command::ReleaseQuarantine => None,
+        _ => status.rollout.as_ref()?.shared,
+    }
+}
+
+/// Returns whether anything happened.
+async fn give_all(
+    steering: Steering,
+    command: Command,
+    mut groups: Vec<String>,
+    is_for_all: bool,
+) -> Result<bool, Problem> {
+    let of_fleet = match command {
+        Command::Release if is_for_all => steering.release_fleet().await,
+        Command::ReleaseQuarantine if is_for_all => steering.release_fleet_quarantine().await,
+        _ => Err(SteeringError::NothingToRelease),
+    };
+    // Thousands of groups can follow one decision. They must not cause a write to the store each.
+    let mut seen = HashSet::new();
+    groups.retain(|group| {
+        let status = steering
+            .status(group)
+            .filter(|status| effect(command, status).is_some());
+        status.is_some_and(|status| shared(command, &status).is_none_or(|id| seen.insert(id)))
+    });
+    let commands = iter(groups).map(move |name| give(steering.clone(), command, name));
+    let results: Vec<_> = commands.buffer_unordered(MAX_PARALLEL).collect().await;
+    let has_effect =
+        of_fleet.is_ok() || results.iter().any(|(_, result)| matches!(result, Ok(true)));
+    let results = results
+        .into_iter()
+        .map(|(name, result)| (name, result.map(drop).map_err(problem)));
+    match of_fleet {
+        Ok(()) | Err(SteeringError::NothingToRelease) => {
+            all_succeeded(results.collect()).map(|()| has_effect)
+        }
+        Err(error) => Err(problem(error)),
     }
 }
 
@@ -183,23 +242,25 @@ async fn give(
     steering: Steering,
     command: Command,
     group: String,
-) -> (String, Result<(), SteeringError>) {
+) -> (String, Result<bool, SteeringError>) {
     let result = match command {
-        Command::CancelRollout => steering.cancel_rollout(&group).await,
-        Command::CompleteRollout => steering.complete_rollout(&group).await,
-        Command::ReleaseQuarantine => steering.release_quarantine(&group).await,
-        _ => steering.release(&group).await,
+        Command::CancelRollout => steering.cancel_rollout(&group).await.map(|()| true),
+        Command::CompleteRollout => steering.complete_rollout(&group).await.map(|()| true),
+        Command::ReleaseQuarantine => steering.try_release_quarantine(&group).await,
+        _ => steering.try_release(&group).await,
     };
-    (group, result)
+    match result {
+        Err(SteeringError::NoRollout) => (group, Ok(false)),
+        result => (group, result),
+    }
 }
 
 pub(super) fn problem(error: SteeringError) -> Problem {
     let text = LogLimit::cut(&error);
     match error {
-        SteeringError::UnknownGroup(_) | SteeringError::UnknownConfig(_) => {
-            Problem::not_found(text)
-        }
-        SteeringError::NoRollout => nothing_to_do(text),
+        SteeringError::UnknownGroup(_)
+        | SteeringError::UnknownConfig(_)
+        | SteeringError::UnknownRevision(_) => Problem::not_found(text),
         SteeringError::NotStored(_) => Problem::busy(text).with_code("not_stored"),
         _ => Problem::conflict(text),
     }

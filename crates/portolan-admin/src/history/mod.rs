@@ -49,7 +49,7 @@ impl Histories {
         let published = published.unwrap_or_default();
         let steered = self.steering.as_ref().and_then(|steering| {
             let status = steering.status(group)?;
-            Some(Entry::all_steered(&status, &published))
+            Some(Entry::all_steered(steering, &status, &published))
         });
         let history = History {
             name: group.to_owned(),
@@ -151,7 +151,11 @@ impl History {
 }
 
 impl Entry {
-    fn all_steered(status: &GroupStatus, published: &[PastPublication]) -> Vec<Self> {
+    fn all_steered(
+        steering: &Steering,
+        status: &GroupStatus,
+        published: &[PastPublication],
+    ) -> Vec<Self> {
         let entries = status.history.iter().filter_map(|config| {
             let mut published = published.iter().rev();
             let publication = published.find(|past| ConfigId::of(past.snapshot()) == config.id);
@@ -173,7 +177,7 @@ impl Entry {
                 denied: config.is_denied,
                 omitted: config.omitted,
                 changes: None,
-                snapshot: publication?.snapshot().clone(),
+                snapshot: steering.configuration(&status.name, config.id)?,
             })
         });
         entries.collect()

@@ -39,8 +39,10 @@ export function action(subcommand, flags, ...operands) {
  */
 export function commandLine(subcommand, flags, ...operands) {
   const url = (location.origin + location.pathname).replace(/\/$/, "");
+  /** @type {Record<string, string | true>} */
+  const all = { url, ...flags };
   const words = [
-    ...Object.entries({ url, ...flags }).map(([name, value]) =>
+    ...Object.entries(all).map(([name, value]) =>
       value === true ? `--${name}` : `--${name}=${value}`,
     ),
     ...(operands.some((operand) => operand.startsWith("-")) ? ["--"] : []),

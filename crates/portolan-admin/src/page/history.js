@@ -128,11 +128,16 @@ function changes() {
   const data = /** @type {any} */ (difference.data);
   if (!data) return difference.error && h("p.empty", "The difference cannot be loaded.");
   if (data.changes.length === 0) return h("p.empty", "No resource differs.");
-  const drains = data.drains.slice(0, MAX_LISTED).map(({ listener, filter_chain }) =>
-    [filter_chain !== null && `filter chain ${filter_chain}`, listener !== null && `listener ${listener}`]
-      .filter(Boolean)
-      .join(" of "),
-  );
+  const drains = data.drains
+    .slice(0, MAX_LISTED)
+    .map(({ listener, filter_chain }) =>
+      [
+        filter_chain !== null && `filter chain ${filter_chain}`,
+        listener !== null && `listener ${listener}`,
+      ]
+        .filter(Boolean)
+        .join(" of "),
+    );
   const moreDrains = data.drains.length + data.omitted_drains - drains.length;
   const more = data.changes.length + data.omitted - MAX_LISTED;
   return [

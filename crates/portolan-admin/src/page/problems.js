@@ -108,7 +108,11 @@ function line(problem) {
  * @param {Problem} problem
  */
 function remedy({ cause, deletion, groups, group_count }) {
-  const byCause = { rollback: "release", quarantine: "release-quarantine" };
+  const byCause = {
+    rollback: "release",
+    no_earlier_config: "release",
+    quarantine: "release-quarantine",
+  };
   const command = deletion === null ? new Map(Object.entries(byCause)).get(cause) : "confirm";
   if (!command) return null;
   if (group_count !== 1) return action(command, { all: true });

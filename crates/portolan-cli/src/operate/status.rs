@@ -28,6 +28,8 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
     if let Some(group) = &args.group {
         let details = remote.get(&format!("groups/{}", encode(group))).await?;
         narrow(&mut status, group, &details);
+        let steering = remote.get(&format!("steering/{}", encode(group))).await;
+        status["rollouts"] = steering.iter().filter_map(rollout).collect();
     }
     let (state, exit) = judge(&status);
     status["state"] = state.into();
@@ -47,11 +49,15 @@ async fn read(remote: &mut Remote) -> Result<Value, Failure> {
             .into());
     }
     let steering = remote.get("steering").await?;
-    let rollouts = steering
-        .list("groups")
-        .iter()
-        .filter(|group| group["rollout"].is_object());
-    status["rollouts"] = rollouts.cloned().collect();
+    let own = steering.list("groups").iter().filter_map(rollout);
+    let shared = steering["fleet"].list("rollouts").iter();
+    let shared = shared
+        .filter(|rollout| rollout["failure"].is_null())
+        .cloned();
+    status["rollouts"] = shared
+        .chain(own.filter(|rollout| rollout["shared"].is_null()))
+        .collect();
+    status["fleet_rollback"] = steering["fleet"]["rollback"].clone();
     // A control plane can lack these routes.
     let groups = remote.get("groups").await.unwrap_or_default();
     status["groups"] = groups.list("groups").into();
@@ -60,9 +66,16 @@ async fn read(remote: &mut Remote) -> Result<Value, Failure> {
     Ok(status)
 }
 
+/// The rollout of a group, with the fields of a shared one.
+fn rollout(group: &Value) -> Option<Value> {
+    let mut rollout = Value::from(group["rollout"].as_object()?.clone());
+    (rollout["names"], rollout["groups"]) = (json!([group["name"]]), json!(1));
+    Some(rollout)
+}
+
 /// Removes all that does not concern the group.
 fn narrow(status: &mut Value, group: &str, details: &Value) {
-    for (list, field) in [("nodes", "group"), ("groups", "name"), ("rollouts", "name")] {
+    for (list, field) in [("nodes", "group"), ("groups", "name")] {
         let kept = status
             .list(list)
             .iter()
@@ -145,7 +158,7 @@ fn describe(status: &Value, max: usize) -> Lines {
         ));
     }
     for problem in status.list("problems") {
-        describe_problem(problem, &mut lines);
+        describe_problem(problem, status["fleet_rollback"].is_object(), &mut lines);
     }
     describe_nodes(status, max, &mut lines);
     describe_changes(status, max, &mut lines);
@@ -154,13 +167,16 @@ fn describe(status: &Value, max: usize) -> Lines {
 
 /// The rollouts, the groups that changed last, and the last commands.
 fn describe_changes(status: &Value, max: usize, lines: &mut Lines) {
-    let rollouts = status.list("rollouts").iter().take(max).map(|group| {
-        let rollout = &group["rollout"];
+    let rollouts = status.list("rollouts").iter().take(max).map(|rollout| {
+        let name = match rollout.list("names") {
+            [Value::String(name)] if rollout.number("groups") == 1 => name.clone(),
+            _ => count(rollout.number("groups"), "group"),
+        };
         let [step, steps, acked, nacked, waiting] =
             ["step", "steps", "acked", "nacked", "waiting"].map(|field| rollout.number(field));
         let canaries = format!("{acked} ACKed, {nacked} NACKed, {waiting} waiting");
         [
-            group.text("name").into(),
+            name,
             rollout.text("to").into(),
             format!("{step} of {steps}"),
             canaries,
@@ -230,7 +246,7 @@ fn describe_nodes(status: &Value, max: usize, lines: &mut Lines) {
     lines.omitted(nodes.len().saturating_sub(max) as u64, "node");
 }
 
-fn describe_problem(problem: &Value, lines: &mut Lines) {
+fn describe_problem(problem: &Value, is_fleet_rolled_back: bool, lines: &mut Lines) {
     let groups: Vec<_> = problem
         .list("groups")
         .iter()
@@ -269,7 +285,7 @@ fn describe_problem(problem: &Value, lines: &mut Lines) {
     }
     lines.add(format_args!("  {}", problem.text("next_step")));
     let command = match (problem.text("cause"), problem["deletion"].as_str()) {
-        ("rollback", _) => "release".to_owned(),
+        ("rollback" | "no_earlier_config", _) => "release".to_owned(),
         ("quarantine", _) => "release-quarantine".to_owned(),
         (_, Some(id)) if groups.len() == 1 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
             format!("confirm --id {id}")
@@ -278,7 +294,7 @@ fn describe_problem(problem: &Value, lines: &mut Lines) {
         _ => return,
     };
     let line = match groups[..] {
-        [group] => command_line(&command, group),
+        [group] if !(is_fleet_rolled_back && command == "release") => command_line(&command, group),
         _ => Some(format!("portolan {command} --all")),
     };
     if let Some(line) = line {

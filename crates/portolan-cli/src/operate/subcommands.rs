@@ -206,7 +206,7 @@ impl RollbackArgs {
         body["to"] = self.to.into();
         body["time"] = self
             .at
-            .map(|time| humantime::format_rfc3339(time).to_string())
+            .map(|time| humantime::format_rfc3339_millis(time).to_string())
             .into();
         body["until"] = match self.until {
             Until::Released => "released",

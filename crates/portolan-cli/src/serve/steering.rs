@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use portolan::steering::{DiskStore, RolloutPlan, Steering, SteeringBuilder, Step};
+use portolan::steering::{DiskStore, RolloutPlan, Sharing, Steering, SteeringBuilder, Step};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Store, rollouts and quarantine")]
@@ -22,6 +22,9 @@ pub(super) struct SteeringArgs {
     /// How long the canaries use a configuration before the next step.
     #[arg(long, value_name = "DURATION", default_value = "30s", requires = "rollout", value_parser = duration)]
     soak: Duration,
+    /// Let all groups share one rollout and one verdict. Default: only groups with fewer nodes than the quorum share one.
+    #[arg(long, requires = "rollout")]
+    one_rollout: bool,
     /// Withhold the resources that a quorum NACKs, so that the other changes reach the nodes.
     #[arg(long)]
     quarantine: bool,
@@ -55,6 +58,9 @@ impl SteeringArgs {
                 .into_iter()
                 .map(|step| step.with_soak_time(self.soak));
             steering = steering.with_rollout(RolloutPlan::new(steps));
+        }
+        if self.one_rollout {
+            steering = steering.with_sharing(Sharing::AllGroups);
         }
         if self.quarantine {
             steering = steering.with_quarantine();

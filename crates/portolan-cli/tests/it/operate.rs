@@ -206,6 +206,103 @@ async fn the_log_and_the_status_name_the_command_that_confirms_a_deletion() {
     assert_eq!(eventually(&url, &["status"], "OK.").0, 0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_whole_fleet_returns_to_a_time_until_it_is_released() {
+    let directory = TempDir::new().unwrap();
+    write(directory.path(), "all.yaml", &["web"]);
+    let (server, url) = serve(directory.path(), &[]);
+    for group in ["a", "b"] {
+        let endpoint =
+            tonic::transport::Endpoint::from_shared(format!("http://{}", server.address));
+        keep_answering(
+            Client::on(endpoint.unwrap().connect_lazy(), group, group)
+                .await
+                .unwrap(),
+        );
+    }
+    eventually(&url, &["status"], "2 on the latest");
+    let good = humantime::format_rfc3339_millis(std::time::SystemTime::now()).to_string();
+    write(directory.path(), "all.yaml", &["web", "invalid"]);
+    eventually(&url, &["status"], "2 NACKing");
+
+    expect(
+        &url,
+        &["rollback", "--all", "-y"],
+        "",
+        2,
+        "needs a label or a time",
+    );
+    expect(
+        &url,
+        &["rollback", "--all", "--to", "v1", "-y"],
+        "",
+        2,
+        "label \"v1\"",
+    );
+    expect(
+        &url,
+        &["rollback", "--all", "--at", "1h", "-y"],
+        "",
+        2,
+        "no group on this replica",
+    );
+    let rollback = ["rollback", "--all", "--at", &good, "-y", "--author", "ada"];
+    let text = expect(&url, &rollback, "", 0, "2 of 2 nodes ACKed");
+    assert!(text.contains("2 groups with 2 nodes"), "{text}");
+    expect(&url, &rollback, "", 3, "already rolled back");
+    assert!(
+        eventually(&url, &["status"], "portolan release --all")
+            .1
+            .contains("ada")
+    );
+
+    write(directory.path(), "all.yaml", &["web", "api"]);
+    for group in ["a", "b"] {
+        eventually(&url, &["diff", group], "added cluster api");
+    }
+    expect(
+        &url,
+        &["release", "--all", "-y"],
+        "",
+        0,
+        "2 of 2 nodes ACKed",
+    );
+    eventually(&url, &["status"], "OK.");
+    expect(&url, &["release", "--all", "-y"], "", 3, "nothing happened");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollout_can_be_cancelled_and_completed() {
+    let directory = TempDir::new().unwrap();
+    write(directory.path(), "all.yaml", &["web"]);
+    let (server, url) = serve(directory.path(), &["--rollout", "50%", "--soak", "1h"]);
+    keep_answering(Client::connect(&server, "edge").await);
+    eventually(&url, &["status"], "1 on the latest");
+    for (cluster, command, state) in [
+        ("a", "cancel-rollout", "model, rolled back"),
+        ("b", "complete-rollout", "model, served"),
+    ] {
+        write(directory.path(), "all.yaml", &["web", cluster]);
+        eventually(&url, &["status", "edge"], "A change is on its way");
+        assert_eq!(eventually(&url, &["status", "edge"], "1 of 2").0, 3);
+        expect(
+            &url,
+            &[command, "--all", "-y"],
+            "",
+            0,
+            "All nodes have ACKed",
+        );
+        expect(&url, &["history", "edge"], "", 0, state);
+        expect(
+            &url,
+            &[command, "edge", "-y"],
+            "",
+            3,
+            "has no rollout in progress",
+        );
+    }
+}
+
 fn labelled(
     model: &Vec<&'static str>,
     _: &String,
