@@ -41,3 +41,6 @@ mod translators {}
 
 #[doc = include_str!("../../docs/guide/validation.md")]
 mod validation {}
+
+#[doc = include_str!("../../docs/guide/your-own-server.md")]
+mod your_own_server {}

@@ -5,6 +5,7 @@
     reason = "tests and their fixtures fail by panicking"
 )]
 
+mod production;
 mod program;
 mod programs;
 mod quickstart;

@@ -1,0 +1,77 @@
+//! The example `production` serves its source, takes a command, and stops although a client is connected.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use portolan::core::well_known::CLUSTER;
+use portolan::types::envoy::config::core::v3::Node;
+use portolan_examples::{DemoClient, node};
+
+use crate::program::Program;
+
+fn http(address: SocketAddr, request: &str, body: &str) -> String {
+    let mut connection = TcpStream::connect(address).unwrap();
+    let head =
+        "host: localhost\r\nconnection: close\r\nauthorization: Bearer the-token-of-the-operators";
+    let content = format!(
+        "content-type: application/json\r\ncontent-length: {}",
+        body.len()
+    );
+    write!(
+        connection,
+        "{request} HTTP/1.1\r\n{head}\r\n{content}\r\n\r\n{body}"
+    )
+    .unwrap();
+    let mut response = String::new();
+    connection.read_to_string(&mut response).unwrap();
+    response
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn production() {
+    let state = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        fs::write(state.path().join("next"), text).unwrap();
+        fs::rename(state.path().join("next"), state.path().join(name)).unwrap();
+    };
+    write("token", "the-token-of-the-operators");
+    write("services.txt", "web 127.0.0.1:9001");
+    let args = [
+        "--xds=127.0.0.1:0",
+        "--admin=127.0.0.1:0",
+        "--metrics=127.0.0.1:0",
+        state.path().to_str().unwrap(),
+    ];
+    let mut program = Program::start(env!("CARGO_BIN_EXE_production"), args);
+    let [metrics, admin, xds]: [SocketAddr; 3] =
+        ["the metrics are at", "the fleet is at", "serving on"].map(|text| {
+            program
+                .expect(text)
+                .rsplit(' ')
+                .next()
+                .unwrap()
+                .parse()
+                .unwrap()
+        });
+
+    let edge = Node {
+        cluster: "edge".to_owned(),
+        ..node("proxy")
+    };
+    let mut client = DemoClient::connect(xds, edge).await.unwrap();
+    client.subscribe(&CLUSTER, &["*"]).await;
+    assert_eq!(client.next_update().await.unwrap().resources[0].name, "web");
+    write("services.txt", "web 127.0.0.1:9001\napi 127.0.0.1:9002");
+    assert_eq!(client.next_update().await.unwrap().resources[0].name, "api");
+
+    let command = r#"{"group": "edge", "author": "ada", "reason": "a test"}"#;
+    let response = http(admin, "POST /api/v1/commands/rollback", command);
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert_eq!(
+        client.next_update().await.unwrap().removed_resources,
+        ["api"]
+    );
+    assert!(http(metrics, "GET /metrics", "").contains("portolan_acks_total"));
+    program.interrupt();
+}
