@@ -1,5 +1,6 @@
 """Tests of the fleet page in a real browser. `cargo xtask page` runs them."""
 
+import json
 import os
 import re
 import unittest
@@ -342,6 +343,40 @@ class PageTest(unittest.TestCase):
         self.assertEqual(self.page.evaluate("requests"), 0)
         self.page.evaluate(change, False)
         self.expect_names("edge-1")
+
+    def test_the_history_has_fields_and_command_lines_but_the_page_gives_no_command(self) -> None:
+        self.start_guarded()
+        self.fleet.publish("edge", *SERVICES, "search")
+        for endpoints in range(2, 12):
+            self.fleet.publish("edge", *SERVICES, f"search*{endpoints}")
+        self.open("#view=group&name=edge")
+        history, url = self.page.locator(".history"), self.fleet.address.rstrip("/")
+        expect(history.locator("tbody tr")).to_have_count(2)
+        expect(history.locator(".fields")).to_contain_text("added cluster search")
+        expect(history.locator(".drains")).to_have_text("No listener drains its connections.")
+        first = history.locator("tbody code").last.inner_text()
+        expect(history.locator(".action")).to_be_visible()
+        expect(history.locator(".action code")).to_have_text(f"portolan rollback --url={url} --to={first} edge")
+
+        body = {"group": "edge", "author": MARKUP, "reason": MARKUP}
+        headers = {"Authorization": "Bearer the-token-of-the-operators", "Content-Type": "application/json"}
+        request = {"method": "POST", "headers": headers, "body": json.dumps(body)}
+        fetch = "request => fetch('api/v1/commands/rollback', request).then(response => response.status)"
+        self.assertEqual(self.page.evaluate(fetch, request), 403)
+        self.assertTrue(self.page.request.post(f"{url}/api/v1/commands/rollback", headers=headers, data=body).ok)
+        problems = self.page.locator("#problems")
+        expect(problems.locator(".reason")).to_contain_text(f"{MARKUP}: {MARKUP}")
+        expect(self.page.locator("img")).to_have_count(0)
+        problems.get_by_role("button", name="Copy").click()
+        self.assertEqual(self.page.evaluate("getSelection().toString()"), f"portolan release --url={url} edge")
+
+    def test_a_name_cannot_add_a_command_to_a_command_line(self) -> None:
+        self.open()
+        line = "name => import('./page/commands.js').then(m => m.commandLine('diff', {}, name)?.firstChild.textContent)"
+        for name, end in [("a; b", " 'a; b'"), ("$(a)", " '$(a)'"), ("--all", " -- --all"), ("", " ''")]:
+            self.assertTrue(self.page.evaluate(line, name).endswith(end), name)
+        for name in ["a'; b '", "a\nb", "a\\", "a\u202e"]:
+            self.assertIsNone(self.page.evaluate(line, name), name)
 
     def test_a_group_shows_its_resources_and_differences(self) -> None:
         self.fleet.publish("edge", "web")

@@ -29,7 +29,7 @@ use std::net::Ipv4Addr;
 use axum::Router;
 use clap::Parser;
 use metrics_exporter_prometheus::PrometheusBuilder;
-use portolan::admin::Replica;
+use portolan::admin::{Commands, Replica, Token};
 use portolan::consistency::Checks;
 use portolan::core::well_known::CLUSTER;
 use portolan::core::{NodeHash, Resource};
@@ -96,7 +96,8 @@ async fn main() -> Result<(), TestError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await?;
     println!("http://{}/ {xds} {metrics}", listener.local_addr()?);
     let (replicas, listed) = watch::channel(Vec::new());
-    let admin = plane.admin().with_replica("test");
+    let commands = Commands::for_token(Token::new("the-token-of-the-operators")?);
+    let admin = plane.admin_with_commands(commands).with_replica("test");
     let admin = admin.with_replicas(move || listed.borrow().clone());
     tokio::spawn(admin.serve(listener));
 
