@@ -263,6 +263,20 @@ mod tests {
         assert_eq!(copied.count(), 16);
     }
 
+    #[test]
+    fn a_pool_does_not_confuse_sets_with_equal_totals() {
+        let set = |changed| {
+            let len = |number| 2 + usize::from(number == changed);
+            ResourceSet::new((0..LEN).map(|number| entry(number, len(number)))).unwrap()
+        };
+        let pool = crate::Pool::default();
+        let known = set(0).shared_in(&pool);
+        assert_eq!(set(0).shared_in(&pool).id(), known.id());
+        let chunks = set(LEN - 1).chunks().to_vec();
+        let forged = ResourceSet::from_chunks(chunks, known.0.totals, None, Default::default());
+        assert_ne!(forged.shared_in(&pool).id(), known.id());
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
 

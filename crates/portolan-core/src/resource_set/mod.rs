@@ -338,6 +338,7 @@ impl ResourceSet {
         let is_equal = |known: &Inner| {
             known.totals == self.0.totals
                 && known.chunks[0].resources()[0].type_url() == first.type_url()
+                && have_equal_entries(&known.chunks, self.chunks())
         };
         let hash = pool.sets.hash(self.0.totals.sum);
         Self(pool.sets.share(hash, &self.0, is_equal))
@@ -372,6 +373,27 @@ impl ResourceSet {
     fn chunks(&self) -> &[Arc<Chunk>] {
         &self.0.chunks
     }
+}
+
+/// A tenant who chooses many resources could produce the sum of another tenant's set, so equal totals are no proof.
+fn have_equal_entries(a: &[Arc<Chunk>], b: &[Arc<Chunk>]) -> bool {
+    let shared = |(a, b): &(&Arc<Chunk>, &Arc<Chunk>)| Arc::ptr_eq(a, b);
+    let start = a.iter().zip(b).take_while(shared).count();
+    let (a, b) = (&a[start..], &b[start..]);
+    let end = a
+        .iter()
+        .rev()
+        .zip(b.iter().rev())
+        .take_while(shared)
+        .count();
+    let [mut a, mut b] = [a, b].map(|chunks| {
+        let chunks = chunks[..chunks.len() - end].iter();
+        chunks.flat_map(|chunk| chunk.resources().iter())
+    });
+    let is_equal = |a: &Resource, b: &Resource| {
+        a.is_same_value(b) || (a.name() == b.name() && a.same_content(b))
+    };
+    a.all(|a| b.next().is_some_and(|b| is_equal(a, b))) && b.next().is_none()
 }
 
 impl Default for ResourceSet {
