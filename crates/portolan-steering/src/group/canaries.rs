@@ -10,7 +10,7 @@ use super::stream::Stream;
 use crate::config::{ConfigId, changed};
 use crate::decisions::Change;
 use crate::plan::Canary;
-use crate::rollout::{Common, Judge, Outcome, Rollout, RolloutChange, Subscriber, Tally};
+use crate::rollout::{Common, Judge, Outcome, Report, Rollout, RolloutChange, Subscriber, Tally};
 
 impl Group {
     /// Continues the rollout, unless the group shares it. Returns the input of a health check that must start.
@@ -39,9 +39,13 @@ impl Group {
         self.observe(name, &rollout, None, &mut tally);
         let mut observed = tally.observed(settings.quorum);
         observed.is_isolated = self.store_error.is_some() && settings.is_shared;
+        // The replicas with the model may have few nodes of the group. They must not take the verdict of a cohort meanwhile.
+        let claims =
+            settings.shares_rollouts() && !self.shares_rollout(&view) && !rollout.has_reports();
         let judge = Judge::of(&mut self.judge, &rollout, now);
         let change = match plan {
             Some(plan) => judge.judge(&rollout, observed, plan, &settings, now),
+            None if claims => Some(RolloutChange::Report(settings.replica, Report::default())),
             None => (judge.is_abandoned(now) && self.store_error.is_none())
                 .then_some(RolloutChange::Replace(target)),
         };

@@ -15,13 +15,15 @@ impl Group {
     /// Must run before a stream can load a new model.
     pub(crate) fn follow_fleet(&mut self) {
         let view = self.fleet.view();
-        if self.knows_decisions() && self.archive.model().is_some() {
+        // New nodes get the model while the record of their group cannot be read, unless the fleet withholds it.
+        let is_decided = self.knows_decisions() || self.store_error.is_some();
+        if is_decided && self.archive.model().is_some() {
             self.follow_order(&view);
             self.enter_cohort(&view);
             self.follow_failure(&view);
             self.follow_cohort(&view);
             self.follow_quorums(&view);
-            if let Some(served) = self.served() {
+            if let Some(served) = self.served().filter(|_| self.knows_decisions()) {
                 self.is_unsaved |= self.archive.note_served(served, self.settings.clock.time());
             }
         }
@@ -70,7 +72,7 @@ impl Group {
     fn enter_cohort(&mut self, view: &View) -> Option<()> {
         let is_new = self.archive.timeline.is_empty()
             && self.decisions().decided().is_none()
-            && self.revision == Some(0);
+            && self.revision.unwrap_or_default() == 0;
         let model = self
             .archive
             .model()

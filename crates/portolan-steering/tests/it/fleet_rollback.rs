@@ -9,6 +9,7 @@ use portolan_testkit::fixture;
 use crate::bed::with;
 use crate::disk::on_disk;
 use crate::mesh::{Mesh, common, in_steps, labelled, own};
+use crate::remote::Link;
 
 fn plain(_replica: usize) -> SteeringBuilder {
     Steering::builder()
@@ -206,4 +207,17 @@ async fn unreadable_decisions_of_the_fleet_are_reported_until_a_release_discards
         assert_eq!(mesh.revisions(), "22");
         assert!(mesh.steering(0).holds().is_empty() && mesh.steering(1).holds().is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_also_waits_during_an_outage_of_the_store() {
+    let mut mesh = Mesh::start(plain, 12).await;
+    publish_three_models(&mut mesh).await;
+    mesh.steering(0).rollback_fleet(label("v2")).await.unwrap();
+    mesh.run(1).await;
+    mesh.store.set(Link::Fails);
+    mesh.run(15).await;
+    mesh.add("new", 1);
+    mesh.run(15).await;
+    assert_eq!(mesh.revisions(), "1222222222222-");
 }

@@ -271,3 +271,37 @@ async fn a_replica_that_was_stopped_during_a_rollout_takes_nothing_away() {
         assert_eq!(mesh.revisions(), "2".repeat(12));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_group_takes_no_shared_verdict_while_the_replica_with_its_nodes_is_late() {
+    let mut mesh = Mesh::start(in_steps, 12).await;
+    mesh.reconnect(1, 0);
+    [0, 1, 1, 1]
+        .iter()
+        .for_each(|replica| mesh.add("large", *replica));
+    mesh.run(2).await;
+    let model = |group: &str| own(group, if group == "large" { 2 } else { BAD });
+    mesh.publish_on(&[0], model);
+    mesh.run(5).await;
+    assert!(mesh.status(0).rollback.is_some());
+    assert!(
+        mesh.status(12)
+            .rollout
+            .is_some_and(|it| it.shared.is_none())
+    );
+}
+
+/// Without sharing, a replica writes and reads the records as an earlier release does.
+#[tokio::test(start_paused = true)]
+async fn a_replica_follows_the_own_rollout_that_another_replica_keeps_for_a_small_group() {
+    let settings =
+        |replica| in_steps(replica).with_sharing([Sharing::Never, Sharing::SmallGroups][replica]);
+    let mut mesh = Mesh::start(settings, 12).await;
+    mesh.add("g0", 1);
+    mesh.add("g4", 1);
+    mesh.run(2).await;
+    mesh.publish(|group| own(group, 2));
+    mesh.run(40).await;
+    // The groups `g4` to `g10` of the first replica have no canary, so their own rollouts fail.
+    assert_eq!(mesh.revisions(), "22221212121221");
+}
