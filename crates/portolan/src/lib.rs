@@ -202,6 +202,8 @@ mod compat;
 mod control_plane;
 #[cfg(feature = "consistency")]
 mod default_checks;
+#[cfg(all(feature = "steering", feature = "load-reports"))]
+mod error_rates;
 mod sources;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -212,6 +214,8 @@ pub use builder::ControlPlaneBuilder;
 #[cfg(feature = "metrics")]
 use change_times::ChangeTimes;
 pub use control_plane::ControlPlane;
+#[cfg(all(feature = "steering", feature = "load-reports"))]
+pub use error_rates::ErrorRateCheck;
 #[cfg(feature = "admin")]
 pub use portolan_admin as admin;
 pub use portolan_cache as cache;

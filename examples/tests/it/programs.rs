@@ -389,8 +389,8 @@ fn canary() {
     shows(
         env!("CARGO_BIN_EXE_canary"),
         &[
-            "canary gets cart-slow",
-            "the health check failed: canary is slow",
+            "canary gets cart-broken",
+            "requests of the canaries failed",
             "canary gets cart-v1",
             "canary gets cart-v2",
             "other gets cart-v2",
