@@ -10,6 +10,7 @@ use portolan::types::envoy::config::bootstrap::v3::RuntimeLayer;
 use portolan::types::envoy::config::bootstrap::v3::runtime_layer::{LayerSpecifier, RtdsLayer};
 use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan::types::envoy::config::core::v3::{ConfigSource, Locality};
+use portolan::types::prost_types;
 use prost::Message;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -40,6 +41,8 @@ pub struct Bootstrap {
     pub workers: u8,
     /// The zone of its node, if any.
     pub zone: Option<&'static str>,
+    /// A key and its value in the metadata of its node, if any.
+    pub label: Option<(&'static str, &'static str)>,
     /// How long connections of a replaced listener drain, in seconds. Envoy asks clients at once to close them.
     pub drain_seconds: u8,
 }
@@ -55,6 +58,7 @@ impl Bootstrap {
         runtime_layer: None,
         workers: 1,
         zone: None,
+        label: None,
         drain_seconds: 1,
     };
 
@@ -125,6 +129,15 @@ impl Bootstrap {
         }
     }
 
+    /// With this label.
+    #[must_use]
+    pub const fn with_label(self, key: &'static str, value: &'static str) -> Self {
+        Self {
+            label: Some((key, value)),
+            ..self
+        }
+    }
+
     /// The name in reports.
     #[must_use]
     pub fn name(self) -> String {
@@ -156,6 +169,11 @@ impl Bootstrap {
         node.locality = self.zone.map(|zone| Locality {
             zone: zone.to_owned(),
             ..Locality::default()
+        });
+        node.metadata = self.label.map(|(key, value)| {
+            let kind = Some(prost_types::value::Kind::StringValue(value.to_owned()));
+            let fields = [(key.to_owned(), prost_types::Value { kind })].into();
+            prost_types::Struct { fields }
         });
         let mut bootstrap = build::bootstrap(node, server)
             .with_unified_mux(self.unified_mux)

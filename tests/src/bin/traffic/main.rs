@@ -4,7 +4,7 @@
 //! ```text
 //! cargo xtask traffic                                       # the short form, as in CI
 //! cargo xtask traffic --all --runs 5                        # all scenarios, with a peer if there is Go
-//! cargo xtask traffic --steering                            # quarantine, rollouts and restarts of a fleet
+//! cargo xtask traffic --steering                            # quarantine, rollouts and restarts; then a mesh
 //! cargo run -p portolan-tests --bin traffic -- --envoy PATH --only moves
 //! ```
 
@@ -14,6 +14,7 @@ mod gate;
 mod lab;
 mod link;
 mod load;
+mod mesh;
 mod mode;
 mod name_server;
 mod plane;
@@ -66,6 +67,9 @@ struct Args {
     /// Check quarantine, rollouts, a rollback and restarts with several Envoys and two control plane processes.
     #[arg(long)]
     steering: bool,
+    /// Check shared rollouts in this many groups of one node, 20 of them Envoys.
+    #[arg(long, value_name = "GROUPS", value_parser = clap::value_parser!(u16).range(20..))]
+    mesh: Option<u16>,
     /// Run as one of these processes.
     #[arg(long, hide = true, num_args = 1..)]
     replica: Vec<String>,
@@ -96,6 +100,9 @@ async fn main() -> ExitCode {
     };
     if args.steering {
         return steering::exit(steering::run(&envoy).await);
+    }
+    if let Some(groups) = args.mesh {
+        return steering::exit(Box::pin(mesh::run(&envoy, groups.into())).await);
     }
     let bench = Bench {
         envoy,
