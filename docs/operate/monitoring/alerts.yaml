@@ -80,7 +80,7 @@ groups:
     annotations:
       summary: "A restart can lose rollbacks or snapshots: {{ $labels.cause }}"
   - alert: PortolanSteeringWithholds
-    expr: max by (cause) (portolan_steering_holds{cause=~"rollback|quarantine|restored|replicas_differ|missing_secret"}) > 0
+    expr: max by (cause) (portolan_steering_holds{cause=~"rollback|quarantine|restored|replicas_differ|missing_secret|no_earlier_config"}) > 0
     for: 10m
     labels: { severity: warning }
     annotations:

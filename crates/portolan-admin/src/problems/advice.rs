@@ -104,6 +104,10 @@ impl Advice {
                 "A rollback is in effect",
                 "Correct the model. If the rollback lasts until it is released, release it afterwards. Endpoints are not rolled back.",
             ),
+            HoldCause::NoEarlierConfig => (
+                "New nodes wait during a rollback",
+                "Correct the model, and release the fleet if it is rolled back. To send the model to one group now, release this group.",
+            ),
             HoldCause::ReplicasDiffer => (
                 "Replicas have different models",
                 "Check the source of each replica.",
