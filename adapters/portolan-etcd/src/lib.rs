@@ -19,6 +19,8 @@
 //! # }
 //! ```
 //!
+//! [`EtcdSource::for_table`] feeds a tracked translator instead, at the cost of the changed keys.
+//!
 //! With the feature `replicas`, several replicas share their clients. With `decisions`, they share rollbacks, rollouts and
 //! quarantines. For TLS, enable a TLS feature of `etcd-client`. That crate needs `protoc` to compile.
 

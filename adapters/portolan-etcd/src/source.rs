@@ -1,18 +1,25 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
+use portolan_translator::tracked::{Table, Tables};
 use portolan_translator::{BoxError, Feed, ModelSource};
 
 use crate::Etcd;
-use crate::key_watch::{KeyWatch, Step};
+use crate::key_watch::{KeyWatch, Step, Write};
 use crate::member::Member;
 
 /// The value of each key, without the prefix. Bytes of a key that are not UTF-8 are replaced.
 pub type Entries = BTreeMap<String, Vec<u8>>;
 
-type Build<M> = dyn Fn(&Entries) -> Result<M, BoxError> + Send + Sync;
+/// Applies an update to its copy of the keys, and returns the model.
+type Build<M> = dyn Fn(Update) -> Result<M, BoxError> + Send + Sync;
+
+enum Update {
+    Listed(Vec<(String, Vec<u8>)>),
+    Changed(Vec<Write>),
+}
 
 /// Builds a model from the keys with a prefix, and again after each change.
 ///
@@ -25,6 +32,30 @@ pub struct EtcdSource<M> {
     build: Arc<Build<M>>,
 }
 
+impl EtcdSource<Tables> {
+    /// Creates a source that copies the keys, without the prefix, into a table of a
+    /// [tracked translator](portolan_translator::tracked). A changed key then runs only the parts that read it.
+    ///
+    /// Parse each value in a part, so that an invalid value fails only this part. The function of a group should fail if its
+    /// keys are missing, because an etcd that has lost its data results in an empty table.
+    pub fn for_table(etcd: &Etcd, prefix: impl Into<String>, table: Table<Vec<u8>>) -> Self {
+        Self::with_state(etcd, prefix.into(), move |tables: &mut Tables, update| {
+            match update {
+                Update::Listed(entries) => tables.replace(table, entries),
+                Update::Changed(writes) => {
+                    for (key, value) in writes {
+                        match value {
+                            Some(value) => tables.insert(table, key, value),
+                            None => tables.remove(table, &key),
+                        }
+                    }
+                }
+            }
+            Ok(tables.clone())
+        })
+    }
+}
+
 impl<M: Send + 'static> EtcdSource<M> {
     /// Creates a source. `build` can block. It should reject empty entries, which an etcd has after losing its data.
     pub fn new<E: Into<BoxError>>(
@@ -32,35 +63,56 @@ impl<M: Send + 'static> EtcdSource<M> {
         prefix: impl Into<String>,
         build: impl Fn(&Entries) -> Result<M, E> + Send + Sync + 'static,
     ) -> Self {
+        Self::with_state(etcd, prefix.into(), move |entries: &mut Entries, update| {
+            match update {
+                Update::Listed(listed) => *entries = Entries::from_iter(listed),
+                Update::Changed(writes) => {
+                    for (key, value) in writes {
+                        match value {
+                            Some(value) => entries.insert(key, value),
+                            None => entries.remove(&key),
+                        };
+                    }
+                }
+            }
+            build(entries).map_err(Into::into)
+        })
+    }
+
+    fn with_state<S: Default + Send + 'static>(
+        etcd: &Etcd,
+        prefix: String,
+        build: impl Fn(&mut S, Update) -> Result<M, BoxError> + Send + Sync + 'static,
+    ) -> Self {
+        let state = Mutex::default();
+        // Only the user's function can panic, and it runs after the state is complete.
+        let build = move |update| {
+            build(
+                &mut state.lock().unwrap_or_else(PoisonError::into_inner),
+                update,
+            )
+        };
         Self {
             etcd: etcd.clone(),
-            prefix: prefix.into(),
-            build: Arc::new(move |entries| build(entries).map_err(Into::into)),
+            prefix,
+            build: Arc::new(build),
         }
     }
 
     async fn follow(&self, member: Member, feed: &mut Feed<M>) -> Result<Infallible, BoxError> {
         let (listed, mut watch) = KeyWatch::start(member, &self.prefix).await?;
-        let mut entries = Arc::new(Entries::from_iter(listed));
-        self.deliver(&entries, feed).await;
+        self.deliver(Update::Listed(listed), feed).await;
         loop {
             feed.confirm_until(watch.confirmed());
             if let Step::Changed(writes) = watch.next().await? {
-                let changed = Arc::make_mut(&mut entries);
-                for (key, value) in writes {
-                    match value {
-                        Some(value) => changed.insert(key, value),
-                        None => changed.remove(&key),
-                    };
-                }
-                self.deliver(&entries, feed).await;
+                self.deliver(Update::Changed(writes), feed).await;
             }
         }
     }
 
-    async fn deliver(&self, entries: &Arc<Entries>, feed: &mut Feed<M>) {
-        let (build, entries) = (Arc::clone(&self.build), Arc::clone(entries));
-        feed.deliver(move || build(&entries)).await;
+    async fn deliver(&self, update: Update, feed: &mut Feed<M>) {
+        let build = Arc::clone(&self.build);
+        feed.deliver(move || build(update)).await;
     }
 }
 

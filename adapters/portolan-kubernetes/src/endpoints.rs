@@ -9,7 +9,7 @@ use portolan_types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan_types::envoy::config::endpoint::v3::endpoint::AdditionalAddress;
 use portolan_types::envoy::config::endpoint::v3::lb_endpoint::HostIdentifier;
 
-const SERVICE_LABEL: &str = "kubernetes.io/service-name";
+pub(crate) const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
 /// `EndpointSlice`s by namespace and service.
 #[derive(Clone, Debug, Default)]
@@ -77,7 +77,7 @@ struct Place<'a> {
     pod: Option<(&'a str, Option<&'a str>)>,
 }
 
-fn load_assignment<'a>(
+pub(crate) fn load_assignment<'a>(
     cluster: &str,
     slices: impl IntoIterator<Item = &'a EndpointSlice>,
     port: &str,

@@ -13,13 +13,13 @@ use tokio::sync::Notify;
 
 use crate::list_watch::{Changes, Health, Inbox, ListWatch};
 
-/// A kind whose changes go into a batch of type `B`.
-pub(crate) trait Watch<B>: Debug + Send {
+/// A kind whose changes go into a state of type `S`.
+pub(crate) trait Watch<S>: Debug + Send {
     /// Starts with a new list. The future notifies `wake` of each result.
     fn start(&mut self, wake: Arc<Notify>) -> BoxFuture<'static, Infallible>;
 
     /// Applies the changes since the last call, and returns whether there were any.
-    fn take(&mut self, batch: &mut B) -> (bool, Health);
+    fn take(&mut self, state: &mut S) -> (bool, Health);
 }
 
 pub(crate) struct Kind<K, F> {
@@ -40,10 +40,10 @@ impl<K, F> Kind<K, F> {
     }
 }
 
-impl<K, B, F> Watch<B> for Kind<K, F>
+impl<K, S, F> Watch<S> for Kind<K, F>
 where
     K: Resource + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
-    F: FnMut(Changes<K>, &mut B) + Send,
+    F: FnMut(Changes<K>, &mut S) + Send,
 {
     fn start(&mut self, wake: Arc<Notify>) -> BoxFuture<'static, Infallible> {
         self.inbox = Arc::default();
@@ -51,11 +51,11 @@ where
         Box::pin(ListWatch::new(self.api.clone(), self.config.clone(), inbox, wake).run())
     }
 
-    fn take(&mut self, batch: &mut B) -> (bool, Health) {
+    fn take(&mut self, state: &mut S) -> (bool, Health) {
         let (changes, health) = self.inbox.take();
         let has_changed = !changes.is_empty();
         if has_changed {
-            (self.apply)(changes, batch);
+            (self.apply)(changes, state);
         }
         (has_changed, health)
     }
@@ -70,13 +70,13 @@ impl<K: Resource, F> Debug for Kind<K, F> {
 
 /// Delivers a model for each batch of changes. Each kind repeats its failed requests itself, so that it does not
 /// interrupt the others.
-pub(crate) async fn follow<B, M, F>(
-    watches: &mut [Box<dyn Watch<B>>],
+pub(crate) async fn follow<S, M, F>(
+    watches: &mut [Box<dyn Watch<S>>],
+    state: &mut S,
     feed: &mut Feed<M>,
-    builder: impl Fn(B) -> F,
+    builder: impl Fn(&S) -> F,
 ) -> Result<Infallible, BoxError>
 where
-    B: Default,
     M: Send + 'static,
     F: FnOnce() -> Result<M, BoxError> + Send + 'static,
 {
@@ -86,21 +86,20 @@ where
     let wake = Arc::new(Notify::new());
     let running = select_all(watches.iter_mut().map(|one| one.start(Arc::clone(&wake))));
     let deliver = async {
-        let mut batch = None;
+        let mut has_changed = false;
         loop {
             wake.notified().await;
-            let (mut kinds, mut has_changed) = (Vec::new(), batch.is_some());
-            let mut changes = batch.take().unwrap_or_default();
+            let mut kinds = Vec::new();
             for watch in &mut *watches {
-                let (is_new, health) = watch.take(&mut changes);
+                let (is_new, health) = watch.take(state);
                 has_changed |= is_new;
                 kinds.push(health);
             }
             // Clients would delete the resources of a kind that is still missing.
-            match (has_changed, kinds.iter().all(|kind| kind.was_listed)) {
-                (true, true) => feed.deliver(builder(changes)).await,
-                (true, false) => batch = Some(changes),
-                (false, _) => {}
+            if has_changed && kinds.iter().all(|kind| kind.was_listed) {
+                has_changed = false;
+                let build = builder(state);
+                feed.deliver(build).await;
             }
             let oldest = kinds.iter().map(|kind| kind.confirmed).min().flatten();
             if let Some(error) = kinds.iter().find_map(|kind| kind.error.as_deref()) {

@@ -46,12 +46,19 @@ const EXPIRED: u16 = 410;
 /// The annotation of the bookmark behind the objects of a streaming list.
 const LIST_END: &str = "k8s.io/initial-events-end";
 
+/// The namespace and the name of an object.
+pub(crate) type ObjectId = (Option<String>, String);
+
+pub(crate) fn id(object: &impl Resource) -> ObjectId {
+    (object.namespace(), object.name_any())
+}
+
 /// The objects that changed since the source last took them. It has at most one event for each object.
 pub(crate) struct Changes<K> {
     /// Replaces all objects, before the events.
     pub(crate) list: Option<Vec<K>>,
-    /// `Apply` and `Delete`, by namespace and name.
-    pub(crate) events: BTreeMap<(Option<String>, String), Event<K>>,
+    /// `Apply` and `Delete`.
+    pub(crate) events: BTreeMap<ObjectId, Event<K>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -314,7 +321,7 @@ where
     /// Returns the version of the event.
     fn record(&self, object: K, event: fn(K) -> Event<K>) -> Result<String, BoxError> {
         let version = required(object.resource_version())?;
-        let key = (object.namespace(), object.name_any());
+        let key = id(&object);
         self.report(|changes, _| drop(changes.events.insert(key, event(object))));
         Ok(version)
     }

@@ -14,6 +14,20 @@ use crate::kinds::follow;
 ///
 /// The lag is the time since each kind was last known to be complete: since its list, or since the server ended a watch
 /// as planned. It is normally below 6 s, although a change arrives at once.
+///
+/// ```no_run
+/// use kube::runtime::watcher::Config;
+/// use kube::{Api, Client};
+/// use portolan_kubernetes::{Endpoints, KubernetesSource, Watches};
+/// use portolan_translator::{BoxError, Publisher};
+///
+/// # fn start(client: Client, publisher: &Publisher<Endpoints, String>) {
+/// let mut watches = Watches::default();
+/// let slices = watches.add(Api::all(client), Config::default());
+/// let source = KubernetesSource::new(watches, move || Ok::<_, BoxError>(Endpoints::new(slices.state())));
+/// let follower = publisher.follow("kubernetes", source);
+/// # }
+/// ```
 pub struct KubernetesSource<M> {
     watches: Watches,
     build: Arc<dyn Fn() -> Result<M, BoxError> + Send + Sync>,
@@ -37,7 +51,7 @@ impl<M: Send + 'static> ModelSource for KubernetesSource<M> {
 
     async fn watch(&mut self, feed: &mut Feed<M>) -> Result<Infallible, BoxError> {
         let build = &self.build;
-        follow(&mut self.watches.0, feed, |()| {
+        follow(&mut self.watches.0, &mut (), feed, |()| {
             let build = Arc::clone(build);
             move || build()
         })

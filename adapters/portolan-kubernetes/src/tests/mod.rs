@@ -1,6 +1,7 @@
 //! The sources with a simulated API server.
 
 mod api;
+mod tables;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

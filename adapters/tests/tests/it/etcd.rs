@@ -2,6 +2,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use etcd_client::{CompactionOptions, Txn, TxnOp};
+use portolan::prelude::*;
+use portolan::tracked::{Part, Reader, Table, Tracked};
 use portolan::translator::{Follower, SourceState};
 use portolan_adapter_examples::local::{EtcdCluster, until};
 use portolan_adapter_examples::services::{self, PREFIX};
@@ -195,4 +197,62 @@ async fn a_current_source_has_each_change_up_to_its_lag() -> TestResult {
     })
     .await
     .map(drop)
+}
+
+#[tokio::test]
+async fn a_changed_key_runs_one_part_and_an_invalid_one_fails_alone() -> TestResult {
+    const PORTS: Table<Vec<u8>> = Table::new("ports");
+    const SERVICE: Part = Part::new("service", service);
+    static RUNS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    fn service(name: &str, model: &Reader, out: &mut SnapshotBuilder) -> TestResult {
+        RUNS.lock().unwrap().push(name.to_owned());
+        let port = str::from_utf8(model.get(PORTS, name).ok_or("unknown")?)?.parse()?;
+        out.add(&build::static_cluster(
+            name,
+            [([127, 0, 0, 1], port).into()],
+        ))?;
+        Ok(())
+    }
+    let all = Tracked::new(|_: &String, model: &Reader, _: &mut SnapshotBuilder| {
+        model
+            .keys(PORTS, "")
+            .for_each(|name| model.include(SERVICE, name));
+        Ok(())
+    });
+    let etcd = EtcdCluster::start(1).await?;
+    let mut client = etcd.client().kv_client();
+    for name in ["a", "b", "c", "d"] {
+        client.put(format!("/ports/{name}"), "1", None).await?;
+    }
+    let network = Network::to(&etcd.ports).await?;
+    let plane = ControlPlane::builder(NodeId::default(), all).start();
+    let publisher = plane.publisher();
+    publisher.serve_group(&"all".to_owned());
+    let source = publisher.follow(
+        "etcd",
+        EtcdSource::for_table(&Etcd::new(network.urls()), "/ports/", PORTS),
+    );
+    let runs = async || {
+        confirms(&source).await?;
+        publisher.flush().await?;
+        let mut runs = std::mem::take(&mut *RUNS.lock().unwrap());
+        runs.sort();
+        TestResult::Ok(runs)
+    };
+    assert_eq!(runs().await?, ["a", "b", "c", "d"]);
+    client.put("/ports/a", "one", None).await?;
+    assert_eq!(runs().await?, ["a"]);
+    assert!(publisher.part_status(SERVICE, "a").error.is_some());
+
+    // The source lists the keys again after the outage.
+    network.cut();
+    client.put("/ports/b", "2", None).await?;
+    client.delete("/ports/c", None).await?;
+    network.heal();
+    assert_eq!(runs().await?, ["b"]);
+    client.delete("/ports/d", None).await?;
+    assert_eq!(runs().await?, [""; 0]);
+    let groups = ["b", "c", "d"].map(|name| publisher.part_status(SERVICE, name).groups);
+    assert_eq!(groups, [1, 0, 0]);
+    Ok(())
 }
