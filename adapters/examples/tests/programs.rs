@@ -22,6 +22,6 @@ fn nodes_that_change_their_replica_receive_only_changes() {
 fn a_node_follows_kubernetes() {
     assert_prints(
         &mut Command::new(env!("CARGO_BIN_EXE_kubernetes_gateway")),
-        "the node routes to shop on port 9090",
+        "the route typo is Invalid",
     );
 }

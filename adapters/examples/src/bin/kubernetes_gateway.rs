@@ -1,27 +1,71 @@
 //! Starts a Kubernetes API server, a [control plane](gateway) and a simulated node. Changes an `EndpointSlice` and a
-//! custom resource, and prints how long each change takes to reach the node.
+//! custom resource, and prints how long each change takes to reach the node. Then adds an invalid route, and prints the
+//! status of both routes.
 
-use kube::runtime::watcher::Config;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use clap::Parser;
+use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::{Client, Config};
 use portolan::prelude::*;
 use portolan::translator::BoxError;
-use portolan_adapter_examples::gateway;
+use portolan_adapter_examples::gateway::{self, Gateway, State};
 use portolan_adapter_examples::local::{ApiServer, SimulatedNode};
 use portolan_replicas::Replica;
 use serde_json::json;
 
+/// A gateway for the Routes in the namespace `default`. Without options, it demonstrates itself on an API server of its own.
+#[derive(Debug, Parser)]
+struct Args {
+    /// Follow the cluster of this file until Ctrl-C. Apply `route-crd.yaml` first.
+    #[arg(long, value_name = "PATH")]
+    kubeconfig: Option<PathBuf>,
+    /// The address for xDS.
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        default_value = "127.0.0.1:18000",
+        requires = "kubeconfig"
+    )]
+    listen: SocketAddr,
+    /// The address on which the proxies receive requests.
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:10000")]
+    ingress: SocketAddr,
+}
+
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    let server = ApiServer::start().await?;
-    // In a cluster: `kube::Client::try_default().await?`.
-    let client = server.client(server.port)?;
+    let args = Args::parse();
+    let Some(kubeconfig) = &args.kubeconfig else {
+        return demonstrate(args.ingress).await;
+    };
+    tracing_subscriber::fmt::init();
+    let gateway = Gateway::start(&client(kubeconfig).await?, args.ingress);
+    let serve = gateway.plane.serve(Incoming::bind(args.listen)?);
+    Ok(serve.until(shutdown_signal()).await?)
+}
 
-    let plane = ControlPlane::builder(NodeId::default(), gateway::translate).start();
-    let source = gateway::source(&client, &Config::default());
-    let follower = plane.publisher().follow("kubernetes", source);
-    follower.loaded().await;
+/// In a pod, use `Client::try_default` instead.
+async fn client(kubeconfig: &Path) -> Result<Client, BoxError> {
+    let file = Kubeconfig::read_from(kubeconfig)?;
+    let config = Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await?;
+    Ok(config.try_into()?)
+}
+
+async fn demonstrate(ingress: SocketAddr) -> Result<(), BoxError> {
+    let server = ApiServer::start().await?;
+    server.permit_gateway().await?;
+    let gateway = Gateway::start(&client(&server.kubeconfig()).await?, ingress);
+    gateway.source.loaded().await;
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = Replica::new("127.0.0.1", incoming.local_addr()?.port());
-    tokio::spawn(plane.serve(incoming).until(std::future::pending::<()>()));
+    tokio::spawn(
+        gateway
+            .plane
+            .serve(incoming)
+            .until(std::future::pending::<()>()),
+    );
 
     let node = SimulatedNode::start("proxy", "edge", &[address]);
     for (service, port) in [("web", 8080), ("web", 8081), ("shop", 9090)] {
@@ -32,6 +76,13 @@ async fn main() -> Result<(), BoxError> {
         let time = node.routes_to(service, port).await?;
         println!("the node routes to {service} on port {port} after {time:.0?}");
     }
-    println!("the source is {}", follower.status());
+    server
+        .put_route("typo", json!({"regex": "/(cart", "service": "shop"}))
+        .await?;
+    for (name, state) in [("all", State::Accepted), ("typo", State::Invalid)] {
+        let gateway::Status { message, .. } = server.route_in(name, state).await?;
+        println!("the route {name} is {state:?}: {message}");
+    }
+    println!("the source is {}", gateway.source.status());
     Ok(())
 }

@@ -23,6 +23,7 @@ async fn a_node_follows_an_outage_a_restart_and_an_expired_watch() -> TestResult
         .finish()
         .init();
     let mut server = ApiServer::start().await?;
+    server.permit_gateway().await?;
     let route = |service| json!({"prefix": "/", "service": service});
     server.put_route("all", route("web")).await?;
     server.put_endpoint("web", 1).await?;
@@ -32,7 +33,11 @@ async fn a_node_follows_an_outage_a_restart_and_an_expired_watch() -> TestResult
         &server.client(network.ports[0])?,
         &Config::default().timeout(5),
     );
-    let plane = ControlPlane::builder(NodeId::default(), gateway::translate).start();
+    let plane = ControlPlane::builder(
+        NodeId::default(),
+        gateway::translator(([127, 0, 0, 1], 0).into()),
+    )
+    .start();
     let source = plane.publisher().follow("kubernetes", source);
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = [Replica::new("127.0.0.1", incoming.local_addr()?.port())];
@@ -76,6 +81,8 @@ async fn a_node_follows_an_outage_a_restart_and_an_expired_watch() -> TestResult
             .matches("watch expired")
             .count()
     };
+    // Each kind recovers alone, and a list after the compaction would not expire.
+    reports(&source, "current").await?;
     let before = expired();
     server.etcd.compact().await?;
     until("two expired watches", || expired() >= before + 2).await?;

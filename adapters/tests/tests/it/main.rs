@@ -5,6 +5,7 @@
 mod credentials;
 mod decisions;
 mod etcd;
+mod gateway;
 mod kubernetes;
 mod replicas;
 

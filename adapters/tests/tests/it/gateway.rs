@@ -1,0 +1,164 @@
+//! The example gateway with a real API server and real Envoys.
+
+use std::future::pending;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt};
+use portolan::prelude::*;
+use portolan_adapter_examples::gateway::{self, Gateway, State};
+use portolan_adapter_examples::local::ApiServer;
+use portolan_adapter_tests::{Bootstrap, Envoy, TestError, eventually, get};
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+use crate::{PATIENCE, TestResult};
+
+const ROUTES: usize = 200;
+const BAD: usize = 77;
+
+/// One test, because the API server takes long to start.
+#[tokio::test]
+#[ignore = "needs kube-apiserver and ENVOY_BIN"]
+async fn one_bad_route_among_200_is_marked_and_the_others_serve() -> TestResult {
+    let program = PathBuf::from(std::env::var_os("ENVOY_BIN").ok_or("ENVOY_BIN is not set")?);
+    let server = ApiServer::start().await?;
+    let role = include_str!("../../../examples/src/gateway/role.yaml");
+    server.permit(&role.replace("[patch]", "[get]")).await?;
+    let (first, second) = (
+        backend(&server, "first").await?,
+        backend(&server, "second").await?,
+    );
+    server.put_endpoint("web", first).await?;
+    for number in 0..ROUTES {
+        let regex = format!("/{number}/{}", if number == BAD { "(.*" } else { ".*" });
+        server
+            .put_route(&name(number), json!({"regex": regex, "service": "web"}))
+            .await?;
+    }
+    the_schema_refuses_a_typo(&server).await;
+
+    let gateway = Gateway::start(&server.client(server.port)?, ([127, 0, 0, 1], 0).into());
+    let incoming = Incoming::bind("127.0.0.1:0")?;
+    let address = incoming.local_addr()?;
+    tokio::spawn(gateway.plane.serve(incoming).until(pending::<()>()));
+    let envoys = [
+        Envoy::start(&program, Bootstrap::DELTA, "delta", "edge", address).await?,
+        Envoy::start(&program, Bootstrap::SOTW, "sotw", "edge", address).await?,
+    ];
+    for number in (0..ROUTES).filter(|number| *number != BAD) {
+        respond(&envoys, number, 200, "first").await?;
+    }
+    respond(&envoys, BAD, 404, "").await?;
+
+    // The role does not allow the gateway to write a status yet.
+    server.put_endpoint("web", second).await?;
+    respond(&envoys, 0, 200, "second").await?;
+    let routes = gateway::routes(&server.admin);
+    assert!(routes.get(&name(BAD)).await?.data["status"].is_null());
+    server.permit_gateway().await?;
+    let bad = server.route_in(&name(BAD), State::Invalid).await?;
+    println!("the bad route: {}", bad.message);
+    assert!(
+        bad.message.contains("regex") && bad.accepted_by == 0,
+        "{bad:?}"
+    );
+    eventually("199 accepted routes", PATIENCE, || async {
+        let mut others = routes.list(&ListParams::default()).await?.items;
+        others.retain(|route| route.data["status"]["acceptedBy"] != 2);
+        match Vec::from_iter(others.iter().map(ResourceExt::name_any)) {
+            others if others == [name(BAD)] => Ok(()),
+            others => Err(TestError::from(format!("{others:?}"))),
+        }
+    })
+    .await?;
+
+    // Only Envoy limits the size of a compiled regular expression.
+    let put = |regex| server.put_route("route-77", json!({"regex": regex, "service": "web"}));
+    put("/77/a{500}").await?;
+    println!(
+        "the large route: {}",
+        server.route_in(&name(BAD), State::Rejected).await?.message
+    );
+    respond(&envoys, 0, 200, "second").await?;
+    assert_eq!(
+        routes.get(&name(0)).await?.data["status"]["state"],
+        "Accepted"
+    );
+    put("/77/.*").await?;
+    assert_eq!(
+        server
+            .route_in(&name(BAD), State::Accepted)
+            .await?
+            .accepted_by,
+        2
+    );
+    respond(&envoys, BAD, 200, "second").await?;
+
+    // The backend still runs, like another pod that has got the address.
+    let slices = Api::<EndpointSlice>::namespaced(server.admin.clone(), "default");
+    slices.delete("web", &DeleteParams::default()).await?;
+    respond(&envoys, 0, 503, "no healthy upstream").await
+}
+
+async fn the_schema_refuses_a_typo(server: &ApiServer) {
+    let both = json!({"prefix": "/", "regex": "/", "service": "web"});
+    for (spec, reason) in [
+        (json!({"prefix": "/", "servce": "web"}), "servce"),
+        (both, "either"),
+    ] {
+        let route = json!({"apiVersion": "portolan.example/v1", "kind": "Route", "metadata": {"name": "typo"}, "spec": spec});
+        let (routes, params) = (gateway::routes(&server.admin), PatchParams::apply("test"));
+        let error = routes
+            .patch("typo", &params, &Patch::Apply(route))
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+}
+
+fn name(number: usize) -> String {
+    format!("route-{number}")
+}
+
+/// Waits until each Envoy gives this response to a request for a route.
+async fn respond(envoys: &[Envoy], route: usize, status: u16, body: &str) -> TestResult {
+    for envoy in envoys {
+        eventually(&name(route), PATIENCE, || async {
+            let reply = get(envoy.listener("ingress").await?, &format!("/{route}/page")).await?;
+            match (reply.status, reply.body.as_str()) == (status, body) {
+                true => Ok(()),
+                false => Err(TestError::from(format!("{reply:?}"))),
+            }
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Responds to each request with `body`. Returns the port.
+async fn backend(server: &ApiServer, body: &'static str) -> TestResult<u16> {
+    let listener = TcpListener::bind(SocketAddr::new(server.host, 0)).await?;
+    let port = listener.local_addr()?.port();
+    let response = format!(
+        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    tokio::spawn(async move {
+        while let Ok((connection, _)) = listener.accept().await {
+            let (response, mut lines) = (response.clone(), BufReader::new(connection).lines());
+            tokio::spawn(async move {
+                while let Some(line) = lines.next_line().await? {
+                    if line.is_empty() {
+                        lines.get_mut().write_all(response.as_bytes()).await?;
+                    }
+                }
+                std::io::Result::Ok(())
+            });
+        }
+    });
+    Ok(port)
+}
