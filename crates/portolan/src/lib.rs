@@ -68,7 +68,7 @@
 //! | rate limit configurations | yes | | yes |
 //!
 //! TTLs, aliases, `xdstp` names, glob collections, resource errors and on-demand resources are supported. The feature
-//! `load-reports` adds load reporting (LRS), and the crate `portolan-rest` the REST variant of the protocol. Dynamic parameters
+//! `load-reports` adds load reporting (LRS), and the feature `rest` the REST variant of the protocol. Dynamic parameters
 //! are not supported.
 //!
 //! # Connecting Envoy
@@ -103,7 +103,7 @@
 //! # Connecting a gRPC client
 //!
 //! Set the environment variable `GRPC_XDS_BOOTSTRAP` to the path of this file, and create a channel for `xds:///web`. The
-//! type `GrpcBootstrap` of the crate `portolan-files` creates such files, also with TLS and fallback servers.
+//! type `GrpcBootstrap` of the feature `files` creates such files, also with TLS and fallback servers.
 //!
 //! ```json
 //! {
@@ -187,6 +187,10 @@
 //! | `metrics` | metrics through the `metrics` facade, for any recorder that you install |
 //! | `consistency` (default) | the module `consistency`, and checks that report inconsistent resources; with `ControlPlaneBuilder::with_checks` they can deny them |
 //! | `schema` | `consistency`, and `consistency::schema`, which validates fields with the rules of the API's schema |
+//! | `files` | the module `files`: resources from JSON and YAML files, and the bootstraps of gRPC clients |
+//! | `directory` | the module `directory`: a source that follows the files in a directory |
+//! | `rest` | the module `rest`: the REST variant of the protocol |
+//! | `replicas` | the module `replicas`: owners of node groups, bootstraps with failover, and the balancer |
 //! | `testing` | the module `testing`, which runs a translator in a test and writes its result as YAML |
 //! | `envoy-gate` | the module `envoy_gate`: a gate that validates each snapshot with a real Envoy |
 //! | `clusters`, `extensions`, `http-filters`, `load-balancing`, `network-filters`, `services`, `telemetry`, `transport-sockets` | more messages of the xDS APIs, see [`types`]; by default only the common ones |
@@ -222,10 +226,18 @@ pub use portolan_cache as cache;
 #[cfg(feature = "consistency")]
 pub use portolan_consistency as consistency;
 pub use portolan_core as core;
+#[cfg(feature = "directory")]
+pub use portolan_directory as directory;
 pub use portolan_engine as engine;
 #[cfg(feature = "envoy-gate")]
 pub use portolan_envoy_gate as envoy_gate;
+#[cfg(feature = "files")]
+pub use portolan_files as files;
+#[cfg(feature = "replicas")]
+pub use portolan_replicas as replicas;
 pub use portolan_resources as resources;
+#[cfg(feature = "rest")]
+pub use portolan_rest as rest;
 pub use portolan_server as server;
 #[doc(no_inline)]
 pub use portolan_server::{http, tonic};
