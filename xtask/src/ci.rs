@@ -8,7 +8,7 @@ use crate::workspace::Workspace;
 use crate::{
     adapters, alerts, api, attack, codegen, conformance, dependencies, docs, features,
     first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, msrv, package, page,
-    prose, quick, scripts, sizes, status, test, traffic, validate_diff, words, workflows,
+    prose, quick, scripts, settings, sizes, status, test, traffic, validate_diff, words, workflows,
 };
 
 /// A check of the repository. To add one, create a module with a [`Run`] and add it to [`CI`] or [`NIGHTLY`].
@@ -30,6 +30,7 @@ pub(crate) const CI: &[Gate] = &[
     gate("words", "no machine paths, no registry hosts", words::run),
     gate("prose", "texts use the terms of the protocol", prose::run),
     gate("links", "relative links in Markdown lead to a file and a heading", links::run),
+    gate("settings", "the reference of the settings follows the rustdoc", settings::check),
     gate("dependencies", "permissive licences, one version of each crate, and few of them", dependencies::run),
     gate("workflows", "actionlint on the workflow files", workflows::run),
     gate("alerts", "each alert for Prometheus can fire", alerts::run),
@@ -39,7 +40,7 @@ pub(crate) const CI: &[Gate] = &[
     gate("api", "the released API is unchanged, and the listings are current", api::check),
     gate("test", "the test command of README.md, with the guards of released formats and names", test::run),
     gate("conformance", "each protocol rule and known fault had a passing test in that run", conformance::run),
-    gate("first-contact", "the first steps of README.md work with a real Envoy", first_contact::run),
+    gate("first-contact", "the first steps of README.md and of the guide work with a real Envoy", first_contact::run),
     gate("interop", "a real Envoy obeys", interop::run),
     gate("traffic", "Envoy loses no requests while its configuration changes", traffic::run),
     gate("grpc", "grpcio loses no calls while its configuration changes", grpc::python),
@@ -59,6 +60,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("kubernetes", "the tests of adapters/ with a real kube-apiserver and Envoy", adapters::kubernetes),
     gate("features", "each feature of each library compiles alone", features::run),
     gate("package", "each library builds from its package", package::run),
+    gate("install", "the first chapter and `cargo install` work from the last commit and from the packages", first_contact::install),
     gate("growth", "the cost of a stream does not grow with the number of resources", growth::run),
     gate("msrv", "compiles with the oldest supported Rust", msrv::run),
     gate("minimal", "compiles with the oldest allowed dependencies", minimal::run),

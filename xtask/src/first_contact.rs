@@ -1,10 +1,12 @@
-//! Gate: `tests/first_contact.sh` follows the first steps of README.md with the command and a real Envoy.
+//! Gates: scripts follow the first steps of README.md and the first chapter of the guide, with a real Envoy.
+
+use std::ffi::OsStr;
 
 use anyhow::Result;
 
-use crate::interop;
 use crate::program::{self, Profile};
 use crate::workspace::{Workspace, succeed};
+use crate::{interop, package};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let mut script = workspace.command("bash");
@@ -16,5 +18,26 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         )
         .env("ENVOY_BIN", interop::envoy(workspace)?);
     succeed(&mut script)?;
+    let minimal = program::binary(workspace, "minimal", Profile::Test)?;
+    first_chapter(workspace, "built", minimal.as_ref())?;
     Ok(String::new())
+}
+
+/// Builds the chapter's program and the command as a user does, with the newest dependencies.
+pub(crate) fn install(workspace: &Workspace) -> Result<String> {
+    let url = format!("file://{}", workspace.path("").display());
+    first_chapter(workspace, "git", url.as_ref())?;
+    first_chapter(
+        workspace,
+        "packages",
+        package::unpacked(workspace)?.as_ref(),
+    )?;
+    Ok(String::new())
+}
+
+fn first_chapter(workspace: &Workspace, origin: &str, place: &OsStr) -> Result<()> {
+    let mut script = workspace.command("bash");
+    script.args(["tests/first_chapter.sh", origin]).arg(place);
+    script.env("CARGO_TARGET_DIR", workspace.path("target/install"));
+    succeed(script.env("ENVOY_BIN", interop::envoy(workspace)?))
 }

@@ -31,6 +31,7 @@ mod prose;
 mod python;
 mod quick;
 mod scripts;
+mod settings;
 mod sizes;
 mod status;
 mod test;
@@ -75,6 +76,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["quick"] => ci::run(&workspace, ci::QUICK, &["--fail-fast"]),
         ["codegen"] => codegen::write(&workspace),
         ["api", "--bless"] => api::bless(&workspace),
+        ["settings", "--bless"] => settings::bless(&workspace),
         ["api", "--release"] => api::release(&workspace),
         ["page", "--measure"] => page::measure(&workspace),
         ["prose", "--list", area] => prose::list(&workspace, area),
@@ -120,6 +122,7 @@ fn usage() -> String {
             "kill replicas and etcd under load; --help lists the options",
         ),
         ("api --bless", "rewrite the listings in docs/internals/api"),
+        ("settings --bless", "rewrite docs/reference/settings.md"),
         (
             "api --release",
             "add the present API to the released one, see RELEASING.md",

@@ -15,10 +15,8 @@ use crate::workspace::{Workspace, succeed};
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let (main, adapters) = (Metadata::load(workspace)?, adapters::metadata(workspace)?);
     let target = &main.target_directory;
-    let packages = main.packages.iter();
-    let packages = packages.filter(|package| package.directory.starts_with("crates/"));
     let mut patches = Vec::new();
-    let unpacked = unpack(workspace, ".", packages.collect(), target, &mut patches)?;
+    let unpacked = unpack(workspace, ".", published(&main), target, &mut patches)?;
     check(workspace, &unpacked, target, &[&main.all_features()])?;
 
     let packages = adapters.libraries().collect();
@@ -32,6 +30,21 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let features = [&adapters.all_features(), adapters::OLDEST_KUBERNETES];
     check(workspace, &unpacked, target, &features)?;
     Ok(format!("{} packages", patches.len()))
+}
+
+/// The directory with the unpacked packages of the main workspace.
+pub(crate) fn unpacked(workspace: &Workspace) -> Result<PathBuf> {
+    let main = Metadata::load(workspace)?;
+    let target = &main.target_directory;
+    let unpacked = unpack(workspace, ".", published(&main), target, &mut Vec::new())?;
+    Ok(unpacked.join("packages"))
+}
+
+fn published(main: &Metadata) -> Vec<&Package> {
+    let packages = main.packages.iter();
+    packages
+        .filter(|package| package.directory.starts_with("crates/"))
+        .collect()
 }
 
 /// Packs packages of the workspace in `directory`, and unpacks them as a new workspace. Returns its directory. `patches`

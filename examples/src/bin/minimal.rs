@@ -7,8 +7,8 @@ use portolan::prelude::*;
 /// The model: the addresses of one service.
 struct Web(Vec<SocketAddr>);
 
-/// Builds the resources of a node from the model.
-fn translate(web: &Web, _node: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
+/// Builds the resources of a group of nodes from the model.
+fn translate(web: &Web, _group: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
     let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
     let address = SocketAddr::from(([0, 0, 0, 0], 10000));
     out.add(&build::http_listener("ingress", address, "routes"))?
@@ -21,7 +21,7 @@ fn translate(web: &Web, _node: &String, out: &mut SnapshotBuilder) -> Result<(),
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt::init();
-    let plane = ControlPlane::builder(NodeId::default(), translate).start();
+    let plane = ControlPlane::builder(NodeCluster::default(), translate).start();
     // Call `publish` again whenever the model changes.
     plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
 

@@ -10,3 +10,4 @@ mod program;
 mod programs;
 mod quickstart;
 mod readme;
+mod settings;

@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 const README: &str = include_str!("../../../README.md");
+const EXAMPLES: &str = include_str!("../../README.md");
 
 #[test]
 fn the_readme_lists_all_examples() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut listed = BTreeSet::new();
-    for row in README.lines().filter_map(|line| line.strip_prefix("| [`")) {
-        let Some((name, rest)) = row.split_once("`](examples/") else {
+    for row in EXAMPLES
+        .lines()
+        .filter_map(|line| line.strip_prefix("| [`"))
+    {
+        let Some((name, rest)) = row.split_once("`](") else {
             continue;
         };
         let (link, _) = rest.split_once(')').unwrap();
@@ -55,6 +59,22 @@ fn the_readme_has_the_source_of_the_minimal_example() {
         "copy examples/src/bin/minimal.rs into README.md between its markers"
     );
     assert!(minimal.lines().count() <= 60);
+    let chapter = include_str!("../../../docs/guide/first-control-plane.md");
+    assert!(chapter.contains(minimal), "copy it into the first chapter");
+}
+
+#[test]
+fn the_reference_has_each_feature() {
+    let manifest = include_str!("../../../crates/portolan/Cargo.toml");
+    let page = include_str!("../../../docs/reference/features.md");
+    let features = manifest
+        .lines()
+        .skip_while(|line| !line.starts_with("default = "));
+    let features = features.skip(1).take_while(|line| !line.is_empty());
+    let features = features.filter_map(|line| Some(line.split_once(" = [")?.0));
+    let rows = page.lines().filter(|line| line.starts_with("| `"));
+    let listed = rows.flat_map(|row| row.split('|').nth(1).unwrap().split('`').skip(1).step_by(2));
+    assert_eq!(BTreeSet::from_iter(listed), BTreeSet::from_iter(features));
 }
 
 #[test]
@@ -64,5 +84,5 @@ fn the_readme_has_the_error_of_the_quickstart_for_a_missing_service() {
     let error = crate::quickstart::startup_error(&services);
     let (_, shown) = error.trim_end().split_once("services.yaml").unwrap();
     let shown = format!("```text\nerror: examples/services.yaml{shown}\n```");
-    assert!(README.contains(&shown), "{shown}");
+    assert!(EXAMPLES.contains(&shown), "{shown}");
 }
