@@ -9,6 +9,7 @@ use portolan_core::{Diff, Name, NewReference, ResourceSet, ResourceType, Snapsho
 use super::ClientState;
 use super::context::Context;
 use super::plan::Key;
+use crate::subscription::Subscription;
 
 /// The change of a type from the last permitted resources to the published ones.
 pub(super) struct Change<'a> {
@@ -109,6 +110,32 @@ impl<'a> Change<'a> {
         }
         found
     }
+}
+
+/// Whether `to` still has the resources of `from` that the client may need.
+///
+/// A client with a few names of a large set only needs those. Its stream sleeps through most publications, so other streams
+/// rarely compare the same two sets, and a comparison of whole sets would be nearly all the cost of a push.
+pub(super) fn keeps_needed(
+    client: &[impl ClientState],
+    url: &TypeUrl,
+    from: &ResourceSet,
+    to: &ResourceSet,
+) -> bool {
+    const MAX_NAMES: usize = 64;
+    const RESOURCES_PER_NAME: usize = 32;
+    let is_sparse = |of: &&Subscription| {
+        !of.is_wildcard()
+            && of.len() <= MAX_NAMES.min(from.len() / RESOURCES_PER_NAME)
+            && from.len() >= RESOURCES_PER_NAME
+            && !of.matches_identifiers_of([from])
+    };
+    let state = client.iter().find(|of| of.resource_type().url() == url);
+    let Some(subscription) = state.map(ClientState::subscription).filter(is_sparse) else {
+        return to.keeps_all_of(from);
+    };
+    let is_kept = |name: &Name| to.entry(name).is_some() || from.held(name).is_none();
+    subscription.names().iter().all(is_kept)
 }
 
 /// The last permitted set of a type, or else the last delivered one.

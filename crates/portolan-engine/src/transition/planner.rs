@@ -7,7 +7,7 @@ use portolan_core::{
     Draining, Name, Publication, ResourceSet, Selection, Snapshot, TypeUrl, Version, View,
 };
 
-use super::changes::Change;
+use super::changes::{Change, keeps_needed};
 use super::context::{Context, is_cluster, may_refer};
 use super::delayed_removals::{DelayedRemovals, Holders};
 use super::delayed_updates::DelayedUpdates;
@@ -327,7 +327,7 @@ impl Planner {
         }
         let is_harmless = target.all_changed_sets(permitted, |url, from, to| {
             match url == clusters.url() || Some(url) == clusters.resent_child() {
-                true => to.keeps_all_of(from),
+                true => keeps_needed(client, url, from, to),
                 false => !may_refer(&config.types().get(url), clusters),
             }
         });
