@@ -58,6 +58,9 @@ struct Args {
     /// Requests per second over kept connections; a tenth of that uses new connections.
     #[arg(long, value_name = "N", default_value_t = 1000)]
     rate: u32,
+    /// Run only the three scenarios of the README, in SotW, with `Safe` and with the peer.
+    #[arg(long)]
+    headline: bool,
     /// List the scenarios without running them.
     #[arg(long)]
     list: bool,
@@ -77,6 +80,8 @@ struct Args {
     #[arg(long)]
     trace: bool,
 }
+
+const HEADLINE: [&str; 3] = ["move_and_retire", "thirty_moves", "endpoints_late"];
 
 /// The protocols of the Envoy, with their names in reports.
 const PROTOCOLS: [(&str, Bootstrap); 4] = [
@@ -152,18 +157,24 @@ impl Bench {
 async fn all(bench: &Bench, args: &Args) -> ExitCode {
     let mut report = Report::default();
     for scenario in scenarios::ALL {
-        for mode in Mode::ALL.into_iter().filter(|mode| bench.can(*mode)) {
-            for (protocol, bootstrap) in PROTOCOLS {
+        for (protocol, bootstrap) in PROTOCOLS {
+            let is_selected = |mode: &Mode| {
                 let name = format!("{} {protocol} {}", scenario.name, mode.name());
-                if !args.only.iter().all(|text| name.contains(text)) {
-                    continue;
-                }
-                let (mut runs, mut attempts) = (0, 0);
-                while runs < args.runs && attempts < 2 * args.runs {
-                    let result = bench.run(scenario, bootstrap, mode).await;
-                    attempts += 1;
-                    runs += usize::from(!result.as_ref().is_ok_and(Tally::is_inconclusive));
-                    report.add(scenario.name, mode, protocol, result);
+                let is_headline = HEADLINE.contains(&scenario.name)
+                    && bootstrap == Bootstrap::SOTW
+                    && matches!(mode, Mode::Safe | Mode::GoControlPlane);
+                bench.can(*mode)
+                    && (is_headline || !args.headline)
+                    && args.only.iter().all(|text| name.contains(text))
+            };
+            let modes = Mode::ALL.into_iter().filter(is_selected);
+            let mut modes: Vec<_> = modes.map(|mode| (mode, 0)).collect();
+            // The modes alternate, so that a slow period of the machine affects all of them.
+            for _ in 0..2 * args.runs {
+                for (mode, runs) in modes.iter_mut().filter(|(_, runs)| *runs < args.runs) {
+                    let result = bench.run(scenario, bootstrap, *mode).await;
+                    *runs += usize::from(!result.as_ref().is_ok_and(Tally::is_inconclusive));
+                    report.add(scenario.name, *mode, protocol, result);
                 }
             }
         }
