@@ -83,6 +83,9 @@ impl Incoming {
     /// The permissions of the file and of its directory decide which users can connect. The clients have no
     /// [address](portolan_core::Peer::address), so they count as one in the limits for each address.
     ///
+    /// For clients on gRPC's C core, end the path with `@localhost`. They send the percent-encoded path as `:authority`, which
+    /// is otherwise invalid.
+    ///
     /// # Errors
     /// Returns an error that names the path and the error of the operating system, for example if the path is in use or too
     /// long.
