@@ -82,7 +82,8 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
         Some(driver.group().newest_model()?.snapshot.clone())
     }
 
-    /// Also deletes the history of the group, in memory and on the disk. Its decisions remain.
+    /// Also deletes the history of the group, in memory and on the disk. Its decisions remain, and for a day also the
+    /// history that a rollback needs if the decision store does not have it.
     fn clear(&self, group: &H::Key) {
         self.lease(group).clear_if(Removal::Unused, |_| true);
     }

@@ -237,7 +237,7 @@ impl Groups {
             .partition(|driver| driver.group().is_live());
         for driver in restored.iter().filter(|_| !live.is_empty()) {
             driver.clear_if(Removal::Unused, |group| {
-                group.is_restored() && group.streams.is_empty()
+                group.is_restored() && group.streams.is_empty() && !group.stays_parked()
             });
             lock(&self.state).remove_if_unused(&driver.name);
         }

@@ -429,7 +429,7 @@ pub enum SteeringError {
     RolloutEnded,
     /// The caller named a label or a time for which this replica has no configuration of any group. Nothing changed.
     #[error(
-        "no group on this replica has a configuration for {0}; the history of a group lists its labels and times"
+        "no group on this replica has a configuration for {0}; choose a label or a past time from the history of a group"
     )]
     UnknownRevision(Revision),
     /// The caller tried to release the fleet or its quarantine, but neither withholds anything.

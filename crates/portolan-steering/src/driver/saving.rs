@@ -53,7 +53,9 @@ impl Driver {
 
     pub(crate) fn clear_if(&self, removal: Removal, condition: impl FnOnce(&Group) -> bool) {
         let number = self.change(|group| {
-            condition(group).then(|| {
+            let is_cleared = condition(group)
+                && !(removal == Removal::Unused && group.is_live() && group.park());
+            is_cleared.then(|| {
                 group.clear();
                 self.save(group, removal)
             })

@@ -93,7 +93,7 @@ impl Driver {
             self.needs_save.notify_one();
         }
         if let Some(outlet) = self.outlet.get() {
-            let snapshot = group.snapshot();
+            let snapshot = group.snapshot().filter(|_| !group.is_parked());
             let wakes_all = group.note_cached(snapshot.as_ref());
             group.generation = outlet(snapshot, wakes_all).generation();
         }

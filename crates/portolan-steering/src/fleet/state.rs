@@ -51,6 +51,9 @@ pub(crate) struct Cohort {
     /// Its target is no configuration, but changes whenever configurations join. The step then starts again.
     pub(crate) rollout: Rollout,
     pub(crate) verdict: Option<Verdict>,
+    /// Whether an operator completed the rollout.
+    #[serde(default)]
+    pub(crate) is_skipped: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -239,6 +242,7 @@ impl FleetState {
             }
             Complete(_) | Skip(_) => {
                 cohort.end(Verdict::Passed);
+                cohort.is_skipped = matches!(change, Skip(_));
                 let text = format!("shared rollout {id} completed");
                 return Some((EventKind::RolloutCompleted, text));
             }
@@ -289,6 +293,7 @@ impl Cohort {
             nodes: Ids::default(),
             rollout: Rollout::new(id),
             verdict: None,
+            is_skipped: false,
         }
     }
 

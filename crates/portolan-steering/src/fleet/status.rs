@@ -29,7 +29,8 @@ pub struct FleetRollbackStatus {
     pub since: SystemTime,
 }
 
-/// A rollout that groups [share](crate::Sharing). While it is in progress, the numbers include all replicas.
+/// A rollout that groups [share](crate::Sharing). While it is in progress, the numbers include all replicas, and for
+/// 15 s those that have stopped. After a failure, they only count the groups of this replica.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SharedRollout {

@@ -78,6 +78,20 @@ impl Group {
         }
     }
 
+    /// The error of one node, if all nodes for which this replica decides NACK a configuration.
+    pub(super) fn unanimous_nack(&self, config: ConfigId) -> Option<String> {
+        let decides_alone = self.archive.ledger.is_local() || !self.settings.is_shared;
+        let streams = self
+            .streams
+            .values()
+            .filter(|it| decides_alone && it.is_steered());
+        let errors = streams.map(|stream| match outcome(stream, config) {
+            Outcome::Nacked(error) => Some(error),
+            Outcome::Acked | Outcome::Waiting => None,
+        });
+        errors.collect::<Option<Vec<_>>>()?.pop()
+    }
+
     /// The [names](Common::name) of the resources that the rollout changes.
     pub(crate) fn changed_names(&mut self) -> Vec<u64> {
         self.update_change();

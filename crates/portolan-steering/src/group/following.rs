@@ -125,7 +125,13 @@ impl Group {
             && !self.membership.is_repeated
             && self.archive.timeline.iter().all(|it| it.config != to);
         if has_missed || self.membership.joined == Some((to, cohort.id)) {
-            self.decide(Change::Rollout(to, RolloutChange::Complete));
+            // The ACKs of other groups say nothing about a resource that only this group has.
+            let error = self.unanimous_nack(to).filter(|_| !cohort.is_skipped);
+            let reason = error.map(|error| format!("all nodes of the group NACKed: {error}"));
+            self.decide(Change::Rollout(
+                to,
+                reason.map_or(RolloutChange::Complete, RolloutChange::Fail),
+            ));
         }
         Some(())
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use super::state::{Group, notice};
+use super::state::{Group, Origin, notice};
 use crate::config::ConfigId;
 use crate::decisions::Until;
 use crate::hold::{Hold, HoldCause};
@@ -11,9 +11,11 @@ use crate::quarantine::Suspect;
 
 impl Group {
     pub(crate) fn holds(&self, name: &str) -> Vec<Hold> {
-        let (Some(model), notices, clock) =
-            (self.newest_model(), &self.notices, &self.settings.clock)
-        else {
+        let (Some(model), notices, clock) = (
+            self.newest_model().filter(|_| !self.is_parked()),
+            &self.notices,
+            &self.settings.clock,
+        ) else {
             return Vec::new();
         };
         let slow = self
@@ -27,7 +29,9 @@ impl Group {
             );
             (text, clock.time_at(since))
         });
-        let restored = self.is_restored().then(|| {
+        // The source has a model, which the group gets with its first node.
+        let is_unused = self.origin == Origin::DiskUntilTranslated && self.streams.is_empty();
+        let restored = (self.is_restored() && !is_unused).then(|| {
             let text =
                 "the source has not provided a model since the start; new nodes get the stored one";
             (text.to_owned(), clock.time_at(Duration::ZERO))

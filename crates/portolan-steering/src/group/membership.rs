@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use crate::config::ConfigId;
 
 /// The facts about the place of a group in the fleet that only this process knows.
@@ -15,6 +17,8 @@ pub(super) struct Membership {
     pub(super) unresolved: Option<(u64, ConfigId)>,
     /// Whether an operator's command has changed the decisions. Other replicas can only learn of it from a record.
     pub(super) is_commanded: bool,
+    /// The time since when the publisher no longer serves the group. It only remains for its earlier configuration.
+    pub(super) parked: Option<Duration>,
     /// The shares of the group in [`Fleet::sharing_groups`](crate::fleet::Fleet) and `sharing_nodes`.
     pub(super) counted: (usize, usize),
     /// The state that the last pass of the fleet was notified of.

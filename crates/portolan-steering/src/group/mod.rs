@@ -7,6 +7,7 @@ mod holds;
 mod isolation;
 mod membership;
 mod offers;
+mod parking;
 mod probing;
 mod sharing;
 mod staging;

@@ -197,8 +197,10 @@ impl Group {
         let is_complete = variant
             .as_ref()
             .is_some_and(|variant| variant.lack.is_none());
+        // A node that has waited since a rollback also waits for its step, because the next model can have the same mistake.
+        let has_waited = served == ConfigId::UNKNOWN && !decisions.denied.is_empty();
         rollout
-            .filter(|_| !is_complete)
+            .filter(|_| !is_complete && !has_waited)
             .and_then(|rollout| get(rollout.to))
             .or(variant)
     }

@@ -148,7 +148,7 @@ impl Group {
             left: joined
                 .filter(|(to, _)| Some(*to) != config)
                 .map(|(_, cohort)| cohort),
-            failed_in: decisions.failed_in(),
+            failed_in: decisions.failed_in().filter(|_| !self.is_parked()),
             corrected: corrected.map(|(cohort, _)| cohort),
             has_base: decisions.base() != Some(ConfigId::UNKNOWN),
             order: decisions

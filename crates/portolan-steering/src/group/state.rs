@@ -159,11 +159,13 @@ impl Group {
     pub(crate) fn keep_restored(&mut self) {
         if self.origin == Origin::DiskUntilTranslated {
             self.origin = Origin::Disk;
+            self.membership.parked = None;
         }
     }
 
     /// Takes a snapshot from the publisher. With `waits`, nodes get it after the next write.
     pub(crate) fn set_model(&mut self, snapshot: Snapshot, waits: bool) -> ConfigId {
+        self.unpark();
         let mut model = Config::new(snapshot, self.settings.clock.time());
         model
             .label
@@ -236,6 +238,7 @@ impl Group {
     pub(crate) fn clear(&mut self) {
         self.archive.history.clear();
         self.archive.timeline.clear();
+        self.membership.parked = None;
         self.staging.discard();
         (self.origin, self.variants) = (Origin::Disk, Variants::default());
     }

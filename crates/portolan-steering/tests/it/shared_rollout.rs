@@ -1,6 +1,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use portolan_core::SnapshotWriter;
 use portolan_steering::{
     DecisionStore, HoldCause, RolloutPlan, Sharing, Steering, SteeringError, Step, Until,
 };
@@ -304,4 +305,34 @@ async fn a_replica_follows_the_own_rollout_that_another_replica_keeps_for_a_smal
     mesh.run(40).await;
     // The groups `g4` to `g10` of the first replica have no canary, so their own rollouts fail.
     assert_eq!(mesh.revisions(), "22221212121221");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_nodes_all_nack_is_rolled_back_alone_when_the_others_pass() {
+    let mut mesh = Mesh::start(in_steps, 12).await;
+    mesh.publish(|group| own(group, if group == "g0" { BAD } else { 2 }));
+    mesh.run(20).await;
+    mesh.add("g0", 0);
+    mesh.run(1).await;
+    assert_eq!(mesh.revisions(), "1222222222221");
+    assert_eq!(mesh.holds(0), [HoldCause::Rollback]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_returns_during_a_rollback_gets_the_earlier_configuration_and_a_new_one_keeps_waiting()
+ {
+    let mut mesh = Mesh::start(in_steps, 12).await;
+    mesh.publish(|group| own(group, BAD));
+    mesh.run(5).await;
+    mesh.nodes.pop();
+    mesh.replicas[1].clear(&"g11".to_owned());
+    mesh.run(120).await;
+    assert!(mesh.steering(1).holds().iter().all(|it| it.group != "g11"));
+    mesh.add("g11", 1);
+    mesh.add("new", 1);
+    mesh.run(2).await;
+    assert_eq!(mesh.revisions(), "111111111111-");
+    mesh.publish(|group| with(&own(group, BAD), [fixture::static_cluster("x")]));
+    mesh.run(5).await;
+    assert!(mesh.nodes[12].envoy.client.clusters().is_empty());
 }

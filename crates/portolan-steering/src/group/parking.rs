@@ -1,0 +1,70 @@
+//! Keeps the earlier configuration of a group without a record while its node is away. Without it, a proxy that reboots during a
+//! rollback would get no configuration.
+
+use std::time::Duration;
+
+use super::membership::Membership;
+use super::state::{Group, Origin};
+use crate::archive::Archive;
+use crate::config::ConfigId;
+
+const MAX_PARKED: Duration = Duration::from_secs(24 * 3600);
+
+impl Group {
+    /// Returns whether the group stays although the publisher has cleared it. It then waits for a translation, like a restored group.
+    pub(crate) fn park(&mut self) -> bool {
+        let stays = self.has_only_copy();
+        if stays {
+            self.membership
+                .parked
+                .get_or_insert_with(|| self.settings.clock.elapsed());
+            (self.origin, self.is_commanded) = (Origin::DiskUntilTranslated, false);
+            self.staging.discard();
+            self.fleet.needs_pass.notify_one();
+        }
+        stays
+    }
+
+    pub(crate) fn is_parked(&self) -> bool {
+        self.membership.parked.is_some()
+    }
+
+    pub(crate) fn stays_parked(&self) -> bool {
+        let now = self.settings.clock.elapsed();
+        self.membership
+            .parked
+            .is_some_and(|since| now < since + MAX_PARKED)
+            && self.has_only_copy()
+    }
+
+    /// The publisher serves the group again. After the end of its hold, the node may have had newer configurations elsewhere.
+    pub(super) fn unpark(&mut self) {
+        if self.is_parked()
+            && !self.has_only_copy()
+            && self.archive.ledger.is_local()
+            && self.archive.ledger.pending().is_empty()
+        {
+            self.clear();
+            self.archive = Archive {
+                key: self.archive.key,
+                ..Archive::default()
+            };
+            self.membership = Membership {
+                counted: self.membership.counted,
+                ..Membership::default()
+            };
+        }
+        self.membership.parked = None;
+    }
+
+    /// Whether a hold needs a configuration that no store has. Groups that start during a hold have none, so clients cannot add such groups.
+    fn has_only_copy(&self) -> bool {
+        let (decisions, view) = (self.decisions(), self.fleet.view());
+        let cohort = decisions
+            .rollout()
+            .and_then(|it| view.state.cohort_of(it.to));
+        (decisions.rollback().is_some() || cohort.is_some_and(|it| it.verdict.is_none()))
+            && self.archive.ledger.is_local()
+            && self.served().is_some_and(|it| it != ConfigId::UNKNOWN)
+    }
+}
