@@ -50,6 +50,7 @@ mod endpoints;
 mod kinds;
 mod list_watch;
 mod source;
+mod storage;
 mod tables;
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,7 @@
 //!
 //! Neither an event nor the response to another request shows that a watch is complete. The end of a watch does: the
 //! server has sent all events before it. So each watch request is short, and the next one resumes from its last version.
+//! A [consistent read](crate::storage) shortly before the end shows that the server itself was up to date.
 //! `kube::runtime::watcher` hides these ends, and also the requests that the server never accepts.
 
 use std::collections::BTreeMap;
@@ -21,6 +22,8 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
+use crate::storage::StorageCheck;
+
 /// The duration of a watch in seconds. It grows up to the maximum if the server is slow to accept a watch.
 const MIN_WATCH: u32 = 5;
 const MAX_WATCH: u32 = 30;
@@ -34,6 +37,8 @@ const OVERDUE: Duration = Duration::from_secs(5);
 const LATE: Duration = Duration::from_secs(2);
 /// The allowance for a change to reach the watches inside the API server.
 const PROPAGATION: Duration = Duration::from_millis(500);
+/// The consistent read starts this long before the end of a watch, and earlier on a slow server.
+const READ_AHEAD: Duration = Duration::from_secs(1);
 /// The number of watches in a row that may end before their time.
 const MAX_EARLY_ENDS: u32 = 3;
 /// The pause after an error doubles from the first to the maximum.
@@ -110,6 +115,7 @@ pub(crate) struct ListWatch<K> {
     config: Config,
     inbox: Arc<Inbox<K>>,
     wake: Arc<Notify>,
+    storage: StorageCheck,
     /// Where the next watch resumes. `None` requires a list.
     version: Option<String>,
     seconds: u32,
@@ -134,6 +140,7 @@ where
             config,
             inbox,
             wake,
+            storage: StorageCheck::default(),
             version: None,
             seconds: MIN_WATCH,
             early_ends: 0,
@@ -143,7 +150,22 @@ where
         }
     }
 
-    pub(crate) async fn run(mut self) -> Infallible {
+    pub(crate) async fn run(self) -> Infallible {
+        let (inbox, wake) = (Arc::clone(&self.inbox), Arc::clone(&self.wake));
+        let url = self.api.resource_url().to_owned();
+        let report = move |error: BoxError| {
+            inbox.lock().1.error = Some(describe(&url, &*error));
+            wake.notify_one();
+        };
+        let fields = self.config.field_selector.clone();
+        let check = self.storage.clone().run(self.api.clone(), fields, report);
+        tokio::select! {
+            never = Box::pin(check) => never,
+            never = Box::pin(self.follow()) => never,
+        }
+    }
+
+    async fn follow(mut self) -> Infallible {
         loop {
             let result = match self.version.take() {
                 Some(version) => self.watch(version).await,
@@ -254,6 +276,8 @@ where
         let seconds = (requested.elapsed() * 10).as_secs();
         self.seconds = u32::try_from(seconds).map_or(MAX_WATCH, |s| s.clamp(MIN_WATCH, MAX_WATCH));
         let end = Instant::now() + duration;
+        self.storage
+            .schedule(end - READ_AHEAD - requested.elapsed() * 2);
         loop {
             let event = timeout_at(end.max(Instant::now()) + OVERDUE, events.next()).await;
             let event = event.map_err(|_| "the watch is silent, and has not ended in time")?;
@@ -274,7 +298,8 @@ where
         Ok(())
     }
 
-    /// Confirms the time `earliest` if the watch has ended within this period. `kube` also ends the events without an
+    /// Confirms up to the time `earliest` if the watch has ended within this period.
+    /// `kube` also ends the events without an
     /// error if the connection was closed, so only the time shows that the server has ended the watch.
     async fn conclude(&mut self, earliest: Instant, latest: Instant) -> Result<(), BoxError> {
         let now = Instant::now();
@@ -286,7 +311,14 @@ where
             sleep(FIRST_PAUSE).await;
         } else if now <= latest {
             (self.early_ends, self.pause, self.list_gap) = (0, FIRST_PAUSE, FIRST_PAUSE);
-            self.report(|_, health| health.confirmed = Some(earliest));
+            if let Some(reached) = self.storage.reached() {
+                self.report(|_, health| {
+                    let confirmed = Some(earliest.min(reached));
+                    if confirmed > health.confirmed {
+                        (health.confirmed, health.error) = (confirmed, None);
+                    }
+                });
+            }
         }
         Ok(())
     }

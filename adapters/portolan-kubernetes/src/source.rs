@@ -13,7 +13,7 @@ use crate::kinds::follow;
 /// again as soon as the server accepts watches. Changes of the other kinds still arrive.
 ///
 /// The lag is the time since each kind was last known to be complete: since its list, or since the server ended a watch
-/// as planned. It is normally below 6 s, although a change arrives at once.
+/// as planned after a consistent read. It is normally 1 to 6 s, although a change arrives at once.
 ///
 /// ```no_run
 /// use kube::runtime::watcher::Config;

@@ -30,6 +30,8 @@ pub(super) enum Fault {
     Silent,
     /// Each watch ends at once, without events.
     Cut,
+    /// Watches have no events, but end on time. Lists hang.
+    NoStorage,
     /// Each watch reports that its version has expired.
     Expired,
 }
@@ -108,12 +110,14 @@ impl Server {
         let fault = self.collection(namespace).fault;
         match fault {
             Fault::Down => return Err("connection refused".into()),
+            Fault::NoStorage if !query.contains_key("watch") => std::future::pending().await,
             Fault::Slow(seconds) => sleep(Duration::from_secs(seconds)).await,
             _ => {}
         }
         let mut collection = self.collection(namespace);
         let is_streaming = query.contains_key("sendInitialEvents");
-        if is_streaming || !(query.contains_key("watch") || query.contains_key("continue")) {
+        let is_list = !query.contains_key("watch") && query.get("limit") != Some(&"1");
+        if is_streaming || (is_list && !query.contains_key("continue")) {
             collection.lists.push(text.to_owned());
         }
         let (status, lines) = match fault {
@@ -147,6 +151,7 @@ impl Server {
                         server.collection(namespace).events.get(sent).cloned()
                     }
                     Fault::Down | Fault::Refuse(_) | Fault::Cut => return None,
+                    Fault::NoStorage => None,
                     Fault::Silent => std::future::pending().await,
                     Fault::Expired => Some(json!({"type": "ERROR", "object": failure(410)})),
                 };

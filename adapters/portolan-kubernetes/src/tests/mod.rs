@@ -104,7 +104,7 @@ async fn an_idle_source_has_a_small_lag_without_lists_or_models() {
     let bed = Bed::loaded().await;
     for _ in 0..100 {
         assert!(bed.after(Fault::None, 1).await.starts_with("current"));
-        assert!(bed.follower.status().lag().as_secs() < 6);
+        assert!(bed.follower.status().lag().as_secs() <= 6);
     }
     assert_eq!(
         (bed.lists(0).len(), bed.models.lock().unwrap().len()),
@@ -152,6 +152,25 @@ async fn an_unavailable_kind_does_not_stop_the_changes_of_another() {
     let status = bed.after(Fault::Refuse(403), 1).await;
     assert!(status.starts_with("unavailable"), "{status}");
     assert_eq!(bed.names(1), ["moved"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_without_its_storage_makes_the_source_unavailable() {
+    let bed = Bed::loaded().await;
+    bed.after(Fault::NoStorage, 0).await;
+    bed.put(0, "late");
+    for seconds in [15, 100] {
+        let status = bed.after(Fault::NoStorage, seconds).await;
+        assert!(
+            status.starts_with("unavailable") && status.contains("no consistent read"),
+            "{status}"
+        );
+    }
+    assert!(bed.after(Fault::None, 20).await.starts_with("current"));
+    assert_eq!(
+        (bed.names(0), bed.lists(0).len()),
+        (vec!["late".to_owned()], 1)
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -209,7 +228,7 @@ async fn lists_follow_the_configuration() {
 
 #[tokio::test(start_paused = true)]
 async fn a_current_source_has_each_change_up_to_its_lag() {
-    use Fault::{Cut, Down, Expired, Refuse, Silent, Slow};
+    use Fault::{Cut, Down, Expired, NoStorage, Refuse, Silent, Slow};
     for seed in 0..30 {
         let (bed, mut random) = (Bed::loaded().await, fastrand::Rng::with_seed(seed));
         // Each write replaces the only object of a kind by one with the next number.
@@ -224,8 +243,16 @@ async fn a_current_source_has_each_change_up_to_its_lag() {
                     .collection(kind)
                     .delete(&(number - 1).to_string());
             } else if random.u8(..20) == 0 {
-                let fault =
-                    random.choice([Cut, Down, Expired, Refuse(429), Silent, Slow(6), Slow(99)]);
+                let fault = random.choice([
+                    Cut,
+                    Down,
+                    Expired,
+                    NoStorage,
+                    Refuse(429),
+                    Silent,
+                    Slow(6),
+                    Slow(99),
+                ]);
                 bed.server.collection(kind).fault =
                     fault.filter(|_| random.bool()).unwrap_or_default();
             }
