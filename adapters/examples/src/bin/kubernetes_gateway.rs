@@ -14,6 +14,7 @@ use portolan_adapter_examples::gateway::{self, Gateway, State};
 use portolan_adapter_examples::local::{ApiServer, SimulatedNode};
 use portolan_replicas::Replica;
 use serde_json::json;
+use tokio::net::TcpListener;
 
 /// A gateway for the Routes in the namespace `default`. Without options, it demonstrates itself on an API server of its own.
 #[derive(Debug, Parser)]
@@ -29,6 +30,14 @@ struct Args {
         requires = "kubeconfig"
     )]
     listen: SocketAddr,
+    /// The address of the fleet page.
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        default_value = "127.0.0.1:18001",
+        requires = "kubeconfig"
+    )]
+    page: SocketAddr,
     /// The address on which the proxies receive requests.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:10000")]
     ingress: SocketAddr,
@@ -43,7 +52,11 @@ async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt::init();
     let gateway = Gateway::start(&client(kubeconfig).await?, args.ingress);
     let serve = gateway.plane.serve(Incoming::bind(args.listen)?);
-    Ok(serve.until(shutdown_signal()).await?)
+    let page = TcpListener::bind(args.page).await?;
+    tokio::select! {
+        served = serve.until(shutdown_signal()) => Ok(served?),
+        failed = gateway.plane.admin().serve(page) => Ok(failed?),
+    }
 }
 
 /// In a pod, use `Client::try_default` instead.

@@ -39,8 +39,11 @@ impl Gateway {
     /// Starts the control plane. The proxies listen on `ingress`.
     pub fn start(client: &Client, ingress: SocketAddr) -> Self {
         let group = "gateway".to_owned();
-        let plane =
-            ControlPlane::builder(Constant::new(group.clone()), translator(ingress)).start();
+        let plane = ControlPlane::builder(Constant::new(group.clone()), translator(ingress))
+            // The source delivers only complete lists, and deleting routes is ordinary. After a denial, the proxies would
+            // keep the addresses of deleted services until an operator confirms it.
+            .with_publish_loop(|publish| publish.with_mass_deletion_guard(None))
+            .start();
         let publisher = plane.publisher().clone();
         // An invalid route gets its status even if no proxy is connected.
         publisher.serve_group(&group);

@@ -101,7 +101,11 @@ async fn one_bad_route_among_200_is_marked_and_the_others_serve() -> TestResult 
     // The backend still runs, like another pod that has got the address.
     let slices = Api::<EndpointSlice>::namespaced(server.admin.clone(), "default");
     slices.delete("web", &DeleteParams::default()).await?;
-    respond(&envoys, 0, 503, "no healthy upstream").await
+    respond(&envoys, 0, 503, "no healthy upstream").await?;
+    routes
+        .delete_collection(&DeleteParams::default(), &ListParams::default())
+        .await?;
+    respond(&envoys, 0, 404, "").await
 }
 
 async fn the_schema_refuses_a_typo(server: &ApiServer) {
