@@ -52,7 +52,8 @@ impl<'t> Parser<'t> {
                 "true" => Value::Bool(true),
                 "false" => Value::Bool(false),
                 word if is_number(word) => Value::Number(word),
-                _ => return Err((at, "expected a value".to_owned())),
+                "" => return Err(self.expected("a value")),
+                _ => return Err((at, "expected a value; put text in quotes".to_owned())),
             },
         };
         Ok(Node { at, value })
@@ -177,7 +178,11 @@ impl<'t> Parser<'t> {
     }
 
     fn expected(&self, what: &str) -> Remark {
-        (self.position(), format!("expected {what}"))
+        let hint = match self.rest.starts_with(['/', '#']) {
+            true => "; JSON has no comments",
+            false => "",
+        };
+        (self.position(), format!("expected {what}{hint}"))
     }
 }
 

@@ -8,6 +8,7 @@ use granit_parser::{ErrorKind, ScanError};
 
 use super::yaml::{self, Error};
 use super::{Parsed, Remark};
+use crate::place::Position;
 
 /// The maximum number of bytes that are parsed again. A file that needs more gets the error of the parser.
 const MAX_REPEATED_BYTES: usize = 16 * 1024 * 1024;
@@ -16,6 +17,7 @@ pub(super) fn parse_yaml<T>(
     text: &str,
     then: &mut dyn FnMut(Parsed<'_>) -> T,
 ) -> Result<T, Remark> {
+    check_line_ends(text)?;
     let mut text = Cow::Borrowed(text);
     let (mut repeated, mut unindented) = (0, None);
     loop {
@@ -36,6 +38,24 @@ pub(super) fn parse_yaml<T>(
             unindented.get_or_insert(error);
         }
     }
+}
+
+/// Fails for a carriage return in the middle of a line. yaml-cpp ends the line there, but goes on counting its columns, so
+/// the next line has another indentation than in an editor.
+fn check_line_ends(text: &str) -> Result<(), Remark> {
+    if !text.contains('\r') || !text.contains('\n') {
+        return Ok(());
+    }
+    for (line, content) in text.split('\n').enumerate() {
+        if let Some((before, _)) = content.trim_end_matches('\r').split_once('\r') {
+            let at = Position::new(line + 1, before.chars().count() + 1);
+            return Err((
+                at,
+                "a carriage return in a line; use one kind of line end".to_owned(),
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn repair(text: &str, error: &ScanError) -> Option<String> {

@@ -95,13 +95,16 @@ fn check_keys(entries: &[Entry<'_>]) -> Result<(), Remark> {
 
 /// Fails if a value at this position would pass a limit. `depth` is the number of objects and lists around it.
 fn check_limits(at: Position, depth: usize, values: usize) -> Result<(), Remark> {
-    const MAX_DEPTH: usize = Reader::MAX_DEPTH;
-    if depth > MAX_DEPTH {
-        let reason = format!("exceeds the limit of {MAX_DEPTH} nested objects and lists");
-        return Err((at, reason));
+    if depth > Reader::MAX_DEPTH {
+        return Err((at, too_deep()));
     }
     match values > MAX_VALUES {
         true => Err((at, format!("exceeds the limit of {MAX_VALUES} values"))),
         false => Ok(()),
     }
+}
+
+fn too_deep() -> String {
+    let limit = Reader::MAX_DEPTH;
+    format!("exceeds the limit of {limit} nested objects and lists")
 }

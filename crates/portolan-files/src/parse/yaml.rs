@@ -7,7 +7,7 @@ use granit_parser::{
     ErrorKind, Event, Marker, Parser, ScalarStyle, ScanError, Span, StrInput, Tag, options,
 };
 
-use super::{Parsed, Remark, check_keys, check_limits, plain};
+use super::{Parsed, Remark, check_keys, check_limits, plain, too_deep};
 use crate::Reader;
 use crate::node::{Entry, Node, Value};
 use crate::place::Position;
@@ -270,11 +270,21 @@ impl From<Error> for Remark {
             Error::Content(remark) => return remark,
         };
         let at = position(error.marker());
-        match error.kind() {
+        let reason = match error.kind() {
             // The parser looks ahead, and can reach its own limit first.
-            ErrorKind::RecursionLimitExceeded => check_limits(at, usize::MAX, 0).err(),
-            _ => None,
-        }
-        .unwrap_or_else(|| (at, error.info()))
+            ErrorKind::RecursionLimitExceeded => too_deep(),
+            ErrorKind::SimpleKeyExpected => {
+                "expected `key: value` with an ordinary space, or more indentation".to_owned()
+            }
+            ErrorKind::TabInPlainScalar => "a tab indents the next line; use spaces".to_owned(),
+            // The parser also reports these in the middle of a file.
+            ErrorKind::UnexpectedEofFlowSequence
+            | ErrorKind::UnexpectedEofFlowMapping
+            | ErrorKind::UnexpectedEofImplicitFlowMapping
+            | ErrorKind::UnexpectedEofBlockSequence
+            | ErrorKind::UnexpectedEofBlockMapping => "expected a value".to_owned(),
+            _ => error.info(),
+        };
+        (at, reason)
     }
 }

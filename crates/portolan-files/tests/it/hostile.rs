@@ -19,6 +19,8 @@ fn malformed_text_is_an_error_with_its_place() {
         ("\"\\ud800\"", "f:1:"),
         ("a: *b", "f:1:4: "),
         ("{", "f:"),
+        ("a: [b, , c]", "f:1:8: expected a value"),
+        ("a:\n  - b\r  - c\n", "f:2:6: a carriage return"),
     ] {
         let error = first(text.as_bytes());
         assert!(error.starts_with(expected), "{text}: {error}");
