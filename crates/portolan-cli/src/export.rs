@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use portolan::consistency::Severity;
-use portolan_files::{FileFormat, SubscriptionFiles};
+use portolan_files::{FileFormat, SubscriptionError, SubscriptionFiles};
 
 use crate::files::FileOptions;
 use crate::findings::some_of;
@@ -14,7 +14,7 @@ use crate::print::{complain, say};
 
 /// Writes the resources in a directory as files that Envoy follows without a control plane.
 ///
-/// The directory is read and checked as by `portolan serve`. Run the command again after each change: it replaces the changed
+/// The directory is read and checked as by `portolan serve`, but a file without a value is an error. Run the command again after each change: it replaces the changed
 /// files by atomic moves, new clusters before their routes and removed clusters last. `portolan bootstrap --files` prints the
 /// bootstrap for these files.
 #[derive(Debug, clap::Args)]
@@ -41,6 +41,9 @@ pub(crate) struct Args {
     /// The time for which a removed cluster outlives the listeners and routes that used it.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = humantime::parse_duration)]
     grace_period: Duration,
+    /// Also write changes that delete the last listener or cluster, or most of them.
+    #[arg(long)]
+    allow_mass_deletion: bool,
     #[command(flatten)]
     options: FileOptions,
 }
@@ -94,7 +97,13 @@ fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
     if let Some(path) = args.path_for_envoy {
         files = files.with_path_for_envoy(path);
     }
-    let written = files.write(group.snapshot())?;
+    if args.allow_mass_deletion {
+        files = files.allow_mass_deletion();
+    }
+    let written = files.write(group.snapshot()).map_err(|error| match error {
+        SubscriptionError::MassDeletion(_) => format!("{error}; --allow-mass-deletion permits it"),
+        error => error.to_string(),
+    })?;
     for (verb, paths) in [
         ("wrote", written.replaced()),
         ("deleted", written.removed()),

@@ -282,4 +282,6 @@ pub use rollout::{GroupRollout, Publishing, Rollout, WaitError};
 pub use source::{Feed, Follower, ModelSource, Polled, SourceState, SourceStatus};
 pub use status::{Cause, Problem, PublishStatus};
 pub use tracker::{DeliveryTracker, NodeOutcome, Rejection, WaitScope};
+#[doc(hidden)]
+pub use translator::Withheld;
 pub use translator::{BoxError, IncrementalTranslator, Translator};

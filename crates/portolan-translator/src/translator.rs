@@ -9,6 +9,14 @@ use crate::tracked::Tracking;
 /// An error of any kind.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
+/// The error of a translator for a group that exists, but has no valid model now. Unlike other errors, it lets a cache serve the
+/// snapshot that it stored before a restart.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+#[expect(clippy::exhaustive_structs, reason = "only the command creates it")]
+pub struct Withheld(pub String);
+
 /// Builds the resources of one node group from a model.
 ///
 /// A translator is synchronous and pure: the same model and group give the same resources. Do I/O where you build the

@@ -25,7 +25,7 @@ use crate::print::short;
 /// `@type`, a list of resources, a discovery response, a bootstrap, a config dump or a client status response. Use
 /// envoy.service.discovery.v3.Resource for a resource with aliases or a TTL, or for a message without a name field.
 ///
-/// Exit code: 0 without errors, 1 with errors, 2 if a file cannot be read.
+/// Exit code: 0 without errors, 1 with errors, 2 if a file cannot be read or parsed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// The files to check, or one directory. The name `-` reads standard input.

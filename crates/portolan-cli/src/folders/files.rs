@@ -83,10 +83,11 @@ impl Files {
                 }
                 (Some(Err(error)), _) => findings::of_unreadable(&error),
                 (None, Entry::Unreadable(reason)) => vec![Found::unreadable(reason).in_file(path)],
-                (None, _) => {
-                    let message = "is not served, because only JSON and YAML files are read";
+                (None, Entry::Skipped(reason)) => {
+                    let message = format!("is not served, because {reason}");
                     vec![Found::new(Severity::Warning, "unread", message).in_file(path)]
                 }
+                (None, Entry::File(_)) => Vec::new(),
             };
             has_changed |= problems != file.problems;
             file.problems = problems;
@@ -107,6 +108,13 @@ impl Files {
     pub(super) fn problems(&self) -> impl Iterator<Item = Found> {
         let files = self.files.values().flat_map(|file| &file.problems);
         files.cloned().chain(self.layer.conflicts())
+    }
+
+    /// The files that have no value now, each with whether its previous resources are kept.
+    pub(super) fn blank(&self) -> impl Iterator<Item = (&Path, bool)> {
+        let is_blank = |file: &File| file.problems.iter().any(|found| found.kind == "blank");
+        let blank = self.files.iter().filter(move |(_, file)| is_blank(file));
+        blank.map(|(path, file)| (path.as_path(), file.content.is_some()))
     }
 
     pub(super) fn is_readable(&self) -> bool {

@@ -110,19 +110,18 @@ impl Layer {
     /// These resources, and the shared ones of other names. The cost is that of the smaller layer.
     pub(super) fn over(&self, shared: &Self, previous: &Snapshot) -> Snapshot {
         let (own, shared) = (&self.snapshot, &shared.snapshot);
-        let mut both;
+        // A snapshot updates the index of references that its origin has, so the origin must be a similar one.
         if own.len() < shared.len() {
-            both = shared.edit();
+            let mut both = shared.edit();
             resources(own).for_each(|resource| put(&mut both, resource));
-        } else {
-            both = own.edit();
-            for resource in resources(shared) {
-                if both.get(resource.type_url(), resource.name()).is_none() {
-                    put(&mut both, resource);
-                }
+            return both.build();
+        }
+        let mut both = own.edit();
+        for resource in resources(shared) {
+            if both.get(resource.type_url(), resource.name()).is_none() {
+                put(&mut both, resource);
             }
         }
-        // The index of references is updated from the previous snapshot, and that must be the group's.
         let mut next = Snapshot::builder_from(previous);
         for (url, set) in both.build().sets() {
             let put = next.put_set(url, set.clone());

@@ -23,8 +23,8 @@ pub(crate) type Listing = BTreeMap<Scope, Entries>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
     File(Stamp),
-    /// A file in one of the formats of protobuf, which Envoy reads too.
-    Protobuf,
+    /// A file that looks like one with resources, and the reason why it is not read.
+    Skipped(&'static str),
     Unreadable(String),
 }
 
@@ -51,20 +51,18 @@ impl Directory {
                 entries.insert(self.path.join(&folder), error);
             }
             for nested in nested.iter().filter(|nested| self.has_entries(nested)) {
-                let error = Entry::Unreadable("a folder cannot contain other folders".to_owned());
-                entries.insert(self.path.join(nested), error);
+                let path = self.path.join(nested);
+                let reason = match fs::metadata(&path) {
+                    Ok(_) => "a folder cannot contain other folders".to_owned(),
+                    Err(error) => error.to_string(),
+                };
+                entries.insert(path, Entry::Unreadable(reason));
             }
             if !entries.is_empty() {
                 listing.insert(Some(folder.to_string_lossy().into_owned()), entries);
             }
         }
         Ok(listing)
-    }
-
-    /// Whether a folder still exists. A broken link in its place is an error, and does not send its nodes to another group.
-    pub(super) fn has(&self, folder: &str, listing: &Listing) -> bool {
-        listing.contains_key(&Some(folder.to_owned()))
-            || listing[&None].contains_key(&self.path.join(folder))
     }
 
     /// Whether ignoring a nested folder could lose resources.
@@ -90,8 +88,12 @@ impl Directory {
             let path = self.path.join(&relative);
             let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
             let entry = match (fs::metadata(&path), extension.to_str()) {
-                // A broken link is an error whatever its name, because its target may be a folder.
-                (Err(error), _) => Entry::Unreadable(error.to_string()),
+                (Err(error), Some("json" | "yaml" | "yml")) => Entry::Unreadable(error.to_string()),
+                // The target of a broken link may be a folder, whose nodes must not count as nodes without one.
+                (Err(_), _) => {
+                    folders.push(relative);
+                    continue;
+                }
                 (Ok(metadata), _) if metadata.is_dir() => {
                     folders.push(relative);
                     continue;
@@ -99,7 +101,10 @@ impl Directory {
                 (Ok(metadata), Some("json" | "yaml" | "yml")) if metadata.is_file() => {
                     Entry::File(Stamp::of(&metadata))
                 }
-                (_, Some("pb" | "pb_text" | "pb_length_delimited")) => Entry::Protobuf,
+                (_, Some("json" | "yaml" | "yml")) => Entry::Skipped("it is not a regular file"),
+                (_, Some("pb" | "pb_text" | "pb_length_delimited")) => {
+                    Entry::Skipped("only JSON and YAML files are read")
+                }
                 _ => continue,
             };
             entries.insert(path, entry);

@@ -6,6 +6,7 @@
 mod files;
 mod layer;
 mod listing;
+mod settling;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -19,6 +20,7 @@ use portolan_files::{Place, Reader};
 use self::files::{Files, Reads};
 use self::listing::{Directory, Entry};
 pub(crate) use self::listing::{Listing, Scope, is_excluded, is_ignored};
+pub(crate) use self::settling::Settling;
 use crate::files::{External, FileOptions};
 use crate::findings::{self, Found, Local};
 
@@ -101,7 +103,7 @@ impl Folders {
     pub(crate) fn is_current(&self, listing: &Listing) -> bool {
         self.folders
             .keys()
-            .all(|name| self.directory.has(name, listing))
+            .all(|name| listing.contains_key(&Some(name.clone())))
             && listing.iter().all(|(scope, entries)| {
                 let group = self.group(scope);
                 group.is_some_and(|group| group.files.are_current(entries))
@@ -127,8 +129,8 @@ impl Folders {
     /// Takes the files that were [read](Self::read), and checks the groups that they concern. Returns these groups.
     pub(crate) fn update(&mut self, listing: &Listing, mut reads: Reads) -> BTreeSet<Scope> {
         let mut changed = BTreeSet::new();
-        let directory = &self.directory;
-        self.folders.retain(|name, _| directory.has(name, listing));
+        self.folders
+            .retain(|name, _| listing.contains_key(&Some(name.clone())));
         // The directory itself is first.
         for (scope, entries) in listing {
             let group = match scope {
@@ -347,7 +349,13 @@ impl Group {
     }
 
     pub(crate) fn has_blank_file(&self) -> bool {
-        self.files.problems().any(|found| found.kind == "blank")
+        self.files.blank().next().is_some()
+    }
+
+    /// The group's own files that have become blank, and whose previous resources are still served.
+    pub(crate) fn emptied(&self) -> impl Iterator<Item = &Path> {
+        let blank = self.files.blank();
+        blank.filter_map(|(path, is_kept)| is_kept.then_some(path))
     }
 
     pub(crate) fn has_secrets(&self) -> bool {
@@ -362,7 +370,7 @@ impl Verdict {
             Self::Served => None,
             Self::Invalid => Some("the files have errors"),
             Self::Incomplete => Some("the shared resources refer to some that only folders have"),
-            Self::Blank => Some("no file has a value"),
+            Self::Blank => Some("no file for these nodes has a value"),
         }
     }
 }

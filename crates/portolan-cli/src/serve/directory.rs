@@ -11,12 +11,12 @@ use std::time::Duration;
 use portolan::consistency::Policy;
 use portolan::core::well_known::CLUSTER;
 use portolan::core::{Snapshot, SnapshotBuilder};
-use portolan::translator::{BoxError, Change, Feed, Follower, ModelSource, Publisher};
+use portolan::translator::{BoxError, Change, Feed, Follower, ModelSource, Publisher, Withheld};
 use tokio::task::spawn_blocking;
 
 use crate::files::FileOptions;
 use crate::findings::{Found, some_of};
-use crate::folders::{Folders, Group, Listing, Scope, Verdict};
+use crate::folders::{Folders, Group, Listing, Scope, Settling, Verdict};
 use crate::print::{complain, say};
 use crate::terminal::escape;
 
@@ -93,8 +93,9 @@ pub(super) async fn follow(
             false => Change::config(),
         },
         flags: Arc::clone(&flags),
-        listing: None,
-        has_read: false,
+        settling: Settling::default(),
+        result: None,
+        first_error: None,
         printed: Vec::new(),
         published: None,
     };
@@ -118,7 +119,7 @@ pub(super) struct Resources {
 }
 
 /// The last valid resources of a group, or the reason why it has none.
-type Offer = Result<Snapshot, &'static str>;
+type Offer = Result<Snapshot, Verdict>;
 
 impl Resources {
     /// Copies the resources of a group. After an error, its nodes keep the resources that they have.
@@ -136,8 +137,15 @@ impl Resources {
             }
         };
         let directory = self.directory.display();
-        let resources = offer.as_ref().map_err(|reason| {
-            format!("{directory} has no resources for this group, because {reason}")
+        let resources = offer.as_ref().map_err(|verdict| -> BoxError {
+            let reason = verdict.obstacle().unwrap_or_default();
+            let error = format!("{directory} has no resources for this group, because {reason}");
+            // Beside other folders, a missing one is a removed group, whose stored snapshot must not be served.
+            let is_removed = !self.groups.is_empty() && !self.groups.contains_key(group);
+            match is_removed && *verdict != Verdict::Invalid {
+                true => error.into(),
+                false => Withheld(error).into(),
+            }
         })?;
         for (type_url, set) in resources.sets() {
             out.put_set(type_url, set.clone())?;
@@ -216,9 +224,11 @@ struct Poller {
     publisher: Publisher<Resources, String>,
     change: Change<String>,
     flags: Arc<Flags>,
-    /// The previous listing.
-    listing: Option<Listing>,
-    has_read: bool,
+    settling: Settling,
+    /// The result that the status of the source has. `None` before the first read.
+    result: Option<Result<(), String>>,
+    /// The first error of the files, with its place.
+    first_error: Option<String>,
     /// The findings of the previous read.
     printed: Vec<Found>,
     published: Option<Arc<Resources>>,
@@ -237,30 +247,67 @@ enum Polled {
 impl Poller {
     fn poll(&mut self) -> io::Result<Polled> {
         let listing = self.list()?;
-        let must_reload = self.flags.must_reload.load(Ordering::Relaxed);
-        if self.has_read && !must_reload && self.folders.is_current(&listing) {
-            self.listing = Some(listing);
+        let Some(listing) = self.settling.observe(self.folders.path(), listing) else {
+            return Ok(Polled::Changing);
+        };
+        let had_published = self.published.is_some();
+        let must_reload = self.flags.must_reload.swap(false, Ordering::Relaxed);
+        if must_reload || self.result.is_none() || !self.folders.is_current(&listing) {
+            let all = must_reload && self.settling.is_quiet();
+            let reads = self.folders.read(&listing, all);
+            let after = self.list();
+            if !after.is_ok_and(|after| self.settling.take(&listing, &after)) {
+                let flag = &self.flags.must_reload;
+                flag.fetch_or(must_reload, Ordering::Relaxed);
+                return Ok(Polled::Changing);
+            }
+            let changed = self.folders.update(&listing, reads);
+            self.print(&changed, must_reload);
+            self.publish(must_reload).map_err(io::Error::other)?;
+        }
+        let result = self.withheld().map_or(Ok(()), Err);
+        let is_first = !had_published && self.published.is_some();
+        if self.result.replace(result.clone()).as_ref() == Some(&result) && !is_first {
             return Ok(Polled::Unchanged);
         }
-        if self.listing.as_ref() != Some(&listing) {
-            self.listing = Some(listing);
-            return Ok(Polled::Changing);
-        }
-        let must_reload = self.flags.must_reload.swap(false, Ordering::Relaxed);
-        let reads = self.folders.read(&listing, must_reload);
-        // Files that changed meanwhile may not fit together.
-        if self.list()? != listing {
-            let flag = &self.flags.must_reload;
-            flag.fetch_or(must_reload, Ordering::Relaxed);
-            return Ok(Polled::Changing);
-        }
-        let changed = self.folders.update(&listing, reads);
-        self.has_read = true;
-        self.print(&changed, must_reload);
-        let had_published = self.published.is_some();
-        let result = self.publish(must_reload);
-        let is_first = !had_published && self.published.is_some();
         Ok(Polled::Read { is_first, result })
+    }
+
+    /// Why nodes do not have the current files. It becomes the status of the source, which the fleet page shows with its age.
+    fn withheld(&self) -> Option<String> {
+        let mut reasons = Vec::new();
+        let groups = self.folders.groups();
+        let invalid = groups.filter(|(_, group)| group.verdict() == Verdict::Invalid);
+        let invalid: Vec<_> = invalid.map(|(folder, _)| folder).collect();
+        let error = self.first_error.as_deref().unwrap_or_default();
+        match &invalid[..] {
+            [] => {}
+            [None, ..] => reasons.push(format!(
+                "the files have errors, so clients keep the previous resources; the first is {error}"
+            )),
+            folders => reasons.push(format!(
+                "only the clients of the folders {} keep the previous resources, because of errors; the first is {error}",
+                some_of(folders.iter().flatten(), folders.len())
+            )),
+        }
+        let groups = self.folders.groups();
+        if let Some(file) = groups.flat_map(|(_, group)| group.emptied()).next() {
+            let file = file.display();
+            reasons.push(format!(
+                "{file} has no value, so its resources are kept until a restart"
+            ));
+        }
+        if let Some(scope) = self.settling.busy().next() {
+            let folder = self
+                .folders
+                .path()
+                .join(scope.as_deref().unwrap_or_default());
+            let folder = folder.display();
+            reasons.push(format!(
+                "the files in {folder} are not read until they pause for {INTERVAL:?}"
+            ));
+        }
+        (!reasons.is_empty()).then(|| escape(&reasons.join("; ")))
     }
 
     fn list(&self) -> io::Result<Listing> {
@@ -286,6 +333,10 @@ impl Poller {
         let mut new: Vec<_> = found.iter().filter(is_new).cloned().collect();
         self.folders.locate(&mut new);
         new.iter().for_each(complain);
+        if has_other_errors {
+            let first = new.iter().find(|it| it.is_error()).map(Found::to_string);
+            self.first_error = first.and_then(|text| Some(text.lines().next()?.to_owned()));
+        }
         self.printed = found;
 
         let path = self.folders.path().display();
@@ -301,17 +352,15 @@ impl Poller {
         }
     }
 
-    /// Publishes the groups if one has changed. The error names the invalid ones.
+    /// Publishes the groups if one has changed. At the start, errors without any valid group publish nothing.
     fn publish(&mut self, always: bool) -> Result<(), String> {
-        let groups = self.folders.groups();
-        let invalid = groups.filter(|(_, group)| group.verdict() == Verdict::Invalid);
-        let invalid: Vec<_> = invalid.map(|(folder, _)| folder).collect();
         let resources = self.resources();
         let must_publish = match &self.published {
             Some(published) => always || !published.is_like(&resources),
             None => {
                 let mut offers = resources.groups.values().chain([&resources.common]);
-                invalid.is_empty() || offers.any(Result::is_ok)
+                let mut verdicts = self.folders.groups().map(|(_, group)| group.verdict());
+                offers.any(Result::is_ok) || !verdicts.any(|it| it == Verdict::Invalid)
             }
         };
         if must_publish {
@@ -323,22 +372,13 @@ impl Poller {
             update.map_err(|error| error.to_string())?;
             self.published = Some(resources);
         }
-        match &invalid[..] {
-            [] => Ok(()),
-            [None, ..] => {
-                Err("the files have errors, so clients keep the previous resources".into())
-            }
-            folders => Err(format!(
-                "folders have errors, so their clients keep the previous resources: {}",
-                some_of(folders.iter().flatten(), folders.len())
-            )),
-        }
+        Ok(())
     }
 
     fn resources(&self) -> Resources {
         let offer = |group: &Group| match (group.verdict(), group.last_served()) {
             (Verdict::Served | Verdict::Invalid, Some(snapshot)) => Ok(snapshot.clone()),
-            (verdict, _) => Err(verdict.obstacle().unwrap_or_default()),
+            (verdict, _) => Err(verdict),
         };
         let shared = self.folders.shared();
         let groups = self.folders.groups();

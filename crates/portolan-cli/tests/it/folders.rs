@@ -1,8 +1,9 @@
 //! Directories with folders, for `portolan check`, `serve` and `export`.
 
-use std::fs;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{fs, thread};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -152,6 +153,7 @@ async fn a_file_that_becomes_empty_keeps_its_resources() {
 
     fs::write(path.join("a.yaml"), "").unwrap();
     server.expect("its previous resources are still served");
+    server.expect("a.yaml has no value, so its resources are kept until a restart");
     write(path, "b.yaml", &["web", "shop"]);
     let mut client = Client::connect(&server, "").await;
     let mut names = client.next().await;
@@ -174,6 +176,39 @@ async fn an_empty_directory_sends_nothing_until_it_has_resources() {
     server.expect("has no resources for this group");
     write(files.path(), "all.yaml", &["web"]);
     assert_eq!(client.next().await, ["web"]);
+}
+
+#[tokio::test]
+async fn a_folder_that_keeps_changing_delays_no_other_one() {
+    let files = directory(&[("edge/a.yaml", "[]"), ("busy/a.yaml", "[]")]);
+    let path = files.path();
+    write(path, "edge/a.yaml", &["web"]);
+    let server = Server::start(path);
+    let mut edge = Client::connect(&server, "edge").await;
+    assert_eq!(edge.next().await, ["web"]);
+
+    let busy = path.join("busy/a.yaml");
+    let writer = thread::spawn(move || {
+        // Ends with the folder.
+        while fs::write(&busy, "[]").is_ok() {
+            thread::sleep(Duration::from_millis(20));
+        }
+    });
+    server.expect("busy are not read until they pause");
+    write(path, "edge/a.yaml", &["web", "api"]);
+    assert_eq!(edge.next().await, ["api"]);
+    fs::rename(path.join("busy"), path.join(".busy")).unwrap();
+    writer.join().unwrap();
+}
+
+#[cfg(unix)]
+#[test]
+fn a_broken_link_stops_only_the_group_of_its_name() {
+    let files = directory(&[("edge/clusters.json", CLUSTERS)]);
+    std::os::unix::fs::symlink("nowhere", files.path().join("inner")).unwrap();
+    let (code, output) = run(&files, "check .", "");
+    let verdicts = "folder edge: 2 resources\nfolder inner: not served";
+    assert!(code == 2 && output.contains(verdicts), "{output}");
 }
 
 #[test]

@@ -170,6 +170,23 @@ async fn with_a_store_the_server_starts_although_the_files_are_invalid() {
 }
 
 #[tokio::test]
+async fn a_broken_folder_gets_its_stored_snapshot_beside_valid_ones() {
+    let (directory, state) = (directory(), TempDir::new().unwrap());
+    let store = state.path().join("state.db");
+    let options = ["--store", store.to_str().unwrap()];
+    let (server, url) = serve(directory.path(), &options);
+    assert_eq!(Client::connect(&server, "edge").await.next().await, ["web"]);
+    eventually(&url, &["history", "edge"], "served");
+    drop(server);
+
+    fs::create_dir_all(directory.path().join("edge")).unwrap();
+    fs::write(directory.path().join("edge/own.yaml"), "- name: [").unwrap();
+    let (server, url) = serve(directory.path(), &options);
+    assert_eq!(Client::connect(&server, "edge").await.next().await, ["web"]);
+    eventually(&url, &["status"], "edge/own.yaml:1:");
+}
+
+#[tokio::test]
 async fn a_certificate_opens_only_its_own_group() {
     let directory = directory();
     let mut authority = CertificateParams::default();

@@ -55,6 +55,7 @@ pub struct SubscriptionFiles {
     layout: Layout,
     warming_time: Duration,
     grace_period: Duration,
+    allows_mass_deletion: bool,
 }
 
 /// The format of [`SubscriptionFiles`].
@@ -82,6 +83,10 @@ pub enum SubscriptionError {
     /// Files cannot express the snapshot, which is the fault of its data. No file has changed.
     #[error("{0}")]
     Unsupported(String),
+    /// The snapshot deletes the last listener or cluster, or more than half of at least ten. Usually its model is incomplete.
+    /// No file has changed.
+    #[error("{0}")]
+    MassDeletion(String),
     /// The directory cannot be used. The files that exist fit together, and another call continues the change.
     #[error("{}: {source}", path.display())]
     #[non_exhaustive]
@@ -121,6 +126,7 @@ impl SubscriptionFiles {
             directory: absolute,
             warming_time: Duration::from_secs(2),
             grace_period: Duration::from_secs(5),
+            allows_mass_deletion: false,
         })
     }
 
@@ -153,6 +159,13 @@ impl SubscriptionFiles {
         self
     }
 
+    /// Permits [mass deletions](SubscriptionError::MassDeletion). Default: they are errors, as in the publish loop.
+    #[must_use]
+    pub fn allow_mass_deletion(mut self) -> Self {
+        self.allows_mass_deletion = true;
+        self
+    }
+
     /// A bootstrap with which Envoy follows the clusters and listeners. Write a snapshot before Envoy starts.
     #[must_use]
     pub fn bootstrap(&self, node: Node) -> Bootstrap {
@@ -178,7 +191,8 @@ impl SubscriptionFiles {
     /// directory, so another process can write the next snapshot.
     ///
     /// # Errors
-    /// The snapshot does not cover all types, or needs a kind of discovery that Envoy cannot do with files, such as VHDS.
+    /// The snapshot does not cover all types, or needs a kind of discovery that Envoy cannot do with files, such as VHDS,
+    /// or is a mass deletion.
     /// The directory cannot be written, or has files with these names that another program wrote.
     pub fn write(&self, snapshot: &Snapshot) -> Result<Written, SubscriptionError> {
         let storage = Storage::new(&self.directory, self.layout.format);
@@ -237,6 +251,7 @@ impl SubscriptionFiles {
         }
         let listeners = types.remove(&LISTENER).unwrap_or_default();
         let path = self.layout.path(&LISTENER, "");
+        self.guard("listeners", &storage.read(&path)?, &listeners)?;
         let listeners = storage.encode(path, &LISTENER, listeners.into_values().flatten())?;
         steps.commit.push(listeners);
         steps.commit.append(&mut routes);
@@ -247,7 +262,9 @@ impl SubscriptionFiles {
             storage.encode(path.clone(), &CLUSTER, clusters.values().flatten().cloned())
         };
         let (only_new, len) = (encode(&clusters)?, clusters.len());
-        for old in storage.read(&path)? {
+        let previous = storage.read(&path)?;
+        self.guard("clusters", &previous, &clusters)?;
+        for old in previous {
             clusters.entry(name_in(&old).into()).or_insert(Some(old));
         }
         if clusters.len() == len {
@@ -259,6 +276,18 @@ impl SubscriptionFiles {
         steps.prepare.retain(|file| !storage.is_current(file));
         steps.commit.retain(|file| !storage.is_current(file));
         Ok(steps)
+    }
+
+    fn guard(&self, kind: &str, old: &[Any], new: &Resources) -> Result<(), SubscriptionError> {
+        let is_deleted = |old: &&Any| !new.contains_key(&*name_in(old));
+        let (deleted, len) = (old.iter().filter(is_deleted).count(), old.len());
+        let is_mass = deleted > 0 && (new.is_empty() || len >= 10 && 2 * deleted > len);
+        match is_mass && !self.allows_mass_deletion {
+            true => Err(SubscriptionError::MassDeletion(format!(
+                "the change deletes {deleted} of {len} {kind}"
+            ))),
+            false => Ok(()),
+        }
     }
 
     /// The resources of each type, with paths in place of the control plane.

@@ -175,7 +175,7 @@ fn json(response: &DiscoveryResponse) -> Result<Vec<u8>, Box<dyn std::error::Err
     Ok(format!("{json:#}\n").into())
 }
 
-/// The name of a cluster or a runtime layer. Like the value of a `StringValue`, it is the first field.
+/// The name of a cluster, a listener or a runtime layer. Like the value of a `StringValue`, it is the first field.
 pub(super) fn name_in(resource: &Any) -> String {
     String::decode(&*resource.value).unwrap_or_default()
 }

@@ -137,3 +137,15 @@ fn an_unsupported_snapshot_or_a_foreign_file_changes_nothing() {
     assert!(error.to_string().contains("lds.json: exists"), "{error}");
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
 }
+
+#[test]
+fn deleting_the_last_listener_needs_a_permission() {
+    let directory = TempDir::new().unwrap();
+    files(&directory).write(&to_cluster("web")).unwrap();
+    let error = files(&directory).write(&snapshot("[]")).unwrap_err();
+    assert_eq!(error.to_string(), "the change deletes 1 of 1 listeners");
+    assert_eq!(clusters(directory.path()), ["Cluster web"]);
+    let allowed = files(&directory).allow_mass_deletion();
+    allowed.write(&snapshot("[]")).unwrap();
+    assert!(clusters(directory.path()).is_empty());
+}

@@ -10,7 +10,7 @@ use super::jobs::{End, Ended};
 use crate::catch_panic::catch_panic;
 use crate::schedule::{Ending, Forgotten, Job, Publication};
 use crate::stages::{Judgement, Verdict};
-use crate::{Outcome, PublishReport, Stage, StageTimes};
+use crate::{Outcome, PublishReport, Stage, StageTimes, Withheld};
 
 impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
     pub(super) fn conclude(&mut self, ended: Ended<G>) {
@@ -43,7 +43,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             _ => Ending::Failed,
         };
         // A cache with a store decides by these calls whether it serves a snapshot from before the restart.
-        if matches!(report.outcome, Outcome::TranslateFailed(_)) {
+        if matches!(&report.outcome, Outcome::TranslateFailed(error) if !error.is::<Withheld>()) {
             self.call_cache(|cache| cache.translation_failed(&job.group));
         } else if ending != Ending::Current {
             self.call_cache(|cache| cache.publication_denied(&job.group));
