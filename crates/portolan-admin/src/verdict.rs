@@ -82,9 +82,18 @@ impl Verdict {
         let worst = of_types.fold(connected, Self::worse);
         match stream.unsettled_since() {
             Some(since) if worst.state == State::Latest => {
-                let reason = match stream.generation() {
-                    None => "nothing is published for its group",
-                    Some(_) => "has not been sent the newest publication",
+                // Each type can have its own source, and one without a publication answers nothing.
+                let unanswered = stream.types().iter().find(|ty| {
+                    let is_subscribed = ty.is_wildcard() || ty.names() > 0;
+                    is_subscribed && ty.sent().is_none() && ty.accepted_version().is_none()
+                });
+                let reason = match (stream.generation(), unanswered) {
+                    (None, _) => "nothing is published for its group".to_owned(),
+                    (_, Some(ty)) => {
+                        let ty = types.get(ty.type_url().as_str());
+                        format!("waits for the source of {}", ty.short_name())
+                    }
+                    (_, None) => "has not been sent the newest publication".to_owned(),
                 };
                 Self::behind(since, reason)
             }

@@ -231,6 +231,9 @@ async fn a_source_serves_its_types_and_the_checks_know_them() {
     let mut assignments = client(&plane, "a", (ENDPOINT, "a"), usize::MAX).await;
     plane.publish(Model::from([("a", None)])).await.unwrap();
     assert_eq!(clusters.recv().await.unwrap(), "a");
+    sleep(Duration::from_secs(1)).await;
+    let fleet = get(&plane.admin().routes(), "/api/v1/fleet").await;
+    assert_eq!(fleet["nodes"][0]["reason"], "waits for the source of EDS");
     for port in [1, 2] {
         let assignment = build::assignment("a", [([127, 0, 0, 1], port).into()]);
         endpoints
