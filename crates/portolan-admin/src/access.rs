@@ -96,13 +96,17 @@ async fn as_own_listener(mut request: Request) -> Request {
 /// A gRPC client would read a body of JSON as a damaged message, and report that instead of the denial.
 fn denial(request: &HeaderMap) -> Response {
     const REASON: &str = "the client is not an operator";
-    let content_type = request.get(header::CONTENT_TYPE);
-    if !content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
+    if !is_grpc(request) {
         return Problem::denied(REASON).into_response();
     }
     let mut response = Status::permission_denied(REASON).into_http();
     *response.status_mut() = StatusCode::FORBIDDEN;
     response
+}
+
+pub(crate) fn is_grpc(request: &HeaderMap) -> bool {
+    let content_type = request.get(header::CONTENT_TYPE);
+    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// The address of the client according to axum.

@@ -103,7 +103,7 @@ impl Groups {
 
     fn publications(&self, name: &str) -> Result<Vec<PastPublication>, Problem> {
         let publications = self.store.publications(name);
-        publications.ok_or_else(|| Problem::not_found("there is no group with this name"))
+        publications.ok_or_else(|| Problem::unknown_group(name))
     }
 }
 

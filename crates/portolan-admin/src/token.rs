@@ -12,9 +12,11 @@ use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use subtle::ConstantTimeEq as _;
+use tonic::Status;
 
+use crate::access::is_grpc;
 use crate::reply::Problem;
 
 const MIN_LEN: usize = 16;
@@ -127,8 +129,14 @@ pub(crate) fn guard(tokens: Vec<Token>, routes: Router) -> Router {
             if is_allowed {
                 return next.run(request).await;
             }
+            const REASON: &str = "the token is missing or wrong";
+            if is_grpc(request.headers()) {
+                let mut response = Status::unauthenticated(REASON).into_http();
+                *response.status_mut() = StatusCode::UNAUTHORIZED;
+                return response;
+            }
             let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"portolan\"")];
-            let problem = Problem::unauthenticated("the token is missing or wrong");
+            let problem = Problem::unauthenticated(REASON);
             (challenge, problem).into_response()
         }
     }))

@@ -142,7 +142,7 @@ impl World {
             &[
                 "A rollback is in effect",
                 "ada: wrong backend",
-                "portolan release edge",
+                &format!("portolan release --url http://{} edge", self.page),
             ],
         )?;
         self.answers("good").await?;

@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use portolan_core::LogLimit;
 use portolan_steering::ConfigId;
 use serde::Serialize;
 
@@ -107,13 +108,15 @@ impl Desk {
 impl Plan {
     /// A person decides by a dry run, and the state can change while they read it.
     pub(super) fn check(&self, expected: Option<&str>) -> Result<(), Problem> {
-        match expected.is_none() || expected == self.report.expect.as_deref() {
-            true => Ok(()),
-            false => Err(Problem::conflict(
-                "nothing happened, because the state has changed since the preview; repeat the command to see the new one",
-            )
-            .with_code("outdated")),
-        }
+        let found = self.report.expect.as_deref();
+        let Some(expected) = expected.filter(|expected| Some(*expected) != found) else {
+            return Ok(());
+        };
+        let (found, expected) = (found.unwrap_or("none"), LogLimit::cut(expected));
+        let text = format!(
+            "nothing happened, because the id of the model, rollout or deletion is now {found}, and not {expected:?}; look at the new one first"
+        );
+        Err(Problem::conflict(text).with_code("outdated"))
     }
 
     /// Carries the plan out, if it has a signature.

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use portolan_core::ResourceTypes;
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus, XdsServer};
 use serde::{Deserialize, Serialize};
+use tonic::Code;
 
 use crate::names::type_name;
 use crate::verdict::{State, Verdict};
@@ -40,6 +41,9 @@ pub(super) struct Fields<'a> {
     /// The types that are not on the latest version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     late: Vec<Cow<'static, str>>,
+    /// Whether the server denied the last stream of a disconnected node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    denied: bool,
     /// The newest publication of the group that the client ACKed on all of its streams.
     publication: Option<u64>,
     #[serde(with = "crate::time")]
@@ -99,6 +103,7 @@ impl ListedNode {
             verdict,
             types: node.types().count(),
             late,
+            denied: false,
             publication: publication(node),
             connected_at: connected.min().expect("a connected node has a stream"),
         })
@@ -112,6 +117,10 @@ impl ListedNode {
             verdict: Verdict::of_ended(stream),
             types: 0,
             late: Vec::new(),
+            denied: matches!(
+                stream.code(),
+                Code::PermissionDenied | Code::Unauthenticated
+            ),
             publication: None,
             connected_at: stream.opened(),
         })

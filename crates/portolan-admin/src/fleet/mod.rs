@@ -105,6 +105,17 @@ impl Fleet {
         Arc::clone(newest.insert(Arc::new(reading)))
     }
 
+    /// A reading that has the effects of all earlier commands. It can take a [`PAUSE`].
+    async fn fresh(self: &Arc<Self>, scope: Scope) -> Arc<Reading> {
+        let start = Instant::now();
+        let reading = self.reading(scope).await;
+        if reading.at >= start {
+            return reading;
+        }
+        sleep_until(reading.at + PAUSE).await;
+        self.reading(scope).await
+    }
+
     /// Waits until the fleet differs from the one with this tag, or for the given time.
     async fn differing_from(
         self: &Arc<Self>,
@@ -136,6 +147,7 @@ pub(crate) async fn get(
     let is_top = scope == Scope::Fleet && Query::of(&uri).get("top").is_some();
     let reading = match known {
         _ if is_top => fleet.read(&fleet.top, scope, TOP_NODES).await,
+        _ if Query::of(&uri).get("fresh").is_some() => fleet.fresh(scope).await,
         Some(known) if !wait.is_zero() => {
             let place = fleet.waiting.try_acquire();
             let _place = place.map_err(|_| Problem::busy("too many requests wait for a change"))?;

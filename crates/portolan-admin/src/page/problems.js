@@ -20,8 +20,11 @@ import { count, number, since } from "./text.js";
  * @property {string[]} withheld
  * @property {number} withheld_count
  * @property {string} next_step
+ * @property {Remedy[]} commands
  * @property {string | null} replica
  */
+
+/** @typedef {{ command: string, group: string | null, id: string | null }} Remedy */
 
 /**
  * @typedef {object} Finding
@@ -99,24 +102,14 @@ function line(problem) {
       problem.next_step,
       hasOneDeletion && [" The id of the deletion is ", h("code", deletion), "."],
     ),
-    replica === null && remedy(problem),
+    replica === null && problem.commands.map(remedy),
   );
 }
 
-/**
- * The command that ends a problem, if there is one.
- * @param {Problem} problem
- */
-function remedy({ cause, deletion, groups, group_count }) {
-  const byCause = {
-    rollback: "release",
-    no_earlier_config: "release",
-    quarantine: "release-quarantine",
-  };
-  const command = deletion === null ? new Map(Object.entries(byCause)).get(cause) : "confirm";
-  if (!command) return null;
-  if (group_count !== 1) return action(command, { all: true });
-  return action(command, deletion === null ? {} : { id: deletion }, groups[0]);
+/** @param {Remedy} entry */
+function remedy({ command, group, id }) {
+  if (group === null) return action(command, { all: true });
+  return action(command, id === null ? {} : { id }, group);
 }
 
 /** @param {Problem} problem */

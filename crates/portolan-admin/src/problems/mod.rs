@@ -1,6 +1,7 @@
 //! The reasons why nodes do not get the newest model, although they may all have the latest publication.
 
 mod advice;
+mod remedy;
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -11,10 +12,13 @@ use portolan_translator::{Cause, Problem, PublishStatus};
 use serde::{Deserialize, Serialize};
 
 use self::advice::Advice;
+use self::remedy::Remedy;
 use crate::Admin;
 
 /// The number of groups that a line names.
 const MAX_GROUPS: usize = 20;
+/// The number of commands that a line offers.
+const MAX_COMMANDS: usize = 3;
 /// The number of withheld resources that a line names.
 const MAX_WITHHELD: usize = 5;
 
@@ -87,7 +91,15 @@ impl Origins {
         let is_progress =
             |hold: &Hold| matches!(hold.cause, HoldCause::Rollout | HoldCause::Probing);
         let holds = holds.filter(|hold| !is_progress(hold) && is_meant(&hold.group));
-        let holds = holds.map(|hold| (Kind::Steering(hold.cause), Line::of_hold(&hold)));
+        let steering = self.steering.as_ref();
+        let is_fleet_rolled_back =
+            steering.is_some_and(|steering| steering.fleet_status().rollback.is_some());
+        let holds = holds.map(|hold| {
+            (
+                Kind::Steering(hold.cause),
+                Line::of_hold(&hold, is_fleet_rolled_back),
+            )
+        });
         problems.chain(holds).collect()
     }
 }
@@ -119,6 +131,9 @@ pub(crate) struct Line {
     withheld: Vec<String>,
     withheld_count: usize,
     next_step: String,
+    /// Replicas of earlier releases have no such field.
+    #[serde(default)]
+    commands: Vec<Remedy>,
     /// The replica with the problem, unless it is this one.
     pub(crate) replica: Option<String>,
 }
@@ -146,6 +161,7 @@ impl Line {
             withheld: Vec::new(),
             withheld_count: 0,
             next_step: advice.next_step.to_owned(),
+            commands: Vec::new(),
             replica: None,
         }
     }
@@ -161,6 +177,7 @@ impl Line {
         let advice = Advice::for_problem(cause);
         Self {
             source: source.map(str::to_owned),
+            commands: Vec::from_iter(Remedy::for_problem(problem)),
             deletion: problem.deletion.map(|id| id.to_string()),
             warning: cause == Cause::PartOmitted,
             frozen: (!matches!(cause, Cause::Repaired | Cause::PartOmitted))
@@ -171,12 +188,13 @@ impl Line {
         }
     }
 
-    fn of_hold(hold: &Hold) -> Self {
+    fn of_hold(hold: &Hold, is_fleet_rolled_back: bool) -> Self {
         let is_of_store = matches!(hold.cause, HoldCause::StoreFailed | HoldCause::StoreDamaged);
         let is_of_all = is_of_store && hold.group.is_empty();
         let group = (!is_of_all).then_some(hold.group.as_str());
         let advice = Advice::for_hold(hold.cause);
         Self {
+            commands: Vec::from_iter(Remedy::for_hold(hold, is_fleet_rolled_back)),
             warning: matches!(
                 hold.cause,
                 HoldCause::StoreDamaged | HoldCause::SmallGroup | HoldCause::NameClash
@@ -193,6 +211,9 @@ impl Line {
             self.groups.extend(other.groups);
             self.groups.truncate(MAX_GROUPS);
         }
+        self.commands.extend(other.commands);
+        self.commands.dedup();
+        self.commands.truncate(MAX_COMMANDS);
         self.withheld_count += other.withheld_count;
         self.withheld.extend(other.withheld);
         self.withheld.sort_unstable();

@@ -14,6 +14,8 @@ use portolan_resources::{AddTyped as _, build};
 use portolan_server::XdsServer;
 use portolan_steering::{RolloutPlan, Steering, SteeringBuilder, Step};
 use portolan_translator::{GroupWatch, PublishLoop, Publisher};
+use portolan_types::envoy::service::status::v3::ClientStatusRequest;
+use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
 use serde_json::{Value, json};
 
 use crate::bed::{Bed, Client, json};
@@ -364,6 +366,11 @@ async fn the_token_of_the_page_permits_only_reading() {
             assert_eq!(response.status(), expected, "{path} with {credentials:?}");
         }
     }
+    let mut csds = ClientStatusDiscoveryServiceClient::new(plane.bed.routes.clone());
+    let denied = csds
+        .fetch_client_status(ClientStatusRequest::default())
+        .await;
+    assert_eq!(denied.unwrap_err().code(), tonic::Code::Unauthenticated);
     let headers = [JSON, ("authorization", reader)];
     assert_eq!(
         plane.post("rollback", &headers, &body(json!({}))).await.0,

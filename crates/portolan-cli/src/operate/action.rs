@@ -121,12 +121,19 @@ impl Action {
                 .into_iter()
                 .find_map(variable)
         };
-        let author = self.args.author.take().or_else(user);
+        let author = self.args.author.take().or_else(user).or_else(account);
         let reason = reason.filter(|reason| !reason.trim().is_empty());
         self.body["author"] = author.as_deref().unwrap_or("unknown").into();
         self.body["reason"] = reason.as_deref().unwrap_or("no reason given").into();
         Ok(())
     }
+}
+
+/// The name of the user where no variable has it, as in most containers.
+fn account() -> Option<String> {
+    let output = std::process::Command::new("whoami").output().ok()?;
+    let name = String::from_utf8(output.stdout).ok()?.trim().to_owned();
+    (output.status.success() && !name.is_empty()).then_some(name)
 }
 
 /// `None` at the end of the input.

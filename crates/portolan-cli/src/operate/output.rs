@@ -133,16 +133,13 @@ pub(super) fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// A command that is safe to paste into a shell. `None` if the name of the group cannot be shown as it is.
-pub(super) fn command_line(command: &str, group: &str) -> Option<String> {
+/// A text as one word for a shell. `None` if it cannot be shown as it is.
+pub(super) fn quote(text: &str) -> Option<String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:@".contains(&byte);
-    let end_of_flags = if group.starts_with('-') { "-- " } else { "" };
-    let word = match !group.is_empty() && group.bytes().all(is_plain) {
-        true => group.to_owned(),
-        false => format!("'{group}'"),
-    };
     // Shells differ in how they read these characters between quotes.
-    let is_safe =
-        escape(group) == group && !group.contains(['\'', '\\']) && group.len() < MAX_LINE / 2;
-    is_safe.then(|| format!("portolan {command} {end_of_flags}{word}"))
+    let is_safe = escape(text) == text && !text.contains(['\'', '\\']) && text.len() < MAX_LINE / 4;
+    is_safe.then(|| match !text.is_empty() && text.bytes().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{text}'"),
+    })
 }

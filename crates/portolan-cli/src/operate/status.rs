@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use serde_json::{Value, json};
 
 use super::Exit;
-use super::output::{Fields as _, Lines, command_line, count, print_json};
+use super::output::{Fields as _, Lines, count, print_json, quote};
 use crate::remote::{Failure, Remote, encode};
 
 /// The number of listed nodes, groups and rollouts without `--long`.
@@ -13,6 +13,8 @@ const MAX_ROWS: usize = 20;
 const MAX_COMMANDS: usize = 5;
 /// The seconds from which a node that is behind needs attention, as on the page.
 const LONG: u64 = 30;
+/// The seconds within which a running client connects again.
+const MAX_BACKOFF: u64 = 150;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -33,16 +35,17 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
     }
     let (state, exit) = judge(&status);
     status["state"] = state.into();
+    let max = if args.long { usize::MAX } else { MAX_ROWS };
     match json {
         true => print_json(&status),
-        false => describe(&status, if args.long { usize::MAX } else { MAX_ROWS }).print(),
+        false => describe(&status, max, remote.url_flag()).print(),
     }
     Ok(exit)
 }
 
 /// The JSON of the fleet, with its groups, rollouts and commands.
 async fn read(remote: &mut Remote) -> Result<Value, Failure> {
-    let mut status = remote.get("fleet").await?;
+    let mut status = remote.get("fleet?fresh").await?;
     if !status["summary"].is_object() {
         return Err("the answer is not the status of a fleet; check --url"
             .to_owned()
@@ -91,14 +94,7 @@ fn narrow(status: &mut Value, group: &str, details: &Value) {
     status["problems"] = problems.chain(details.list("problems")).cloned().collect();
     let nodes = status.list("nodes");
     let of = |state: &'static str| nodes.iter().filter(move |node| node["state"] == state);
-    let time = |value: &Value, field| humantime::parse_rfc3339(value.text(field)).ok();
-    let is_long = |node: &&Value| {
-        let age = time(status, "generated_at").zip(time(node, "since"));
-        age.is_some_and(|(now, since)| {
-            now.duration_since(since)
-                .is_ok_and(|age| age.as_secs() >= LONG)
-        })
-    };
+    let is_long = |node: &&Value| age(status, node) >= LONG;
     status["summary"] = json!({
         "nodes": nodes.len(),
         "latest": of("latest").count(),
@@ -109,7 +105,15 @@ fn narrow(status: &mut Value, group: &str, details: &Value) {
     });
 }
 
-/// A node that has disconnected does not count, because it was probably stopped.
+/// The seconds since a node entered its state, by the clock of the control plane.
+fn age(status: &Value, node: &Value) -> u64 {
+    let time = |value: &Value, field| humantime::parse_rfc3339(value.text(field)).ok();
+    let times = time(status, "generated_at").zip(time(node, "since"));
+    let age = times.and_then(|(now, since)| now.duration_since(since).ok());
+    age.unwrap_or_default().as_secs()
+}
+
+/// A node that has disconnected does not count, because it was probably stopped. One that is being denied does.
 fn judge(status: &Value) -> (&'static str, Exit) {
     let summary = &status["summary"];
     let is_held = status
@@ -120,7 +124,9 @@ fn judge(status: &Value) -> (&'static str, Exit) {
         .list("other_replicas")
         .iter()
         .any(|replica| replica["error"].is_string());
+    let is_denied = |node: &Value| node["denied"] == true && age(status, node) < MAX_BACKOFF;
     if is_held
+        || status.list("nodes").iter().any(is_denied)
         || is_partial
         || summary.number("nacking") > 0
         || summary.number("behind_over_30s") > 0
@@ -133,7 +139,7 @@ fn judge(status: &Value) -> (&'static str, Exit) {
     }
 }
 
-fn describe(status: &Value, max: usize) -> Lines {
+fn describe(status: &Value, max: usize, url: Option<&str>) -> Lines {
     let (mut lines, summary) = (Lines::default(), &status["summary"]);
     let headline = match status.text("state") {
         "ok" => "OK",
@@ -158,7 +164,15 @@ fn describe(status: &Value, max: usize) -> Lines {
         ));
     }
     for problem in status.list("problems") {
-        describe_problem(problem, status["fleet_rollback"].is_object(), &mut lines);
+        describe_problem(problem, &mut lines);
+        // A command would reach this replica, and not the one with the problem.
+        let remedies = problem
+            .list("commands")
+            .iter()
+            .filter(|_| problem["replica"].is_null());
+        for line in remedies.filter_map(|remedy| command_line(remedy, url)) {
+            lines.add(format_args!("    {line}"));
+        }
     }
     describe_nodes(status, max, &mut lines);
     describe_changes(status, max, &mut lines);
@@ -174,7 +188,10 @@ fn describe_changes(status: &Value, max: usize, lines: &mut Lines) {
         };
         let [step, steps, acked, nacked, waiting] =
             ["step", "steps", "acked", "nacked", "waiting"].map(|field| rollout.number(field));
-        let canaries = format!("{acked} ACKed, {nacked} NACKed, {waiting} waiting");
+        let canaries = match [acked, nacked, waiting] {
+            [0, 0, 0] => "none yet; the rollout fails if the step selects no node".to_owned(),
+            _ => format!("{acked} ACKed, {nacked} NACKed, {waiting} waiting"),
+        };
         [
             name,
             rollout.text("to").into(),
@@ -246,7 +263,7 @@ fn describe_nodes(status: &Value, max: usize, lines: &mut Lines) {
     lines.omitted(nodes.len().saturating_sub(max) as u64, "node");
 }
 
-fn describe_problem(problem: &Value, is_fleet_rolled_back: bool, lines: &mut Lines) {
+fn describe_problem(problem: &Value, lines: &mut Lines) {
     let groups: Vec<_> = problem
         .list("groups")
         .iter()
@@ -284,20 +301,19 @@ fn describe_problem(problem: &Value, is_fleet_rolled_back: bool, lines: &mut Lin
         lines.add("  Endpoints and secrets are frozen too.");
     }
     lines.add(format_args!("  {}", problem.text("next_step")));
-    let command = match (problem.text("cause"), problem["deletion"].as_str()) {
-        ("rollback" | "no_earlier_config", _) => "release".to_owned(),
-        ("quarantine", _) => "release-quarantine".to_owned(),
-        (_, Some(id)) if groups.len() == 1 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
-            format!("confirm --id {id}")
+}
+
+/// The command line for an entry of a problem's `commands`, if it is safe to paste.
+fn command_line(remedy: &Value, url: Option<&str>) -> Option<String> {
+    let mut line = format!("portolan {}", quote(remedy.text("command"))?);
+    for (flag, value) in [("url", url), ("id", remedy["id"].as_str())] {
+        if let Some(value) = value {
+            line += &format!(" --{flag} {}", quote(value)?);
         }
-        (_, Some(_)) => "confirm".to_owned(),
-        _ => return,
-    };
-    let line = match groups[..] {
-        [group] if !(is_fleet_rolled_back && command == "release") => command_line(&command, group),
-        _ => Some(format!("portolan {command} --all")),
-    };
-    if let Some(line) = line {
-        lines.add(format_args!("    {line}"));
     }
+    Some(match remedy["group"].as_str() {
+        Some(group) if group.starts_with('-') => format!("{line} -- {}", quote(group)?),
+        Some(group) => format!("{line} {}", quote(group)?),
+        None => line + " --all",
+    })
 }

@@ -12,7 +12,7 @@ use crate::remote::RemoteArgs;
 pub(crate) enum Command {
     /// Shows the problems of the fleet, the nodes that lack the latest version, and the last changes.
     ///
-    /// Exit code: 0 if all connected nodes have the model; 1 after a NACK, with a node that is behind for 30 s, with an
+    /// Exit code: 0 if all connected nodes have the model; 1 after a NACK, with a node that is denied or is behind for 30 s, with an
     /// unreachable replica, or if a problem such as a rollback holds a change back; 2 without an answer; 3 while a change or a
     /// rollout is on its way.
     Status {

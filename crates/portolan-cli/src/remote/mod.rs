@@ -71,6 +71,7 @@ pub(crate) struct Remote {
     /// Without a final slash.
     base: String,
     uri: Uri,
+    has_url_flag: bool,
     token: Option<Token>,
     tls: Option<Tls>,
     /// Without TLS, only a trial shows the protocol: a tonic server speaks only HTTP/2, and many proxies only HTTP/1.1.
@@ -111,10 +112,16 @@ impl Remote {
         Ok(Self {
             base,
             uri,
+            has_url_flag: args.url.is_some(),
             token,
             tls,
             is_http2: None,
         })
+    }
+
+    /// The value of `--url`. A command line without it would reach another control plane.
+    pub(crate) fn url_flag(&self) -> Option<&str> {
+        self.has_url_flag.then_some(&self.base)
     }
 
     /// `path` follows `/api/v1/`.

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use portolan::core::{LogLimit, Node, NodeHash, Peer, StreamError};
+use portolan::server::{Admission, AdmissionRequest};
 
 const GROUP: &str = "{group}";
 
@@ -13,7 +14,7 @@ pub(super) enum GroupBy {
     Id,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Binding {
     pub(super) field: GroupBy,
     /// Without patterns, each client can claim each group.
@@ -40,6 +41,13 @@ impl NodeHash for Binding {
             None => "--client-identity needs a certificate with exactly one URI, or else exactly one DNS name".to_owned(),
         };
         Err(StreamError::denied(LogLimit::cut(reason)))
+    }
+}
+
+/// Denies a stream before it waits for its start, and counts it as not admitted.
+impl Admission for Binding {
+    async fn admit(&self, request: AdmissionRequest<'_>) -> Result<(), StreamError> {
+        self.key(request.node(), request.peer()).map(drop)
     }
 }
 

@@ -36,6 +36,8 @@ const DEADLINE_WITH_ENVOY: Duration = Duration::from_secs(60);
 ///
 /// The files are checked as by `portolan check`. After an invalid change, clients keep the previous resources. SIGHUP reads all
 /// files again at once. SIGTERM ends the streams gracefully.
+///
+/// Exit code: 0 after a signal, 1 if the server cannot start, 2 for invalid flags.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -141,7 +143,10 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         later.give_if(|| resources.has_secrets());
         resources.translate(group, out)
     };
-    let mut builder = ControlPlane::builder(binding, translate);
+    let mut builder = ControlPlane::builder(binding.clone(), translate);
+    if !binding.patterns.is_empty() {
+        builder = builder.with_admission(binding);
+    }
     if let Some(steering) = args.steering.builder(has_commands)? {
         builder = builder.with_steering(steering);
     }

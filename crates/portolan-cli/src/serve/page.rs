@@ -47,8 +47,15 @@ impl PageArgs {
             token.map_err(|error| format!("{flag}: {error}"))
         };
         let token = read("--admin-token-file", self.admin_token_file)?;
-        let commands =
-            read("--command-token-file", self.command_token_file)?.map(Commands::for_token);
+        let commands = read("--command-token-file", self.command_token_file)?;
+        let [of_page, of_commands] =
+            [&token, &commands].map(|token| token.as_ref().map(Token::authorization));
+        if of_page.is_some() && of_page == of_commands {
+            tracing::warn!(
+                "--admin-token-file and --command-token-file have the same token, so each reader of the page can give commands"
+            );
+        }
+        let commands = commands.map(Commands::for_token);
         if token.is_none() && !address.ip().is_loopback() {
             return Err(format!(
                 "--admin {address} shows all resources to other machines, so it needs --admin-token-file; `openssl rand -hex 32` makes a token"

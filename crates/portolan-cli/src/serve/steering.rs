@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use portolan::core::MetadataValue;
 use portolan::steering::{DiskStore, RolloutPlan, Sharing, Steering, SteeringBuilder, Step};
 
 #[derive(Debug, clap::Args)]
@@ -71,10 +72,22 @@ impl SteeringArgs {
 
 fn step(text: &str) -> Result<Step, &'static str> {
     match (text.split_once('='), text.strip_suffix('%').map(str::parse)) {
-        (Some((key, value)), _) if !key.is_empty() => Ok(Step::label(key, value)),
+        (Some((key, value)), _) if !key.is_empty() => {
+            Ok(by_metadata(key.to_owned(), value.to_owned()))
+        }
         (None, Some(Ok(percent @ 1..=100))) => Ok(Step::percent(percent)),
         _ => Err("expected 1% to 100%, or KEY=VALUE"),
     }
+}
+
+/// A flag has only text, but YAML reads `canary: true` as a boolean.
+fn by_metadata(key: String, wanted: String) -> Step {
+    Step::nodes(move |node| match node.metadata().get(&key) {
+        Some(MetadataValue::String(text)) => *text == wanted,
+        Some(MetadataValue::Bool(value)) => wanted.parse() == Ok(*value),
+        Some(MetadataValue::Number(number)) => wanted.parse() == Ok(*number),
+        _ => false,
+    })
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {

@@ -119,6 +119,11 @@ async fn a_command_shows_its_effect_and_asks_first() {
     assert_eq!(eventually(&url, &["status"], "1 on the latest").0, 0);
     write(directory.path(), "all.yaml", &["web", "invalid"]);
     assert_eq!(eventually(&url, &["status", "edge"], "1 NACKing").0, 1);
+    let line = server.expect("client NACKed");
+    assert!(
+        line.contains("error=\"<b>") && !line.contains(char::is_control),
+        "{line}"
+    );
     expect(&url, &["diff", "edge"], "", 0, "added cluster invalid");
     expect(
         &url,
@@ -287,11 +292,22 @@ async fn a_rollout_can_be_cancelled_and_completed() {
         assert_eq!(eventually(&url, &["status", "edge"], "1 of 2").0, 3);
         expect(
             &url,
+            &["diff", "edge"],
+            "",
+            0,
+            &format!("added cluster {cluster}"),
+        );
+        expect(
+            &url,
             &[command, "--all", "-y"],
             "",
             0,
             "All nodes have ACKed",
         );
+        // The next change ends the rollback of a cancelled rollout, so no release is offered.
+        let (code, status) = portolan(&url, &["status"], "");
+        assert_eq!(code, i32::from(command == "cancel-rollout"), "{status}");
+        assert!(!status.contains("portolan release"), "{status}");
         expect(&url, &["history", "edge"], "", 0, state);
         expect(
             &url,

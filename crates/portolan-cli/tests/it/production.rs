@@ -6,6 +6,8 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
+use portolan_types::envoy::config::core::v3::Node;
+use portolan_types::prost_types;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -221,7 +223,7 @@ async fn a_certificate_opens_only_its_own_group() {
         "--client-identity",
         pattern,
     ];
-    let server = Server::start_with(directory.path(), &options);
+    let (server, url) = serve(directory.path(), &options);
 
     for (paths, group, is_admitted) in [
         (&["shop/1"][..], "shop", true),
@@ -240,7 +242,7 @@ async fn a_certificate_opens_only_its_own_group() {
         let tls = tls.ca_certificate(Certificate::from_pem(authority.pem()));
         let endpoint = Endpoint::from_shared(format!("https://{}", server.address)).unwrap();
         let channel = endpoint.tls_config(tls).unwrap().connect_lazy();
-        let first = match Client::on(channel, "proxy", group).await {
+        let first = match Client::on(channel, &paths.concat(), group).await {
             Ok(mut client) => client.responses.message().await.map(drop),
             Err(status) => Err(status),
         };
@@ -255,4 +257,36 @@ async fn a_certificate_opens_only_its_own_group() {
             "{paths:?} as {group:?}"
         );
     }
+    assert_eq!(
+        eventually(&url, &["status"], "not admitted: --client-identity needs").0,
+        1
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_selects_nodes_whose_metadata_is_a_boolean() {
+    let directory = directory();
+    let (server, url) = serve(
+        directory.path(),
+        &["--rollout", "canary=true", "--soak", "1h"],
+    );
+    let canary = prost_types::Value {
+        kind: Some(prost_types::value::Kind::BoolValue(true)),
+    };
+    let metadata = prost_types::Struct {
+        fields: [("canary".to_owned(), canary)].into(),
+    };
+    let node = Node {
+        id: "canary".to_owned(),
+        metadata: Some(metadata),
+        ..Node::default()
+    };
+    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
+    let mut client = Client::as_node(endpoint.connect_lazy(), node)
+        .await
+        .unwrap();
+    assert_eq!(client.next().await, ["web"]);
+    write(directory.path(), "all.yaml", &["web", "api"]);
+    assert_eq!(client.next().await, ["api"]);
+    eventually(&url, &["status"], "1 ACKed");
 }

@@ -121,14 +121,19 @@ impl Client {
     }
 
     pub(crate) async fn on(channel: Channel, id: &str, cluster: &str) -> Result<Self, Status> {
+        let node = Node {
+            id: id.to_owned(),
+            cluster: cluster.to_owned(),
+            ..Node::default()
+        };
+        Self::as_node(channel, node).await
+    }
+
+    pub(crate) async fn as_node(channel: Channel, node: Node) -> Result<Self, Status> {
         let mut service = AggregatedDiscoveryServiceClient::new(channel);
         let (requests, outbound) = mpsc::channel(4);
         let subscribe = DeltaDiscoveryRequest {
-            node: Some(Node {
-                id: id.to_owned(),
-                cluster: cluster.to_owned(),
-                ..Node::default()
-            }),
+            node: Some(node),
             type_url: CLUSTER.to_owned(),
             ..DeltaDiscoveryRequest::default()
         };
