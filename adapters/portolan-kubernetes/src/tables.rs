@@ -19,7 +19,7 @@ use crate::list_watch::{Changes, ObjectId, id};
 ///
 /// A changed object changes one key, so the translator runs only the parts that read this key. Lists, errors and the lag
 /// are those of [`KubernetesSource`](crate::KubernetesSource). Several watches can fill one table, for example one for
-/// each namespace, if they select different objects. The [crate](crate) has an example.
+/// each namespace, if they select different objects. The [overview](crate) has an example.
 #[derive(Default)]
 pub struct KubernetesTables {
     watches: Vec<Box<dyn Watch<Tables>>>,
