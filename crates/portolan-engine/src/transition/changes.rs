@@ -116,6 +116,7 @@ impl<'a> Change<'a> {
 ///
 /// A client with a few names of a large set only needs those. Its stream sleeps through most publications, so other streams
 /// rarely compare the same two sets, and a comparison of whole sets would be nearly all the cost of a push.
+#[inline(never)]
 pub(super) fn keeps_needed(
     client: &[impl ClientState],
     url: &TypeUrl,

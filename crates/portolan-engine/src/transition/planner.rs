@@ -315,10 +315,10 @@ impl Planner {
     /// Permits all of `target` if no transition is in progress and none is needed: referrers are unchanged, and no cluster
     /// or load assignment was removed. This is true for most publications.
     fn skip_to(&mut self, client: &[impl ClientState], target: &Snapshot) -> bool {
-        let mut types = client.iter().map(ClientState::resource_type);
-        let Some(clusters) = types.find(|of| is_cluster(of)) else {
+        let Some(state) = client.iter().find(|of| is_cluster(of.resource_type())) else {
             return !self.resume.has_claims();
         };
+        let clusters = state.resource_type();
         let (Permitted::All(permitted), Some(config)) = (&mut self.permitted, &self.config) else {
             return false;
         };
@@ -327,6 +327,7 @@ impl Planner {
         }
         let is_harmless = target.all_changed_sets(permitted, |url, from, to| {
             match url == clusters.url() || Some(url) == clusters.resent_child() {
+                true if state.subscription().is_wildcard() => to.keeps_all_of(from),
                 true => keeps_needed(client, url, from, to),
                 false => !may_refer(&config.types().get(url), clusters),
             }
