@@ -18,9 +18,10 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     Ok(String::new())
 }
 
-/// Gate: quarantine, rollouts, a rollback and restarts with a small fleet.
+/// Gate: quarantine, rollouts, a rollback and restarts with a small fleet, and shared rollouts in a mesh.
 pub(crate) fn steering(workspace: &Workspace) -> Result<String> {
     succeed(program(workspace, Profile::Test)?.arg("--steering"))?;
+    succeed(program(workspace, Profile::Test)?.args(["--mesh", "2000"]))?;
     Ok(String::new())
 }
 

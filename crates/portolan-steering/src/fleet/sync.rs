@@ -27,7 +27,7 @@ const REPORT_EXPIRY: Duration = Duration::from_secs(600);
 /// Each restart of a replica can leave a report. Only the newest ones are read.
 const MAX_REPORTS: usize = 128;
 
-/// What happens to a state that cannot be read.
+/// The handling of a state that cannot be read.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Unreadable {
     Fails,

@@ -125,7 +125,7 @@ impl Group {
             && !self.membership.is_repeated
             && self.archive.timeline.iter().all(|it| it.config != to);
         if has_missed || self.membership.joined == Some((to, cohort.id)) {
-            // The ACKs of other groups say nothing about a resource that only this group has.
+            // The ACKs of other groups do not cover a resource that only this group has.
             let error = self.unanimous_nack(to).filter(|_| !cohort.is_skipped);
             let reason = error.map(|error| format!("all nodes of the group NACKed: {error}"));
             self.decide(Change::Rollout(
