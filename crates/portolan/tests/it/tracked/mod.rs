@@ -10,3 +10,4 @@ mod failures;
 mod random;
 mod runs;
 mod status;
+mod together;
