@@ -44,6 +44,25 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
     /// A translation of the group ended without a publication for another reason: a gate, a panic or the deadline.
     #[doc(hidden)]
     fn publication_denied(&self, _group: &K) {}
+
+    /// The state of a group whose nodes may get other snapshots than the last one that was set.
+    #[doc(hidden)]
+    fn withheld(&self, _group: &K) -> Option<Withheld> {
+        None
+    }
+}
+
+/// See [`SnapshotWriter::withheld`].
+#[derive(Debug)]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "only for the crates of the project"
+)]
+pub struct Withheld {
+    /// A description for operators.
+    pub reason: String,
+    /// The node id and the snapshot of each stream.
+    pub nodes: Vec<(String, Snapshot)>,
 }
 
 /// The result of publishing a snapshot.

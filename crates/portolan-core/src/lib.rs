@@ -51,6 +51,8 @@ pub use compat::{Refusal, RefusalKind};
 pub use delivery::Standing;
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use error::ResourceError;
+#[doc(hidden)]
+pub use group::Withheld;
 pub use group::{GroupObserver, Published, SnapshotWriter};
 pub use log_limit::LogLimit;
 pub use lookup::Lookup;

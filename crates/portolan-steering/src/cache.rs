@@ -4,7 +4,7 @@ use std::task::Waker;
 use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
 use portolan_core::{
     Announced, Generation, Node, NodeHash, Peer, Published, Snapshot, SnapshotWriter, Source,
-    StreamError, View,
+    StreamError, View, Withheld,
 };
 
 use crate::group::Stream;
@@ -106,6 +106,11 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
     fn translation_failed(&self, group: &H::Key) {
         self.lease(group)
             .clear_if(Removal::Revoked, |group| group.is_restored());
+    }
+
+    fn withheld(&self, group: &H::Key) -> Option<Withheld> {
+        let name = self.writer.group_name(group);
+        self.steering.groups.find(&name, group)?.group().withheld()
     }
 
     fn publication_denied(&self, group: &H::Key) {

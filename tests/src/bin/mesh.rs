@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use portolan::prelude::*;
+use portolan::steering::{Steering, SteeringBuilder};
 use portolan::tracked::{Tables, Tracked};
 use portolan_tests::{Backend, Bootstrap, Envoy, TestError, eventually, get, get_with};
 use serde_json::Value;
@@ -21,7 +22,7 @@ use crate::translate::{SERVICE, SERVICES, Service, WORKLOADS, Workload, sidecar}
 /// Only reached if a step fails.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Checks a tracked translator with real Envoys: changes, a failed part, a NACK, and the status of each service.
+/// Checks a tracked translator with real Envoys: changes, a failed part, a NACK, a quarantine, and the status of each service.
 #[derive(Debug, Parser)]
 struct Args {
     /// The Envoy to start.
@@ -31,7 +32,8 @@ struct Args {
 
 #[tokio::main]
 async fn main() -> Result<(), TestError> {
-    let mesh = Mesh::start(&Args::parse().envoy).await?;
+    let envoy = Args::parse().envoy;
+    let mesh = Mesh::start(&envoy, None).await?;
     let (old, new) = (&mesh.old, &mesh.new);
     mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await?;
 
@@ -50,7 +52,17 @@ async fn main() -> Result<(), TestError> {
     mesh.expect(["new", "old"], nacked).await?;
 
     mesh.set([service(old, None), service(old, None)]).await?;
-    mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await
+    mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await?;
+    drop(mesh);
+
+    let steering = Steering::builder().with_quarantine().with_quorum(2);
+    let mesh = Mesh::start(&envoy, Some(steering)).await?;
+    let (old, new) = (&mesh.old, &mesh.new);
+    mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await?;
+    mesh.set([service(old, Some("/no/such/ca.pem")), service(new, None)])
+        .await?;
+    let quarantined = "ACKed by 0 of 2 nodes; withheld: quarantine: ";
+    mesh.expect(["old", "new"], quarantined).await
 }
 
 fn service(backend: &Backend, ca_file: Option<&str>) -> Service {
@@ -70,9 +82,13 @@ struct Mesh {
 }
 
 impl Mesh {
-    async fn start(envoy: &Path) -> Result<Self, TestError> {
+    async fn start(envoy: &Path, steering: Option<SteeringBuilder>) -> Result<Self, TestError> {
+        let mut builder = ControlPlane::builder(NodeId::default(), Tracked::new(sidecar));
+        if let Some(steering) = steering {
+            builder = builder.with_steering(steering);
+        }
         let mut mesh = Self {
-            plane: ControlPlane::builder(NodeId::default(), Tracked::new(sidecar)).start(),
+            plane: builder.start(),
             sidecars: Vec::new(),
             old: Backend::start("old").await?,
             new: Backend::start("new").await?,

@@ -18,6 +18,7 @@ mod streams;
 mod subscriptions;
 mod variants;
 mod waking;
+mod withheld;
 
 pub(crate) use self::sharing::Standing;
 pub(crate) use self::state::Group;

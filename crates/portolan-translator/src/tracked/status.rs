@@ -1,11 +1,12 @@
 //! The way from a part to the answers of the nodes, and from a resource back to its part.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::{Generation, GroupKey};
+use portolan_core::{Generation, GroupKey, Resource, Snapshot, SnapshotWriter};
 
+use super::contents::entry;
 use super::run::{Run, Types};
 use super::{Groups, Key, Part, PartError, Tables, key_of, lock};
 use crate::tracker::Subject;
@@ -21,17 +22,19 @@ pub struct PartStatus {
     /// The connected nodes of these groups.
     pub nodes: usize,
     /// The nodes that ACKed the present result of the part: its resources, and those of the functions that read its value.
-    /// The parts that it includes have their own status. As in a [wait](crate::NodeOutcome::Acked), a node counts if it does not subscribe to them.
+    /// The parts that it includes have their own status. As in a [wait](crate::NodeOutcome::Acked), a node need not subscribe to them.
     pub acked: usize,
-    /// The nodes that NACKed the result. Envoy names the clusters and listeners that it rejects. Any other NACK counts for each
-    /// part that has changed a resource of this type since the node last ACKed it.
+    /// The nodes that NACKed the result. Envoy names the clusters and listeners that it rejects, and gRPC's C core all resources.
+    /// Any other NACK counts for each part that has changed a resource of this type since the node last ACKed it on this stream,
+    /// whether or not the node subscribes to that resource.
     pub nacked: usize,
-    /// One of these NACKs.
+    /// One of these NACKs. Its message can concern another object, and so another tenant.
     pub rejection: Option<Rejection>,
     /// The part failed, a check denied one of its resources, or another part adds a different resource with the same name.
     pub error: Option<PartError>,
-    /// The reason why a group has not published the result of a part without an error: another part of its unit failed, or a
-    /// gate denied the snapshot. The text can contain the error of another object, and so of another tenant.
+    /// The reason why nodes do not get the result of a part without an error: another part of its unit failed, a gate denied the
+    /// snapshot, or a rollback, rollout or quarantine holds it. If steering holds a route configuration, this applies to each part
+    /// whose value is in one. The text can contain the error of another object.
     pub withheld: Option<Arc<str>>,
 }
 
@@ -109,7 +112,7 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
         T: PartialEq + Send + Sync + 'static,
     {
         let mut status = PartStatus::default();
-        let Some(groups) = self.board.tracked() else {
+        let Some((groups, stages)) = self.board.tracked().zip(self.stages()) else {
             return status;
         };
         let mut standings = Vec::new();
@@ -128,12 +131,61 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
             };
             status.groups += 1;
             let subject = standing.add_to(&mut status);
+            let lacking = subject
+                .as_ref()
+                .map(|subject| lacking(subject, &*stages.writer, &group, &mut status));
             if let Some(tracker) = &self.tracker {
-                tracker.count(&group, subject.as_ref(), &mut status);
+                tracker.count(
+                    &group,
+                    subject.as_ref(),
+                    &lacking.unwrap_or_default(),
+                    &mut status,
+                );
             }
         }
         status
     }
+}
+
+/// The nodes from which steering withholds a published result. Adds the reason to the status.
+fn lacking<G: GroupKey>(
+    subject: &Subject<'_>,
+    cache: &dyn SnapshotWriter<G>,
+    group: &G,
+    status: &mut PartStatus,
+) -> BTreeSet<String> {
+    let Some((withheld, model)) = cache
+        .withheld(group)
+        .and_then(|withheld| Some((withheld, cache.get(group)?)))
+    else {
+        return BTreeSet::new();
+    };
+    // A value cannot be recognized in a resource, so each difference in a type that it can be in counts.
+    let has_result = |served: &Snapshot| {
+        let has = |own: &Resource| {
+            entry(served, &key_of(own)).is_some_and(|theirs| theirs.same_content(own))
+        };
+        let mut consumers = model
+            .sets()
+            .filter(|(url, _)| subject.consumers.contains(url));
+        subject.resources.iter().all(has)
+            && consumers.all(|(url, set)| {
+                served
+                    .set(url)
+                    .is_some_and(|theirs| theirs.same_content(set))
+            })
+    };
+    let lacking = withheld
+        .nodes
+        .into_iter()
+        .filter(|(_, served)| !has_result(served));
+    let lacking: BTreeSet<_> = lacking.map(|(node, _)| node).collect();
+    if !lacking.is_empty() {
+        status
+            .withheld
+            .get_or_insert_with(|| withheld.reason.into());
+    }
+    lacking
 }
 
 impl Standing {

@@ -139,8 +139,8 @@ impl Group {
         view.settled = Some(settlement);
         if !settlement.is_rejecting() {
             view.rejections.clear();
-            view.nacks.clear();
         }
+        view.nacks.settled(settlement);
         let node = Arc::clone(&view.node);
         for wait in self.waits.values_mut() {
             wait.note(id, view);
@@ -148,7 +148,12 @@ impl Group {
         self.conclude(&node);
     }
 
-    pub(super) fn count(&self, subject: Option<&Subject<'_>>, status: &mut PartStatus) {
+    pub(super) fn count(
+        &self,
+        subject: Option<&Subject<'_>>,
+        lacking: &BTreeSet<String>,
+        status: &mut PartStatus,
+    ) {
         status.nodes += self.nodes.len();
         let Some(subject) = subject else {
             return;
@@ -158,14 +163,16 @@ impl Group {
             let settled = view.settled_on(subject.since);
             settled.is_some_and(|settled| !(settled.is_rejecting() && view.nacks.is_empty()))
         };
-        for views in self.nodes.values() {
+        for (node, views) in &self.nodes {
             let mut views = views.iter().filter_map(|view| self.views.get(view));
             match views.clone().find_map(|view| view.nacks.of(subject)) {
                 Some(rejection) => {
                     status.nacked += 1;
                     status.rejection.get_or_insert_with(|| rejection.clone());
                 }
-                None => status.acked += usize::from(views.all(has_acked)),
+                None => {
+                    status.acked += usize::from(!lacking.contains(&**node) && views.all(has_acked))
+                }
             }
         }
     }

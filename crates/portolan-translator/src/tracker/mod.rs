@@ -8,7 +8,7 @@ mod scope;
 mod tests;
 mod wait;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -116,9 +116,16 @@ impl<G: GroupKey> DeliveryTracker<G> {
     }
 
     /// Adds the nodes of a group to the status of a part. `subject` is `None` if the group has not published the part's result.
-    pub(crate) fn count(&self, group: &G, subject: Option<&Subject<'_>>, status: &mut PartStatus) {
+    /// `lacking` are the nodes from which it is withheld.
+    pub(crate) fn count(
+        &self,
+        group: &G,
+        subject: Option<&Subject<'_>>,
+        lacking: &BTreeSet<String>,
+        status: &mut PartStatus,
+    ) {
         if let Some(group) = self.groups.get(group) {
-            group.count(subject, status);
+            group.count(subject, lacking, status);
         }
     }
 

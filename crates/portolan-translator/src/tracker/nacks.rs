@@ -1,6 +1,6 @@
 //! Decides whether the NACKs of a stream concern the result of one part.
 
-use portolan_core::{Generation, Resource, TypeUrl};
+use portolan_core::{Generation, Resource, Settlement, TypeUrl};
 
 use super::Rejection;
 use crate::tracked::Types;
@@ -8,8 +8,11 @@ use crate::tracked::Types;
 /// The number of different NACKs that are kept for a stream.
 const MAX_KEPT: usize = 16;
 
-/// The start of the messages in which Envoy lists the rejected clusters or listeners. It applies the others.
-const LISTS_NAMES: &str = "Error adding/updating ";
+/// The starts of the messages in which Envoy and gRPC's C core list the rejected resources. They apply the others.
+const LISTS_NAMES: [&str; 2] = [
+    "Error adding/updating ",
+    "xDS response validation errors: [",
+];
 
 /// Envoy cuts its messages at this length.
 const CUT_AT: usize = 4096;
@@ -39,6 +42,7 @@ struct Nack {
     /// The last publication of which the client has ACKed the whole type.
     acked: Option<Generation>,
     is_followed_by_ack: bool,
+    is_settled: bool,
 }
 
 impl Nacks {
@@ -67,6 +71,7 @@ impl Nacks {
             generation,
             acked,
             is_followed_by_ack: false,
+            is_settled: false,
         });
     }
 
@@ -77,22 +82,31 @@ impl Nacks {
         }
     }
 
-    pub(super) fn clear(&mut self) {
-        self.standing = Vec::new();
+    /// In a rollout, a node gets a change before the publication with it exists. So its NACK belongs to its next settlement.
+    pub(super) fn settled(&mut self, settlement: Settlement) {
+        if !settlement.is_rejecting() {
+            self.standing = Vec::new();
+        }
+        for nack in self.standing.iter_mut().filter(|nack| !nack.is_settled) {
+            nack.is_settled = true;
+            if !nack.is_followed_by_ack {
+                nack.generation = nack.generation.max(settlement.generation());
+            }
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.standing.is_empty()
     }
 
-    /// The newest NACK of a response with the subject.
+    /// The newest NACK that concerns the subject.
     pub(super) fn of(&self, subject: &Subject<'_>) -> Option<&Rejection> {
         // A later ACK has probably replaced a rejected resource, unless no other NACK explains why the stream still rejects one.
         let has_other = self.standing.iter().any(|nack| !nack.is_followed_by_ack);
         let concerns = |nack: &&Nack| {
             let (url, message) = (nack.rejection.type_url(), nack.rejection.message());
             let is_new = Some(subject.since) > nack.acked;
-            let has_list = message.starts_with(LISTS_NAMES);
+            let has_list = LISTS_NAMES.iter().any(|start| message.starts_with(start));
             let is_rejected = |own: &Resource| {
                 (has_list && lists(message, own.name()))
                     || (is_new && (!has_list || message.len() >= CUT_AT))
@@ -114,7 +128,12 @@ impl Nacks {
 fn lists(message: &str, name: &str) -> bool {
     message.match_indices(name).any(|(at, _)| {
         let (before, after) = (&message[..at], &message[at + name.len()..]);
-        after.starts_with(": ") && ["(s) ", ", ", "\n"].iter().any(|end| before.ends_with(end))
+        let index = before
+            .strip_suffix(": ")
+            .map(|text| text.trim_end_matches(|c: char| c.is_ascii_digit()));
+        let starts_entry = ["(s) ", ", ", "\n"].iter().any(|end| before.ends_with(end))
+            || index.is_some_and(|text| text.ends_with("resource index "));
+        starts_entry && after.starts_with(": ")
     })
 }
 
@@ -180,5 +199,30 @@ mod tests {
         };
         let nacked = ["a-b", "a", "b", "c", "d"].map(is_nacked);
         assert_eq!(nacked, [true, false, false, true, true]);
+    }
+
+    /// The message is that of grpcio 1.85.
+    #[test]
+    fn a_nack_of_grpc_lists_its_resources() {
+        let message = "xDS response validation errors: [resource index 0: s2: INVALID_ARGUMENT: errors validating Cluster resource: \
+            [field:lb_policy error:LB policy is not supported]]";
+        assert!(LISTS_NAMES.iter().any(|start| message.starts_with(start)));
+        assert_eq!(
+            ["s2", "s1", "2", "INVALID_ARGUMENT"].map(|name| lists(message, name)),
+            [true, false, false, false]
+        );
+    }
+
+    #[test]
+    fn a_nack_in_a_rollout_belongs_to_the_next_settlement_only() {
+        let mut nacks = Nacks::default();
+        nacks.nacked(Rejection::new(ROUTE, "bad"), generation(1), None);
+        for number in [2, 3] {
+            nacks.settled(Settlement::new(generation(number), true));
+        }
+        assert_eq!(
+            [2, 3].map(|since| is_route_nacked(&nacks, since)),
+            [true, false]
+        );
     }
 }
