@@ -12,7 +12,7 @@
 //! /// The model: the addresses of one service.
 //! struct Web(Vec<SocketAddr>);
 //!
-//! /// Builds the resources of a node from the model.
+//! /// Builds the resources of a node group from the model.
 //! fn translate(web: &Web, _: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
 //!     let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
 //!     let address = SocketAddr::from(([0, 0, 0, 0], 10000));
@@ -25,7 +25,7 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let plane = ControlPlane::builder(NodeId::default(), translate).start();
+//!     let plane = ControlPlane::builder(NodeCluster::default(), translate).start();
 //!     plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
 //!     let incoming = Incoming::bind("127.0.0.1:18000")?;
 //!     plane.serve(incoming).until(shutdown_signal()).await?;
@@ -33,7 +33,7 @@
 //! }
 //! ```
 //!
-//! The translator runs for a node when this node connects. So this first `publish` returns `Ok` without a translation,
+//! Nodes with the same `cluster` form a group, and the translator runs for a group when its first node connects. So this first `publish` returns `Ok` without a translation,
 //! even if the translator would fail. To find such errors at the start, call [`ControlPlane::validate`] before it.
 //!
 //! # Why Portolan
