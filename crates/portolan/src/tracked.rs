@@ -62,7 +62,7 @@
 //! | cause | the group keeps the published version of |
 //! |---|---|
 //! | a part returns an error or panics | its resources; the parts that it included stay up to date |
-//! | a check denies a resource, or its body is malformed | this resource |
+//! | a check denies a resource, or its body is malformed | this resource, and the endpoints of such a cluster |
 //! | two parts add different resources with one name | this resource; both parts get an error |
 //! | a resource of a unit is kept | the whole unit, so that a route is never published without its access rule |
 //! | a new version refers to a resource that is missing during a failure | the referring cluster or unit |
@@ -75,7 +75,10 @@
 //! - **Kept resources stay without a time limit**, so a revoked permission waits behind the failure of its unit. To prevent
 //!   that, [handle the error](Reader::include_value).
 //! - **A part that has never succeeded has no resources.** After a restart without a store, proxies therefore lose the resources of
-//!   a part that fails. A group publishes no first snapshot if its own function fails, or if a check denies a unit.
+//!   a part that fails. So they do if an object gets a new key while it is invalid.
+//! - **A new group has no published versions.** It takes the clusters, endpoints and secrets that other groups keep, but not their
+//!   units: it lacks the unit of a failed part. It publishes nothing if its own function fails, or if a check denies a unit that the
+//!   other groups do not already lack. A group without nodes is freed as usual, unless it keeps a unit.
 //! - **Clusters are independent of units.** A kept route leads to the newest version of its cluster, so give a cluster a new name
 //!   when it gets a backend with other access rules.
 

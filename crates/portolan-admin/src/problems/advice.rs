@@ -67,7 +67,7 @@ impl Advice {
             ),
             Cause::PartFailed => (
                 "An object cannot be translated",
-                "Correct this object in the model. Its resources keep their published version, and all other changes are published.",
+                "Correct this object in the model. Until then, its resources and the listeners and routes that depend on them stay as they were published, or are missing if they are new.",
             ),
             Cause::PartOmitted => (
                 "An invalid object is left out",

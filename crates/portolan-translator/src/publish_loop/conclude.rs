@@ -28,6 +28,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             End::TimedOut => without_verdict(Outcome::TimedOut { stage, deadline }),
             End::NoThread => without_verdict(Outcome::NotTried),
         };
+        let is_partial = assembly.as_ref().is_some_and(|parts| parts.keeps_unit());
         self.conclude_parts(&job.group, assembly, &mut report);
         let translate = progress.translate_time(ended.took);
         report.extent = progress.extent();
@@ -38,6 +39,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             publish: self.now().saturating_sub(began),
         };
         let ending = match report.outcome {
+            _ if report.is_current() && is_partial => Ending::Partial,
             Outcome::Published { .. } | Outcome::Unchanged { .. } => Ending::Current,
             Outcome::NotTried => Ending::NotTried,
             _ => Ending::Failed,
@@ -45,7 +47,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         // A cache with a store decides by these calls whether it serves a snapshot from before the restart.
         if matches!(&report.outcome, Outcome::TranslateFailed(error) if !error.is::<Withheld>()) {
             self.call_cache(|cache| cache.translation_failed(&job.group));
-        } else if ending != Ending::Current {
+        } else if !report.is_current() {
             self.call_cache(|cache| cache.publication_denied(&job.group));
         }
         self.report(&job.group, &Arc::new(report));

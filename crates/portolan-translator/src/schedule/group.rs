@@ -145,7 +145,7 @@ impl<D> Group<D> {
         self.ending = Some(ending);
         self.state = State::Settled;
         match ending {
-            Ending::Current => {
+            Ending::Current | Ending::Partial => {
                 self.current = revision;
                 self.publication = publication;
                 self.failed = false;

@@ -52,6 +52,8 @@ pub(crate) struct Schedule<G, D> {
 pub(crate) enum Ending {
     /// The published snapshot contains the model.
     Current,
+    /// Like `Current`, but the snapshot keeps resources that could not be built again.
+    Partial,
     /// The group keeps its published snapshot.
     Failed,
     /// There was no thread for the job.

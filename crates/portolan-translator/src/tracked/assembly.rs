@@ -98,6 +98,19 @@ impl Assembly {
             let mut groups = lock(&unpublished.part.groups);
             let standing = groups.get_mut(&number);
             let standing = standing.filter(|standing| !matches!(standing.stage, Stage::Unused));
+            if let Some(standing) = standing
+                .as_ref()
+                .filter(|_| held.is_some() && result.is_ok())
+            {
+                let before = &unpublished.before;
+                // A run that referred to itself would never be freed.
+                if before
+                    .as_ref()
+                    .is_none_or(|before| before.made_at < standing.run.made_at)
+                {
+                    standing.run.instead.get_or_init(|| before.clone());
+                }
+            }
             let replaced = standing.map(|standing| std::mem::replace(&mut standing.stage, stage));
             drop(groups);
             drop(replaced);

@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use portolan_core::{Resource, Snapshot};
 
@@ -158,6 +158,7 @@ impl Evaluation {
                 Some(before) => Arc::clone(&before.outcome),
                 None => Arc::new(outcome),
             },
+            instead: OnceLock::new(),
             resources: resources.into(),
             types,
             settings,

@@ -21,29 +21,28 @@ const MAX_REPORTED: usize = 100;
 pub(super) struct Holds {
     /// The resources that keep their published version, or stay out if they have none, each with the cause.
     pub(super) resources: BTreeMap<Key, PartError>,
-    /// The last good resources of failed parts that the group never had.
+    /// The last good resources of failed or denied parts that the group never had.
     pub(super) spares: BTreeMap<Key, Resource>,
     /// The parts whose results are not published completely.
     pub(super) parts: Map<InstanceId, Arc<Held>>,
     /// The held resources that no part is known to have added.
     pub(super) orphans: BTreeSet<Key>,
     failures: BTreeSet<PartError>,
+    /// The reason why the group publishes no first snapshot.
+    fatal: Option<PartError>,
 }
 
 impl Assembly {
     /// The snapshot to publish after `previous`.
     ///
     /// # Errors
-    /// The group has no good result to keep. Without a previous snapshot, a proxy may still have a listener from before a restart,
-    /// so the group publishes nothing rather than a snapshot that lacks a known one.
+    /// The group has no good result to keep.
     pub(crate) fn snapshot(&mut self, previous: Option<&Snapshot>) -> Result<Snapshot, PartError> {
         let holds = self.holds.take();
         let holds = holds.unwrap_or_else(|| self.find_holds(previous));
         let root = self.members.first().and_then(|root| root.run.error());
         let fatal = root.filter(|_| self.published(self.root.id()).is_none());
-        let of_unit =
-            |((url, _), _): &(&Key, _)| previous.is_none() && Types::OF_UNITS.contains(url);
-        let fatal = fatal.or_else(|| Some(holds.resources.iter().find(of_unit)?.1));
+        let fatal = fatal.or(holds.fatal.as_ref());
         let result = match fatal {
             Some(error) => Err(error.clone()),
             None => Ok(holds.apply(&self.contents, previous)),
@@ -76,6 +75,13 @@ impl Assembly {
         handled.take(MAX_REPORTED).cloned().collect()
     }
 
+    /// Whether the last snapshot has a published listener or route that the group could not build again.
+    pub(crate) fn keeps_unit(&self) -> bool {
+        let held = self.holds.iter().flat_map(|holds| holds.parts.values());
+        let mut kept = held.filter_map(|held| held.kept.as_ref());
+        kept.any(|run| run.types.intersects(Types::OF_UNITS))
+    }
+
     /// The assignments and secrets that do not follow the model.
     pub(crate) fn frozen(&self, limit: usize) -> Names {
         let held = self.holds.iter();
@@ -98,14 +104,14 @@ impl Assembly {
             return holds;
         }
         let failure = holds.failures.first().cloned();
-        self.hold_denied(&mut holds);
-        if let Some(previous) = previous {
-            units::extend(
-                previous,
-                &self.contents.snapshot,
-                failure.as_ref(),
-                &mut holds,
-            );
+        self.hold_denied(previous, &mut holds);
+        let next = &self.contents.snapshot;
+        match previous {
+            Some(previous) => units::extend(previous, next, failure.as_ref(), &mut holds),
+            None => {
+                units::extend_first(next, &mut holds);
+                holds.fatal = self.needed_unit(&holds);
+            }
         }
         self.hold_parts(&mut holds);
         holds
@@ -161,8 +167,18 @@ impl Assembly {
         holds.orphans = orphans;
     }
 
+    /// The cause of a held unit without which a group must not publish its first snapshot. A proxy may have a working version from
+    /// before a restart, unless other groups already run without the unit.
+    fn needed_unit(&self, holds: &Holds) -> Option<PartError> {
+        let runs = self.members.iter().filter_map(Member::contribution);
+        let needed = runs.filter(|run| !matches!(run.instead.get(), Some(None)));
+        let keys = needed.flat_map(|run| run.resources.iter().map(key_of));
+        let mut of_units = keys.filter(|(url, _)| Types::OF_UNITS.contains(url));
+        of_units.find_map(|key| holds.resources.get(&key)).cloned()
+    }
+
     /// Blames the parts that add a denied resource, or different resources with one name.
-    fn hold_denied(&self, holds: &mut Holds) {
+    fn hold_denied(&self, previous: Option<&Snapshot>, holds: &mut Holds) {
         for run in self.members.iter().filter_map(Member::contribution) {
             for key in run.resources.iter().map(key_of) {
                 let error = if self.contents.conflicts.contains(&key) {
@@ -176,7 +192,10 @@ impl Assembly {
                 let held = Held::failed(&error, self.published(run.part.id()));
                 holds.parts.entry(run.part.id()).or_insert(held);
                 holds.failures.insert(error.clone());
-                holds.resources.entry(key).or_insert(error);
+                holds.borrow_from_other_groups(run, previous);
+                if !holds.spares.contains_key(&key) {
+                    holds.resources.entry(key).or_insert(error);
+                }
             }
         }
     }
@@ -223,6 +242,18 @@ impl Assembly {
 }
 
 impl Holds {
+    /// A group that never had a denied part takes the resources that other groups keep, if they belong to no unit.
+    fn borrow_from_other_groups(&mut self, denied: &Run, previous: Option<&Snapshot>) {
+        let kept = denied.instead.get().and_then(Option::as_ref);
+        let kept = kept.filter(|kept| !(kept.types | denied.types).intersects(Types::OF_UNITS));
+        for resource in kept.iter().flat_map(|kept| kept.resources.iter()) {
+            let key = key_of(resource);
+            if previous.is_none_or(|previous| entry(previous, &key).is_none()) {
+                self.spares.insert(key, resource.clone());
+            }
+        }
+    }
+
     fn apply(&self, contents: &Contents, previous: Option<&Snapshot>) -> Snapshot {
         let built = &contents.snapshot;
         if self.resources.is_empty() && self.spares.is_empty() {

@@ -1,8 +1,8 @@
 //! The result of one call of a function.
 
 use std::ops::BitOr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, LOCALITY_ENDPOINT, ROUTE, RUNTIME,
@@ -39,6 +39,8 @@ pub(super) struct Run {
     pub(super) settings: Option<Snapshot>,
     /// After a failure, the last good run if it can stand in by itself, for groups that never had the part.
     pub(super) spare: Option<Arc<Self>>,
+    /// Set when a group has published a snapshot that holds this run back: the run that it has instead, if any.
+    pub(super) instead: OnceLock<Option<Arc<Self>>>,
 }
 
 /// A call of `include` or `include_value`.

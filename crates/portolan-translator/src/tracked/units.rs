@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portolan_core::well_known::{CLUSTER, LISTENER};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_core::{Name, Reference, References as _, Resource, Snapshot, Strength};
 use portolan_references::EnvoyReferences;
 
@@ -22,22 +22,16 @@ pub(super) fn extend(
     failure: Option<&PartError>,
     holds: &mut Holds,
 ) {
-    let mut changed = BTreeSet::new();
-    for difference in differences(Some(previous), next) {
-        let names = difference
-            .upserts()
-            .map(Resource::name)
-            .chain(difference.lost());
-        changed.extend(names.map(|name| (difference.type_url.clone(), name.clone())));
-    }
-    let change = Change {
-        previous,
-        next,
-        changed,
-    };
+    let change = Change::new(previous, next);
     change.hold_new_referrers(failure, holds);
+    change.hold_assignments(&mut holds.resources);
     change.hold_units(&mut holds.resources);
     change.hold_removals(&mut holds.resources);
+}
+
+/// For a group without a snapshot. It has no working route to keep, so a reference to a missing cluster holds nothing.
+pub(super) fn extend_first(next: &Snapshot, holds: &mut Holds) {
+    Change::new(&Snapshot::empty(), next).hold_units(&mut holds.resources);
 }
 
 struct Change<'a> {
@@ -48,7 +42,38 @@ struct Change<'a> {
 
 type Causes = BTreeMap<Key, PartError>;
 
-impl Change<'_> {
+impl<'a> Change<'a> {
+    fn new(previous: &'a Snapshot, next: &'a Snapshot) -> Self {
+        let mut changed = BTreeSet::new();
+        for difference in differences(Some(previous), next) {
+            let names = difference
+                .upserts()
+                .map(Resource::name)
+                .chain(difference.lost());
+            changed.extend(names.map(|name| (difference.type_url.clone(), name.clone())));
+        }
+        Self {
+            previous,
+            next,
+            changed,
+        }
+    }
+
+    /// The new endpoints of a denied cluster may need its new settings, such as TLS.
+    fn hold_assignments(&self, held: &mut Causes) {
+        for key in self.changed.iter().filter(|key| key.0 == CLUSTER) {
+            let versions = entry(self.previous, key).zip(entry(self.next, key));
+            let Some(((published, _), cause)) = versions.zip(held.get(key).cloned()) else {
+                continue;
+            };
+            for assignment in needs(published).filter(|(url, _)| *url == ENDPOINT) {
+                if entry(self.previous, &assignment).is_some() {
+                    held.entry(assignment).or_insert_with(|| cause.clone());
+                }
+            }
+        }
+    }
+
     /// A working route must not move to a cluster that is missing because of a failure.
     fn hold_new_referrers(&self, failure: Option<&PartError>, holds: &mut Holds) {
         for key in &self.changed {
@@ -118,7 +143,9 @@ impl Change<'_> {
             }
         }
         let mut owners = BTreeMap::new();
-        for key in starts.iter().filter(|key| key.0 == LISTENER) {
+        // In a first snapshot, no listener has a port that another one could take.
+        let may_collide = |key: &&Key| key.0 == LISTENER && !self.previous.is_empty();
+        for key in starts.iter().filter(may_collide) {
             let versions = [self.previous, self.next].map(|side| entry(side, key));
             for listener in versions.into_iter().flatten() {
                 let ports = EnvoyReferences::default().addresses(&LISTENER, &listener.body());

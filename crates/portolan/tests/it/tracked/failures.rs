@@ -184,6 +184,62 @@ async fn a_new_group_gets_the_last_good_cluster_of_a_failed_part() {
 }
 
 #[tokio::test]
+async fn a_denied_cluster_keeps_its_endpoints_and_a_new_group_gets_both() {
+    let bed = Bed::strict().await;
+    let changes = bed.changes(|model| {
+        model.insert(SLICES, "cart/0", MALFORMED);
+        model.insert(GROUPS, "c", vec!["shop".into()]);
+    });
+    assert_eq!(changes.await, NOTHING);
+    bed.serve("c").await;
+    for port in [9001, 9002] {
+        let changes = bed.changes(|model| model.insert(SLICES, "cart/1", port));
+        assert_eq!(changes.await, NOTHING);
+        assert_eq!(
+            differences(&bed.snapshot("a").unwrap(), &bed.snapshot("c").unwrap()),
+            NOTHING
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_new_group_starts_without_a_denied_unit_that_the_others_lack() {
+    let bed = Bed::strict().await;
+    let changes = bed.changes(|model| {
+        model.insert(SITES, "twin", 8001);
+        for group in ["b", "c"] {
+            model.insert(
+                GROUPS,
+                group,
+                ["shop", "mail", "twin"].map(String::from).into(),
+            );
+        }
+    });
+    assert_eq!(changes.await, NOTHING);
+    bed.serve("c").await;
+    assert_eq!(
+        differences(&bed.snapshot("b").unwrap(), &bed.snapshot("c").unwrap()),
+        NOTHING
+    );
+}
+
+#[tokio::test]
+async fn a_group_without_nodes_stays_while_it_keeps_a_listener() {
+    let bed = Bed::strict().await;
+    bed.edit(|model| model.insert(SITES, "mail", FAILS)).await;
+    for group in ["a", "b"] {
+        bed.plane.publisher().release_group(&group.to_owned());
+    }
+    // The loop forgets a group in the iteration after the one that reads its release.
+    for _ in 0..2 {
+        bed.plane.publisher().flush().await.unwrap();
+    }
+    assert!(bed.snapshot("a").is_none() && bed.snapshot("b").is_some());
+    bed.edit(|model| model.insert(SITES, "mail", 8005)).await;
+    assert!(bed.snapshot("b").is_none());
+}
+
+#[tokio::test]
 async fn a_group_publishes_no_first_snapshot_without_a_denied_listener() {
     let bed = Bed::new(|builder| builder.with_checks(Checks::strict()));
     bed.serve("b").await;
