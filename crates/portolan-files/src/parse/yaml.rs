@@ -202,6 +202,10 @@ impl<'t> Builder<'t> {
         span: &Span,
     ) -> Value<'t> {
         self.written.bytes += text.len();
+        let is_quoted = matches!(style, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted);
+        if is_quoted && text.ends_with('\n') {
+            clip(text.to_mut(), span.slice(self.text).unwrap_or_default());
+        }
         match style {
             ScalarStyle::Literal | ScalarStyle::Folded => {
                 // The parser adds a line break to a block that ends the file without one. Envoy does not.
@@ -242,6 +246,17 @@ impl<'t> Builder<'t> {
             self.warnings.push(warning);
         }
     }
+}
+
+/// yaml-cpp clips a string in quotes like a block: of the empty lines before the closing quote it keeps one, or none if there
+/// is no other text. Escaped line breaks stay.
+fn clip(text: &mut String, source: &str) {
+    let inner = source.strip_suffix(['\'', '"']).unwrap_or(source);
+    let end = &inner[inner.trim_ascii_end().len()..];
+    let breaks = end.matches('\n').count().saturating_sub(1);
+    let breaks = breaks.min(text.len() - text.trim_end_matches('\n').len());
+    let kept = usize::from(breaks > 0 && breaks < text.len());
+    text.truncate(text.len() - breaks + kept);
 }
 
 /// The text of a scalar as a key. Keys have no types, except that all forms of null are one key.

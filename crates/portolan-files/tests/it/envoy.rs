@@ -123,6 +123,19 @@ fn malformed_quotes_are_read_as_envoy_reads_them() {
 }
 
 #[test]
+fn empty_lines_before_a_closing_quote_are_clipped() {
+    for (text, expected) in [
+        ("'\n\n'", ""),
+        ("'a\n\n\n\n  '", "a\n"),
+        (r#""a\n\n""#, "a\n\n"),
+    ] {
+        let cluster = cluster(&in_struct(text));
+        let value = &cluster["metadata"]["filter_metadata"]["a"]["k"];
+        assert_eq!(value, expected, "{text}");
+    }
+}
+
+#[test]
 fn merge_keys_are_expanded_in_messages_and_are_keys_in_structs() {
     let merged =
         cluster("!ignore x: &x {connect_timeout: 7s, alt_stat_name: a}\n<<: *x\nalt_stat_name: b");
