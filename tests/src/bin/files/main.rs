@@ -1,0 +1,49 @@
+//! Checks with a real Envoy that files are read as it reads them, and that it follows the files that we write.
+//!
+//! ```text
+//! cargo xtask interop
+//! ```
+
+mod following;
+mod generate;
+mod reading;
+mod render;
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Parser;
+use portolan::resources::build::BootstrapExt as _;
+use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
+use portolan_files::to_yaml;
+use portolan_tests::{Envoy, TestError};
+
+/// Only reached if a case fails.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Compares the reader of files with a real Envoy, and lets one follow written files.
+#[derive(Debug, Parser)]
+struct Args {
+    /// The Envoy to start.
+    #[arg(long, value_name = "PATH")]
+    envoy: PathBuf,
+    /// The seed of the first generated file. Each further file has the next seed.
+    #[arg(long, default_value_t = 0)]
+    seed: u64,
+    /// The number of generated files.
+    #[arg(long, default_value_t = 600)]
+    files: u64,
+}
+
+#[tokio::main]
+async fn main() -> Result<(), TestError> {
+    let args = Args::parse();
+    following::run(&args.envoy).await?;
+    reading::run(&args.envoy, args.seed..args.seed + args.files).await
+}
+
+async fn start(envoy: &Path, bootstrap: Bootstrap) -> Result<Envoy, TestError> {
+    let bootstrap = bootstrap.with_admin((Ipv4Addr::LOCALHOST, 0).into());
+    Envoy::start_yaml(envoy, &to_yaml(&bootstrap)?).await
+}
