@@ -3,10 +3,12 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use portolan::core::well_known::CLUSTER;
 use portolan::types::envoy::config::core::v3::Node;
 use portolan_examples::{DemoClient, node};
+use tokio::time::timeout;
 
 use crate::program::Program;
 
@@ -68,10 +70,10 @@ async fn production() {
     let command = r#"{"group": "edge", "author": "ada", "reason": "a test"}"#;
     let response = http(admin, "POST /api/v1/commands/rollback", command);
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-    assert_eq!(
-        client.next_update().await.unwrap().removed_resources,
-        ["api"]
-    );
+    let removal = timeout(Duration::from_secs(60), client.next())
+        .await
+        .unwrap();
+    assert_eq!(removal.unwrap().unwrap().removed_resources, ["api"]);
     assert!(http(metrics, "GET /metrics", "").contains("portolan_acks_total"));
     program.interrupt();
 }
