@@ -72,11 +72,13 @@ impl<K: GroupKey> View for GroupView<K> {
         let before = self.loaded.replace(now).map(|(generation, _)| generation);
         // Of several loads between two turns, only the first one continues the earlier turn.
         if before != now.map(|(generation, _)| generation) && self.is_resting.take() {
+            // Without data there is no turn, and the subscription can change before the next one.
+            let skipped = loaded.skipped.filter(|_| now.is_some());
             if before == self.reported {
-                let through = loaded.skipped.as_ref().map(|it| it.generation());
+                let through = skipped.as_ref().map(|it| it.generation());
                 self.unaffected.set(through);
             }
-            self.skipped.set(loaded.skipped);
+            self.skipped.set(skipped);
         }
         publication.cloned()
     }

@@ -47,7 +47,9 @@ impl Subscriber {
     /// Returns the skipped publication.
     fn turn(&mut self, is_steady: bool) -> Option<Publication> {
         self.wakes_at_load = self.stream.wakes();
-        let loaded = self.loaded.insert(self.stream.view.load()?).snapshot();
+        // Without data, a new subscription has no turn. The earlier settlement then only holds for the earlier names.
+        self.loaded = self.stream.view.load();
+        let loaded = self.loaded.as_ref()?.snapshot();
         let skipped = self.stream.view.take_skipped();
         let mut end = TurnEnd::new(loaded, loaded, Some(&[]));
         end.is_steady = is_steady;
