@@ -100,79 +100,81 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
     }
 }
 
+/// The commands that are no gates.
+const CHORES: &[(&str, &str)] = &[
+    (
+        "ci",
+        "the gates for each change; --skip GATE leaves one out, --fail-fast stops at a failure",
+    ),
+    ("nightly", "the slower gates, with the same options"),
+    (
+        "quick",
+        "formatting, lints, texts, unit tests, and conversations on one source",
+    ),
+    (
+        "codegen [--check]",
+        "regenerate portolan-types, or fail if it differs",
+    ),
+    ("page --measure", "time the fleet page with 10,000 nodes"),
+    (
+        "faults",
+        "kill replicas and etcd under load; --help lists the options",
+    ),
+    ("api --bless", "rewrite the listings in docs/internals/api"),
+    ("settings --bless", "rewrite docs/reference/settings.md"),
+    (
+        "api --release",
+        "add the present API to the released one, see RELEASING.md",
+    ),
+    (
+        "prose --list <area>",
+        "list the phrases that the gate counts in a crate, or in `docs`",
+    ),
+    (
+        "prose --lower",
+        "lower the ceilings of the gate to the present counts",
+    ),
+    (
+        "attack --full",
+        "the gate attack with the full numbers of streams and names; --only TEXT selects",
+    ),
+    (
+        "attack --soak 20",
+        "all attacks beside 5,000 streams with publications and reconnects, for 20 minutes",
+    ),
+    (
+        "compare",
+        "measure pushes beside go-control-plane, plain tonic and raw TCP; --release builds faster",
+    ),
+    (
+        "scale",
+        "find the rate of changes that 50,000 streams with 10 of 100,000 assignments can follow",
+    ),
+    (
+        "storm",
+        "measure 5,000 clients that connect at once, also with go-control-plane if Go is available",
+    ),
+    (
+        "clients",
+        "print the scenarios that each gRPC implementation passes; --only TEXT selects",
+    ),
+    (
+        "grpc --runs N",
+        "the gates grpc and grpc-go, with each run N times; --only TEXT selects",
+    ),
+    (
+        "traffic --all",
+        "count lost requests in all scenarios, also with go-control-plane if Go is available",
+    ),
+    (
+        "validate-diff [n]",
+        "compare the validation of 100,000 or n random messages with the reference implementation",
+    ),
+];
+
 fn usage() -> String {
     let mut text = "usage: cargo xtask <command>\n\n".to_owned();
-    let chores = [
-        (
-            "ci",
-            "the gates for each change; --skip GATE leaves one out, --fail-fast stops at a failure",
-        ),
-        ("nightly", "the slower gates, with the same options"),
-        (
-            "quick",
-            "formatting, lints, texts, unit tests, and conversations on one source",
-        ),
-        (
-            "codegen [--check]",
-            "regenerate portolan-types, or fail if it differs",
-        ),
-        ("page --measure", "time the fleet page with 10,000 nodes"),
-        (
-            "faults",
-            "kill replicas and etcd under load; --help lists the options",
-        ),
-        ("api --bless", "rewrite the listings in docs/internals/api"),
-        ("settings --bless", "rewrite docs/reference/settings.md"),
-        (
-            "api --release",
-            "add the present API to the released one, see RELEASING.md",
-        ),
-        (
-            "prose --list <area>",
-            "list the phrases that the gate counts in a crate, or in `docs`",
-        ),
-        (
-            "prose --lower",
-            "lower the ceilings of the gate to the present counts",
-        ),
-        (
-            "attack --full",
-            "the gate attack with the full numbers of streams and names; --only TEXT selects",
-        ),
-        (
-            "attack --soak 20",
-            "all attacks beside 5,000 streams with publications and reconnects, for 20 minutes",
-        ),
-        (
-            "compare",
-            "measure pushes beside go-control-plane, plain tonic and raw TCP; --release builds faster",
-        ),
-        (
-            "scale",
-            "find the rate of changes that 50,000 streams with 10 of 100,000 assignments can follow",
-        ),
-        (
-            "storm",
-            "measure 5,000 clients that connect at once, also with go-control-plane if Go is available",
-        ),
-        (
-            "clients",
-            "print the scenarios that each gRPC implementation passes; --only TEXT selects",
-        ),
-        (
-            "grpc --runs N",
-            "the gates grpc and grpc-go, with each run N times; --only TEXT selects",
-        ),
-        (
-            "traffic --all",
-            "count lost requests in all scenarios, also with go-control-plane if Go is available",
-        ),
-        (
-            "validate-diff [n]",
-            "compare the validation of 100,000 or n random messages with the reference implementation",
-        ),
-    ];
-    for (name, about) in chores {
+    for (name, about) in CHORES {
         text += &format!("  {name:<19} {about}\n");
     }
     for (tier, gates) in [("ci", ci::CI), ("nightly", ci::NIGHTLY)] {

@@ -47,16 +47,15 @@
 //! - **You see the state of each proxy**: which version it uses, which resources it NACKed, and why. See
 //!   [`XdsServer::status`](server::XdsServer::status).
 //!
-//! This table shows how many requests Envoy 1.40 failed during an update:
+//! This table shows how many requests Envoy 1.40 failed during an update, in three runs with both servers as release builds:
 //!
 //! | update | go-control-plane 0.14 | Portolan |
 //! |---|---|---|
-//! | A route changes to a new cluster, and the old cluster is removed | 137 of 4,946 | 0 of 11,072 |
-//! | Thirty such changes within three seconds | 1,850 of 23,406 | 0 of 28,151 |
-//! | The endpoints of the new cluster follow half a second later | 3,191 of 8,036 | 0 of 13,748 |
+//! | A route changes to a new cluster, and the old cluster is removed | 43 of 3,187 | 0 of 6,597 |
+//! | Thirty such changes within three seconds | 449 of 13,365 | 0 of 16,747 |
+//! | The endpoints of the new cluster follow half a second later | 1,915 of 4,761 | 0 of 8,277 |
 //!
-//! The page `docs/internals/traffic.md` in the repository has all measurements, including three updates in which Portolan loses
-//! requests.
+//! The page `docs/internals/traffic.md` in the repository has all scenarios, also those in which Portolan loses requests.
 //!
 //! # Supported services
 //!
