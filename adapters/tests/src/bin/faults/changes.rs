@@ -1,6 +1,7 @@
 //! Changes the model. Each generation has a new backend. It moves `/web` to a new cluster, removes the old cluster, and
-//! replaces the endpoint of `/api`.
+//! replaces one of the two endpoints of `/api`. A transition would not delay the route if both were replaced.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ pub(crate) struct Changes {
     /// The replicas own these in turns.
     pub(crate) groups: Vec<String>,
     etcd: Arc<EtcdCluster>,
+    /// The endpoint of `/api` that stays. It answers with generation 0.
+    constant: SocketAddr,
     /// The generation of each group in etcd.
     written: watch::Sender<Vec<usize>>,
 }
@@ -38,7 +41,11 @@ impl Changes {
         let owners = replicas.iter().cycle().take(count);
         let groups =
             owners.filter_map(|owner| names.find(|name| rank(&replicas, name)[0] == owner));
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let constant = listener.local_addr()?;
+        tokio::spawn(serve(listener, 0));
         let changes = Self {
+            constant,
             groups: groups.collect(),
             etcd: Arc::clone(&servers.etcd),
             written: watch::Sender::new(vec![0; count]),
@@ -74,9 +81,11 @@ impl Changes {
             sleep(GRACE).await;
             backend.abort();
         });
+        let mut api = Service::local("api", "/api", port);
+        api.endpoints.push(self.constant);
         let services = [
             Service::local(format!("web-{generation}"), "/web", port),
-            Service::local("api", "/api", port),
+            api,
             Service::local("unchanged", "/unchanged", 1),
         ];
         let mut generations = self.written.borrow().clone();

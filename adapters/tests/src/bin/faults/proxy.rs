@@ -86,6 +86,8 @@ async fn send(address: SocketAddr, rate: u32, tally: watch::Sender<Tally>) {
         tally.send_modify(|tally| {
             tally.requests += 1;
             match result {
+                // The constant endpoint says nothing about the other one.
+                Ok(0) => {}
                 Ok(generation) => tally.generations[index] = generation,
                 Err(error) => *tally.lost.entry(format!("{path}: {error}")).or_default() += 1,
             }
