@@ -30,12 +30,13 @@ const MAX_BYTES: usize = 256 * 1024 * 1024;
 /// Another replica of the control plane, see [`Admin::with_replicas`](crate::Admin::with_replicas). Clones share a
 /// connection.
 #[derive(Clone, Debug)]
-pub struct Replica(Arc<Connection>, Option<Token>);
+pub struct Replica(Arc<Connection>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Connection {
     name: Arc<str>,
     channel: Channel,
+    token: Option<Token>,
 }
 
 impl Replica {
@@ -61,8 +62,11 @@ impl Replica {
     /// A replica behind a channel of your own, for example with mutual TLS. The replica must serve
     /// [`Admin::routes`](crate::Admin::routes) with HTTP/2, and without a prefix of the path.
     pub fn from_channel(name: impl Into<Arc<str>>, channel: Channel) -> Self {
-        let name = name.into();
-        Self(Arc::new(Connection { name, channel }), None)
+        Self(Arc::new(Connection {
+            name: name.into(),
+            channel,
+            token: None,
+        }))
     }
 
     /// The name of the replica in responses.
@@ -116,7 +120,8 @@ impl Replica {
     fn headers(&self) -> HeaderMap {
         let mut headers = Scope::replica_headers();
         headers.extend(
-            self.1
+            self.0
+                .token
                 .iter()
                 .map(|token| (header::AUTHORIZATION, token.authorization())),
         );
@@ -160,7 +165,10 @@ impl Replicas {
     /// The same replicas, whose requests have this token.
     pub(crate) fn with_token(&self, token: Option<Token>) -> Self {
         let list = Arc::clone(&self.0);
-        let with_token = move |Replica(connection, _)| Replica(connection, token.clone());
+        let with_token = move |mut replica: Replica| {
+            Arc::make_mut(&mut replica.0).token.clone_from(&token);
+            replica
+        };
         Self(Arc::new(move || {
             list().into_iter().map(&with_token).collect()
         }))
