@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use portolan_core::well_known::ENDPOINT;
 use portolan_core::{
     Delivery, DeliveryOutcome, Generation, Publication, ResourceSet, Settlement, Snapshot,
     Standing, SubscriptionChange, TurnEnd, TypeUrl, View,
@@ -148,17 +149,26 @@ impl View for MuxView {
     }
 
     /// Combines the skipped publication of each part that has one with the previous publications of the others.
+    ///
+    /// The order of publications in different parts is unknown. If one part skipped its newest publication and another changed
+    /// more than endpoints, both can belong to one transition, so nothing counts as skipped.
     fn take_skipped(&self) -> Option<Publication> {
         let mut state = self.state.borrow_mut();
         let (previous, mut loaded) = state.previous.take()?;
-        let mut has_skipped = false;
-        for (part, loaded) in self.parts.iter().zip(&mut loaded) {
+        let (mut has_skipped, mut has_skipped_newest) = (false, false);
+        let parts = self.parts.iter().zip(generations(&state.loaded));
+        for ((part, newest), loaded) in parts.zip(&mut loaded) {
             if let Some(skipped) = part.as_ref().and_then(|part| part.view.take_skipped()) {
+                has_skipped_newest |= Some(skipped.generation()) == newest;
                 (*loaded, has_skipped) = (Some(skipped), true);
             }
         }
         let composite = has_skipped.then(|| self.compose(&loaded, state.shown.as_ref()))?;
-        Some(previous.variant(composite.snapshot().clone()))
+        let skipped = composite.snapshot();
+        let newest = state.shown.as_ref()?.publication.snapshot();
+        let is_separate =
+            !has_skipped_newest || newest.all_changed_sets(skipped, |url, _, _| *url == ENDPOINT);
+        is_separate.then(|| previous.variant(skipped.clone()))
     }
 
     /// Returns the history of the parts that serve the type. The history of a union matches a client only while the other
