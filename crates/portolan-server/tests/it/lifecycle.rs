@@ -207,7 +207,8 @@ async fn draining_can_be_distributed_over_a_time_window() {
     let xds = builder.build();
     let window = Duration::from_secs(100);
     let mut clients = Vec::new();
-    for _ in 0..20 {
+    // The times are random. With this many, the limits below are seven standard deviations from the mean.
+    for _ in 0..200 {
         let mut client = Client::of_clusters(&xds, "n").await;
         let first = client.response().await;
         client.ack(&first);
@@ -224,7 +225,7 @@ async fn draining_can_be_distributed_over_a_time_window() {
     }
     let ends = ends.join_all().await;
     let early = ends.iter().filter(|end| **end < window / 2).count();
-    assert!((5..=15).contains(&early), "{ends:?}");
+    assert!((50..=150).contains(&early), "{ends:?}");
     assert!(ends.iter().all(|end| *end < window));
 }
 
