@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn bound_addresses_include_additional_addresses_but_not_port_0() {
+    fn bound_addresses_include_additional_addresses_but_no_free_port() {
         let bound = |listener: &Listener| bound_addresses(&listener.to_resource().build().unwrap());
         let address = |text: &str| {
             let listener = build::http_listener("l", text.parse().unwrap(), "r");
@@ -127,7 +127,8 @@ mod tests {
             .into();
         assert_eq!(bound(&listener), ["tcp [::1]:443", "tcp 10.0.0.1:443"]);
         listener.bind_to_port = Some(false);
-        assert_eq!(bound(&listener), ["tcp [::1]:443", "tcp 10.0.0.1:443"]);
+        let unbound = ["tcp [::1]:443", "tcp 10.0.0.1:443", "tcp 0.0.0.0:0"];
+        assert_eq!(bound(&listener), unbound);
         let broken = Resource::builder(LISTENER, "l", &b"\xff"[..]);
         assert!(bound_addresses(&broken.build().unwrap()).is_empty());
     }
