@@ -32,7 +32,7 @@ sed -i.old 's/hello/edited/' resources/routes.yaml
 expect edited curl -s localhost:10000
 
 sed -i.old 's/edited/repaired/; s/cluster: web/cluster: wbe/' resources/routes.yaml
-expect 'routes.yaml:1:1: error[missing]' cat portolan.log
+expect 'routes.yaml:8:14: error[missing]' cat portolan.log
 sleep 2
 expect edited curl -s localhost:10000
 
