@@ -282,7 +282,7 @@ impl World {
         for envoy in &self.envoys {
             let answer = async || {
                 let reply = get(envoy.listener("ingress").await?, "/").await?;
-                ensure(reply.body == backend, reply.body.clone())
+                ensure(reply.body == backend, reply.body)
             };
             eventually(backend, TIMEOUT, answer).await?;
         }
