@@ -22,7 +22,7 @@ pub struct UnackedResources {
     names: Option<BTreeMap<Name, Option<Version>>>,
     /// The version of the newest response, unless the client NACKed something.
     newest: Option<Version>,
-    /// What a SotW client has in place of the version that it reports, after it applied a part of a NACKed response.
+    /// The real version of a SotW client, in place of the reported one, after it applied a part of a NACKed response.
     applied: Option<Claim>,
     /// The version of the route configurations that the client could request. A reconnected client needs those that it did
     /// not receive, even if newer ones are delayed.

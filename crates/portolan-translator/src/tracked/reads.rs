@@ -8,7 +8,7 @@ use super::rows::{Edit, Row};
 use super::tables::TableId;
 use super::{Map, Tables};
 
-/// What a read depends on.
+/// The input on which a read depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Scope {
     /// The value of a key, or its absence.

@@ -39,7 +39,7 @@ type Chunk = Arc<Vec<Row>>;
 #[derive(Clone, Default)]
 pub(super) struct Rows(Arc<Vec<Chunk>>);
 
-/// What happened to a key.
+/// The change of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Edit {
     AddedOrRemoved,
