@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::Instant;
 
-use crate::notice::Notices;
+use crate::notice_times::NoticeTimes;
 use crate::panics::Panics;
 
 /// The usual size of a batch for each worker thread. The state and the responses of so few streams stay in the processor's
@@ -30,7 +30,7 @@ const MAX_BATCH: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct Announcer {
     task: Mutex<Option<JoinHandle<Infallible>>>,
-    notices: Arc<Notices>,
+    notices: Arc<NoticeTimes>,
 }
 
 impl Announcer {
@@ -44,7 +44,7 @@ impl Announcer {
     }
 
     /// The times of the notifications that the announcer is processing.
-    pub(crate) fn notices(&self) -> &Arc<Notices> {
+    pub(crate) fn notices(&self) -> &Arc<NoticeTimes> {
         &self.notices
     }
 }
@@ -59,7 +59,7 @@ impl Drop for Announcer {
 }
 
 /// The waker is registered before announcing, so that a change in between wakes this future again.
-async fn announce(source: Arc<dyn Source>, notices: Arc<Notices>) -> Infallible {
+async fn announce(source: Arc<dyn Source>, notices: Arc<NoticeTimes>) -> Infallible {
     let panics = Panics::default();
     let smallest = PER_WORKER * Handle::current().metrics().num_workers();
     let (waker, mut pause) = (notices.waker(), Duration::ZERO);

@@ -5,11 +5,11 @@ use std::time::Duration;
 use portolan_core::{Node, Peer, ResourceType, Source};
 use portolan_engine::{ClientFeatures, Limits, SessionConfig, Transitions, Variant};
 
-use crate::admission::BoxedAdmission;
 use crate::callbacks::Observers;
-use crate::features::FeaturesOf;
+use crate::client_features::FeaturesOf;
+use crate::limits::admission::BoxedAdmission;
+use crate::limits::start_queue::StartLimits;
 use crate::peer::PeerExtractor;
-use crate::start_queue::StartLimits;
 use crate::transitions_for::TransitionsFor;
 use crate::{Admission, Callbacks, XdsServer};
 

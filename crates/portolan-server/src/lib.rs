@@ -96,39 +96,33 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod admission;
 mod announcer;
 mod callbacks;
+mod client_features;
 mod close_reason;
 mod compat;
 mod config;
-mod features;
+mod grpc_status;
 #[cfg(feature = "health")]
 mod health;
+mod limits;
 #[cfg(feature = "load-reports")]
 mod load_reports;
 mod log;
-mod long_turns;
-mod notice;
+mod notice_times;
 mod observe;
 mod panics;
 mod peer;
-mod peer_semaphore;
 #[cfg(feature = "reflection")]
 mod reflection;
 mod server;
 pub mod service;
 mod shutdown;
 mod spread;
-mod start_queue;
-mod status;
 mod stream;
 mod text;
 mod transitions_for;
 pub mod transport;
-mod unadmitted;
-mod unapplied;
-mod unsettled;
 mod wire;
 
 #[doc(hidden)]
@@ -143,12 +137,13 @@ pub use portolan_engine::{
 #[doc(no_inline)]
 pub use {http, tonic};
 
-pub use crate::admission::{Admission, AdmissionRequest};
 pub use crate::callbacks::{Callbacks, RequestInfo, ResponseInfo};
 pub use crate::close_reason::CloseReason;
 pub use crate::config::XdsServerBuilder;
 #[cfg(feature = "health")]
 pub use crate::health::ServerHealth;
+pub use crate::limits::admission::{Admission, AdmissionRequest};
+pub use crate::limits::start_queue::StartStatus;
 #[cfg(feature = "load-reports")]
 pub use crate::load_reports::{Load, LoadReport, LoadReportReceiver, LoadReports, LoadService};
 pub use crate::observe::{
@@ -160,6 +155,5 @@ pub use crate::observe::{
 pub use crate::reflection::reflection;
 pub use crate::server::XdsServer;
 pub use crate::service::{DiscoveryService, Method};
-pub use crate::start_queue::StartStatus;
 pub use crate::stream::StreamInfo;
 pub use crate::wire::RequestError;

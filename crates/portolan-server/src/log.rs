@@ -8,7 +8,7 @@ use portolan_engine::{Event, RemovalDelayEnd};
 use tokio::time::Instant;
 
 use crate::CloseReason;
-use crate::status::Rejection;
+use crate::grpc_status::Rejection;
 
 /// Writes one kind of line at most ten times per second, and once per minute for each cause. Clients can reconnect as
 /// often as they want.

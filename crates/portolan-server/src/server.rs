@@ -11,20 +11,19 @@ use tonic_health::pb::health_server::HealthServer;
 
 use crate::announcer::Announcer;
 use crate::config::Config;
+use crate::grpc_status::Rejection;
 #[cfg(feature = "health")]
 use crate::health::ServerHealth;
+use crate::limits::handshakes::Listeners;
+use crate::limits::large_work::LargeWork;
+use crate::limits::request_memory::RequestMemory;
+use crate::limits::start_queue::StartQueue;
 use crate::log::ClientLog;
-use crate::long_turns::LongTurns;
 use crate::observe::Observatory;
 use crate::service::{self, Ads, DiscoveryService, ServiceKind};
 use crate::shutdown::Drain;
-use crate::start_queue::StartQueue;
-use crate::status::Rejection;
-use crate::stream::OpenStreams;
-use crate::transport::{Incoming, Lenders, Listeners, Serve, tuned};
-use crate::unapplied::Unapplied;
-use crate::unsettled::UnsettledNodes;
-use crate::wire::UnreadBudget;
+use crate::stream::{IgnoredFetches, OpenStreams, UnackedAtDisconnect};
+use crate::transport::{Incoming, Lenders, Serve, tuned};
 use crate::{StartStatus, StatusRegistry, StreamInfo, XdsServerBuilder};
 
 /// Serves the discovery services from a [`Source`]. Clones share the server.
@@ -43,12 +42,12 @@ pub(crate) struct Shared {
     pub(crate) session: Arc<SessionConfig>,
     pub(crate) config: Config,
     pub(crate) drain: Drain,
-    pub(crate) unapplied: Unapplied,
-    pub(crate) unsettled: UnsettledNodes,
+    pub(crate) ignored_fetches: IgnoredFetches,
+    pub(crate) unacked: UnackedAtDisconnect,
     /// The start of the clock of all sessions, so that their time limits continue after a reconnect.
     pub(crate) epoch: tokio::time::Instant,
-    pub(crate) unread: Arc<UnreadBudget>,
-    pub(crate) long_turns: LongTurns,
+    pub(crate) request_memory: Arc<RequestMemory>,
+    pub(crate) large_work: LargeWork,
     pub(crate) starts: Arc<StartQueue>,
     pub(crate) open_streams: OpenStreams,
     pub(crate) listeners: Listeners,
@@ -75,7 +74,7 @@ impl XdsServer {
         let session = Arc::new(session);
         Self(Arc::new(Shared {
             observatory: Observatory::new(&session),
-            unread: Arc::new(UnreadBudget::new(
+            request_memory: Arc::new(RequestMemory::new(
                 config.max_unread,
                 config.max_request_size,
             )),
@@ -87,10 +86,10 @@ impl XdsServer {
             session,
             config,
             drain: Drain::new(),
-            unapplied: Unapplied::default(),
-            unsettled: UnsettledNodes::default(),
+            ignored_fetches: IgnoredFetches::default(),
+            unacked: UnackedAtDisconnect::default(),
             epoch: tokio::time::Instant::now(),
-            long_turns: LongTurns::default(),
+            large_work: LargeWork::default(),
             announcer: Announcer::default(),
             log: ClientLog::default(),
             condition: watch::Sender::new(Condition::of(ready)),

@@ -17,8 +17,8 @@ use tower_service::Service;
 
 use super::LoadReports;
 use super::stream::LoadStream;
+use crate::grpc_status::Rejection;
 use crate::service::grpc_response;
-use crate::status::Rejection;
 
 /// The gRPC service of [`LoadReports`].
 #[derive(Clone, Debug)]

@@ -11,10 +11,10 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 
 use super::{LoadReport, LoadService, Shared};
+use crate::grpc_status::Rejection;
 use crate::peer::connection_of;
 use crate::server::Place;
 use crate::service::accept;
-use crate::status::Rejection;
 use crate::stream::Signal;
 use crate::wire::{Bounds, Requests, load_report, parse_node};
 use crate::{AdmissionRequest, CloseReason, Method, RequestInfo, StreamInfo};
@@ -43,7 +43,10 @@ impl LoadStream {
         let (server, (head, body)) = (&shared.server, request.into_parts());
         let peer = accept(server, &head)?;
         let size = MAX_REPORT.min(server.config.max_request_size);
-        let (bounds, unread) = (Bounds { size, names: 0 }, Arc::clone(&server.unread));
+        let (bounds, memory) = (
+            Bounds { size, names: 0 },
+            Arc::clone(&server.request_memory),
+        );
         let place = server.take_place()?;
         let info = StreamInfo::new(LoadService::NAME, Method::Stream, peer, Arc::default());
         let signal = Arc::default();
@@ -51,7 +54,7 @@ impl LoadStream {
         Ok(Self {
             _place: place,
             number: shared.streams.fetch_add(1, Ordering::Relaxed),
-            requests: Requests::new(body, Variant::Sotw, bounds, unread, info.peer().address()),
+            requests: Requests::new(body, Variant::Sotw, bounds, memory, info.peer().address()),
             shared,
             info,
             signal,

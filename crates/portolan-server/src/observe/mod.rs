@@ -6,11 +6,11 @@
 //! | `registry` | the versions that each node received, ACKed and NACKed |
 //! | `metrics` | metrics, with the feature `metrics` |
 
-#[cfg(test)]
-mod cost;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod registry;
+#[cfg(test)]
+mod tests;
 mod turn;
 
 use std::task::Waker;
@@ -58,7 +58,7 @@ impl Observatory {
     }
 
     #[cfg(feature = "metrics")]
-    pub(crate) fn not_opened(&self, rejection: crate::status::Rejection) {
+    pub(crate) fn not_opened(&self, rejection: crate::grpc_status::Rejection) {
         self.panics
             .contain(RECORDER, || metrics::not_opened(rejection.name()));
     }

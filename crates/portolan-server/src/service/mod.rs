@@ -45,8 +45,8 @@ pub use self::kind::{
     Ads, Cds, Ecds, Eds, Lds, Leds, Method, Rds, Rls, Rtds, Sds, ServiceKind, Srds, Vhds,
 };
 pub(crate) use self::kind::{Description, all};
+use crate::grpc_status::Rejection;
 use crate::server::Shared;
-use crate::status::Rejection;
 use crate::stream::{Call, spawn};
 use crate::wire::{Bounds, Requests};
 
@@ -85,8 +85,8 @@ fn open(
         size: config.max_request_size,
         names: server.session.limits().names(),
     };
-    let (unread, address) = (Arc::clone(&server.unread), peer.address());
-    let requests = Requests::new(body, method.variant(), bounds, unread, address);
+    let (memory, address) = (Arc::clone(&server.request_memory), peer.address());
+    let requests = Requests::new(body, method.variant(), bounds, memory, address);
     let call = Box::new(Call {
         service: service.name,
         method,

@@ -22,11 +22,11 @@ use tokio::time::Instant;
 use super::events::notify;
 use super::opening::{Opened, admit};
 use super::signal::Flag;
-use super::watched::WatchedView;
+use super::watched_view::WatchedView;
 use super::{Call, LINGER, OpenStream, reached};
-use crate::long_turns::{LongTurns, Size, Stage};
+use crate::limits::large_work::{LargeWork, Size, Stage};
+use crate::limits::start_queue::Start;
 use crate::observe::Commands;
-use crate::start_queue::Start;
 use crate::text::{MAX_LOGGED, cut};
 use crate::wire::{Inbound, NodeWatch, Requests, frame, parse_node};
 use crate::{CloseReason, RequestInfo, ResponseInfo, TurnOutcome};
@@ -79,7 +79,7 @@ impl<'a> Driver<'a> {
         let session = config.transitions.session(session, node, &opened.call.peer);
         let mut session = Session::new(method.variant(), scope.clone(), session);
         session.set_features(config.features.node(node));
-        session.restore_unacked(server.unsettled.take(opened.node.id(), &scope));
+        session.restore_unacked(server.unacked.take(opened.node.id(), &scope));
         let view = WatchedView::new(opened.view, server.announcer.notices());
         let again = server.config.admission_per_request;
         let epoch = server.epoch;
@@ -107,27 +107,27 @@ impl<'a> Driver<'a> {
         // All cores share this reference count, so the turns do not change it.
         let server = Arc::clone(&self.stream.server);
         let peer = self.stream.info.peer().address();
-        let reason = self.serve(&server.long_turns, peer).await;
+        let reason = self.serve(&server.large_work, peer).await;
         let size = self.size();
         let end = || {
             server
-                .unsettled
+                .unacked
                 .remember(self.node.id(), self.session.unacked());
             // The session and the view free each name.
             drop(self);
         };
         server
-            .long_turns
+            .large_work
             .run(peer, Stage::Starting, size, end)
             .await;
         reason
     }
 
-    async fn serve(&mut self, turns: &LongTurns, peer: Option<SocketAddr>) -> CloseReason {
+    async fn serve(&mut self, large_work: &LargeWork, peer: Option<SocketAddr>) -> CloseReason {
         loop {
             // On a stream with many names a turn can take long, so then other streams do not wait for this thread.
             let (stage, size) = self.next_work();
-            match turns.run(peer, stage, size, || self.turn()).await {
+            match large_work.run(peer, stage, size, || self.turn()).await {
                 Ok(Turn::Sent) => {}
                 Ok(Turn::Idle) => {
                     self.end_start();
@@ -338,7 +338,7 @@ impl<'a> Driver<'a> {
         }
         match request {
             Some(Some(request)) => {
-                let inbound = request.decode(&self.stream.server.long_turns).await?;
+                let inbound = request.decode(&self.stream.server.large_work).await?;
                 self.admit(&inbound).await?;
                 self.inbound = Some(inbound);
             }

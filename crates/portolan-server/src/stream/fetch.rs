@@ -7,20 +7,20 @@ use portolan_engine::{Event, Fetch, Request, Response, SotwRequest};
 use tokio::time::Instant;
 
 use super::events::notify_inferred;
+use super::ignored_fetches::ATTEMPTS;
 use super::opening::Opened;
 use super::signal::Flag;
 use super::{OpenStream, reached};
-use crate::long_turns::Stage;
-use crate::unapplied::ATTEMPTS;
+use crate::limits::large_work::Stage;
 use crate::wire::frame;
 use crate::{CloseReason, RequestInfo, ResponseInfo};
 
 /// Answers the first request. Further ones are not read.
 pub(super) async fn fetch(stream: &mut OpenStream, mut opened: Opened) -> CloseReason {
     let (server, size) = (Arc::clone(&stream.server), opened.first.size());
-    let turns = &server.long_turns;
+    let large_work = &server.large_work;
     let peer = stream.info.peer().address();
-    let fetch = turns
+    let fetch = large_work
         .run(peer, Stage::Starting, size, || {
             subscribe(stream, &mut opened)
         })
@@ -29,7 +29,7 @@ pub(super) async fn fetch(stream: &mut OpenStream, mut opened: Opened) -> CloseR
         Ok(fetch) => answer(stream, &mut opened, fetch).await,
         Err(reason) => Err(reason.clone()),
     };
-    turns
+    large_work
         .run(peer, Stage::Starting, size, || drop((fetch, opened)))
         .await;
     answered.err().unwrap_or(CloseReason::Fetched)
@@ -92,7 +92,7 @@ fn infer_nack(
 ) -> bool {
     let host = stream.info.peer().address().map(|address| address.ip());
     let subscription = (host, node.id(), response.type_url.as_str(), &request.names);
-    let unapplied = &stream.server.unapplied;
+    let unapplied = &stream.server.ignored_fetches;
     let is_nacked = unapplied.count(subscription, &request.version, response.version.as_str());
     if is_nacked {
         let event = Event::Nacked {
@@ -130,7 +130,7 @@ async fn newest(
         let peer = stream.info.peer().address();
         let (waits, answer) = stream
             .server
-            .long_turns
+            .large_work
             .run(peer, Stage::Starting, size, look_up)
             .await;
         let due = deadline.is_some_and(|deadline| deadline <= Instant::now());

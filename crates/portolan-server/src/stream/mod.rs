@@ -10,18 +10,22 @@
 //! | `fetch` | the replacement of the main loop for unary calls |
 //! | `events` | passes protocol events to the log, the source and the observers |
 //! | `open_streams` | closes streams from outside of their tasks |
-//! | `watched` | the view with its turns |
+//! | `watched_view` | the view with its turns |
+//! | `ignored_fetches` | counts the responses that a polling client did not apply |
+//! | `unacked_at_disconnect` | the resources that were in flight when a node disconnected |
 
 mod body;
 mod driver;
 mod events;
 mod fetch;
+mod ignored_fetches;
 mod info;
 mod meter;
 mod open_streams;
 mod opening;
 mod signal;
-mod watched;
+mod unacked_at_disconnect;
+mod watched_view;
 
 use std::future::pending;
 use std::sync::Arc;
@@ -38,11 +42,13 @@ use tracing::{Instrument, field};
 use self::body::{Outlet, ResponseBody};
 use self::driver::Driver;
 use self::fetch::fetch;
+pub(crate) use self::ignored_fetches::IgnoredFetches;
 pub use self::info::StreamInfo;
 pub(crate) use self::open_streams::OpenStreams;
 use self::opening::open;
 use self::signal::Flag;
 pub(crate) use self::signal::Signal;
+pub(crate) use self::unacked_at_disconnect::UnackedAtDisconnect;
 use crate::observe::StreamRecord;
 use crate::peer::connection_of;
 use crate::server::Shared;

@@ -7,7 +7,7 @@ use portolan_core::StreamError;
 use tokio::time::{Instant, sleep};
 
 use super::signal::{Flag, Signal};
-use crate::unadmitted::Unadmitted;
+use crate::limits::eviction::EvictionOrder;
 use crate::{CloseReason, StreamInfo};
 
 /// How many streams may wait for their first request. They are not admitted yet, and each needs some kilobytes.
@@ -20,7 +20,7 @@ const GRACE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct OpenStreams {
     /// The streams without a request, and the times at which they opened.
-    silent: Mutex<Unadmitted<(Instant, Arc<Signal>)>>,
+    silent: Mutex<EvictionOrder<(Instant, Arc<Signal>)>>,
     /// The streams with a node.
     known: DashMap<u64, (StreamInfo, Arc<Signal>)>,
 }
@@ -101,7 +101,7 @@ impl OpenStreams {
         }
     }
 
-    fn silent(&self) -> MutexGuard<'_, Unadmitted<(Instant, Arc<Signal>)>> {
+    fn silent(&self) -> MutexGuard<'_, EvictionOrder<(Instant, Arc<Signal>)>> {
         self.silent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

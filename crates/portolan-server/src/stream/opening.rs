@@ -7,8 +7,8 @@ use bytes::Bytes;
 use portolan_core::{Node, View};
 
 use super::{Call, OpenStream};
+use crate::limits::start_queue::Start;
 use crate::peer::connection_of;
-use crate::start_queue::Start;
 use crate::text::{MAX_LOGGED, cut};
 use crate::wire::{Inbound, NodeWatch, Requests, parse_node};
 use crate::{AdmissionRequest, CloseReason, Method, RequestInfo};
@@ -37,7 +37,7 @@ pub(super) async fn open(
         reason = stream.interrupted() => return Err(reason),
         first = requests.next() => first?.ok_or(CloseReason::HalfClosed)?,
     };
-    let first = first.decode(&stream.server.long_turns).await?;
+    let first = first.decode(&stream.server.large_work).await?;
     let mut nodes = NodeWatch::default();
     let node = first_node(stream, &mut nodes, first.node.clone())?;
     // From here on, observers and the log know the node, even if the stream is denied.

@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::CloseReason;
-use crate::notice::Notices;
+use crate::notice_times::NoticeTimes;
 
 /// Notifications for the task of a stream. Setting a flag that is already set does not wake the task, so several
 /// changes of the source result in only one turn.
@@ -14,7 +14,7 @@ use crate::notice::Notices;
 pub(crate) struct Signal {
     raised: AtomicU8,
     notify: Notify,
-    notices: Arc<Notices>,
+    notices: Arc<NoticeTimes>,
     /// The time of the notification for which [`Flag::Changed`] is set.
     noticed: Mutex<Option<Instant>>,
     closed: OnceLock<Box<CloseReason>>,
@@ -37,7 +37,7 @@ pub(super) enum Flag {
 }
 
 impl Signal {
-    pub(super) fn new(notices: &Arc<Notices>) -> Self {
+    pub(super) fn new(notices: &Arc<NoticeTimes>) -> Self {
         Self {
             notices: Arc::clone(notices),
             ..Self::default()

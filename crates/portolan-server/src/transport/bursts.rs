@@ -14,7 +14,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use super::handshake::PREFACE;
+use crate::limits::handshakes::PREFACE;
 
 /// The length of the head of a frame. It starts with three bytes for the length of the payload.
 const HEAD: usize = 9;

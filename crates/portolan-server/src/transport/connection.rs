@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-use super::handshake::{Handshake, Handshakes, Layers};
+use crate::limits::handshakes::{Handshake, Handshakes, Layers};
 
 /// The open connections of an [`Incoming`](super::Incoming).
 #[derive(Clone, Debug)]

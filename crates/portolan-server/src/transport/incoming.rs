@@ -11,10 +11,10 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::accept::Acceptor;
-use super::descriptors::max_connections;
-use super::handshake::Layers;
 use super::listener::Listener;
 use super::{Connection, Connections};
+use crate::limits::connections::max_connections;
+use crate::limits::handshakes::Layers;
 use crate::log::Limited;
 
 /// Maximum number of connections that wait in the kernel. Many proxies can reconnect at once. The kernel may have a

@@ -10,24 +10,21 @@
 mod accept;
 mod bursts;
 mod connection;
-mod descriptors;
 mod gather;
-mod handshake;
 mod incoming;
 mod lender;
 mod listener;
 mod serve;
-mod signal;
+mod shutdown_signal;
 #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
 mod tls;
 
 pub use self::connection::{Connection, Connections};
-pub(crate) use self::handshake::Listeners;
 pub use self::incoming::Incoming;
 pub(crate) use self::lender::{Lender, Lenders};
 pub use self::serve::Serve;
 pub(crate) use self::serve::tuned;
-pub use self::signal::shutdown_signal;
+pub use self::shutdown_signal::shutdown_signal;
 #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
 pub use self::tls::{Tls, TlsError, TlsFiles, TlsIncoming};
 #[doc(hidden)]

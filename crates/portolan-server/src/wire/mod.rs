@@ -4,16 +4,15 @@ mod fields;
 #[cfg(feature = "load-reports")]
 pub(crate) mod load_report;
 mod node;
-mod repeated;
+mod repeated_names;
 mod request;
-mod requests;
+mod request_reader;
 mod response;
 mod spare;
-mod unread;
 
 pub(crate) use node::{NodeWatch, parse_node};
 pub use request::RequestError;
 pub(crate) use request::{Bounds, Inbound};
-pub(crate) use requests::Requests;
+pub(crate) use request_reader::Requests;
 pub(crate) use response::{Framed, frame};
-pub(crate) use unread::UnreadBudget;
+pub(crate) use spare::SpareBuffers;

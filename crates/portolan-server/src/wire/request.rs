@@ -6,8 +6,8 @@ use bytes::Bytes;
 use portolan_engine::{DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
 
 use super::fields::{Fields, NotProtobuf, Value};
-use super::unread::Reservation;
-use crate::long_turns::Size;
+use crate::limits::large_work::Size;
+use crate::limits::request_memory::Reservation;
 
 /// The client sent an invalid request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

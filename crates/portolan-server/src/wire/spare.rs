@@ -18,7 +18,7 @@ const MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// The spare buffers of a server with their sizes, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct SpareBuffers(Mutex<VecDeque<(usize, BytesMut)>>);
+pub(crate) struct SpareBuffers(Mutex<VecDeque<(usize, BytesMut)>>);
 
 impl SpareBuffers {
     /// An empty buffer for `len` bytes. It exceeds them by less than a page.

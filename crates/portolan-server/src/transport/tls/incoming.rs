@@ -9,8 +9,8 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::server::TlsStream;
 
 use super::Tls;
+use crate::limits::handshakes::Layers;
 use crate::log::Limited;
-use crate::transport::handshake::Layers;
 use crate::transport::{Connection, Incoming};
 
 /// Accepts TLS connections, for example for tonic's `serve_with_incoming`. Created by [`Incoming::with_tls`].

@@ -16,7 +16,7 @@ use crate::{Method, RequestInfo};
 /// further request. If the check panics, the server closes the stream.
 ///
 /// ```
-#[doc = include_str!("../tests/it/own_node_only.rs")]
+#[doc = include_str!("../../tests/it/own_node_only.rs")]
 /// ```
 ///
 /// The [identity](portolan_core::Peer::identity) comes from the client certificate. It is the SPIFFE id or another URI;

@@ -5,14 +5,14 @@ use std::net::IpAddr;
 /// Connections or streams before their admission. At a limit, a new one replaces the oldest one of the address that has the
 /// most. So a client that opens many of them replaces only its own.
 #[derive(Debug)]
-pub(crate) struct Unadmitted<T> {
+pub(crate) struct EvictionOrder<T> {
     by_address: BTreeMap<Option<IpAddr>, BTreeMap<u64, T>>,
     /// For each address, the number of its entries and the oldest one.
     ranking: BTreeSet<(usize, Reverse<u64>, Option<IpAddr>)>,
     len: usize,
 }
 
-impl<T> Unadmitted<T> {
+impl<T> EvictionOrder<T> {
     /// Adds an entry. Later ones have higher ids.
     pub(crate) fn insert(&mut self, address: Option<IpAddr>, id: u64, value: T) {
         self.change(address, |entries| entries.insert(id, value));
@@ -55,7 +55,7 @@ impl<T> Unadmitted<T> {
     }
 }
 
-impl<T> Default for Unadmitted<T> {
+impl<T> Default for EvictionOrder<T> {
     fn default() -> Self {
         Self {
             by_address: BTreeMap::new(),
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn the_address_with_the_most_entries_loses_its_oldest() {
-        let mut all = Unadmitted::default();
+        let mut all = EvictionOrder::default();
         for (id, host) in (0..).zip([1, 2, 2, 2]) {
             all.insert(Some([10, 0, 0, host].into()), id, id);
         }

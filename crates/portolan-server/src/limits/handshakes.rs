@@ -10,11 +10,11 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 
-use crate::unadmitted::Unadmitted;
+use crate::limits::eviction::EvictionOrder;
 
 /// The length of the HTTP/2 client preface. A client that sends less has not begun to speak HTTP/2. A TLS client answers the
 /// server's SETTINGS with a record that is longer.
-pub(super) const PREFACE: usize = 24;
+pub(crate) const PREFACE: usize = 24;
 
 /// The listeners of a server. Their handshakes last until the server admits a stream, but have no deadline after the preface.
 #[derive(Debug, Default)]
@@ -54,13 +54,13 @@ pub(crate) struct Handshakes {
 #[derive(Debug, Default)]
 struct Pending {
     last: u64,
-    cancel: Unadmitted<oneshot::Sender<()>>,
+    cancel: EvictionOrder<oneshot::Sender<()>>,
     peers: BTreeSet<(Option<SocketAddr>, u64)>,
 }
 
 impl Handshakes {
     /// Starts the handshake of a connection.
-    pub(super) fn start(
+    pub(crate) fn start(
         self: &Arc<Self>,
         peer: Option<SocketAddr>,
         timeout: Duration,
@@ -86,7 +86,7 @@ impl Handshakes {
     }
 
     /// Closes a connection with an unfinished handshake. Returns whether there was one.
-    pub(super) fn cancel_one(&self) -> bool {
+    pub(crate) fn cancel_one(&self) -> bool {
         let cancel = self.pending().cancel.evict_if(|_| true);
         cancel.is_some_and(|cancel| cancel.send(()).is_ok())
     }
@@ -105,7 +105,7 @@ impl Pending {
 
 /// The handshakes that a client must complete before its connection counts as open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Layers {
+pub(crate) enum Layers {
     /// The HTTP/2 preface.
     Http,
     /// A TLS handshake if the server has TLS, then the HTTP/2 preface. tonic reports the end of the first.
@@ -114,7 +114,7 @@ pub(super) enum Layers {
 
 /// A handshake that has not ended. Dropping it ends it.
 #[derive(Debug)]
-pub(super) struct Handshake {
+pub(crate) struct Handshake {
     all: Arc<Handshakes>,
     id: u64,
     peer: Option<SocketAddr>,
@@ -126,12 +126,12 @@ pub(super) struct Handshake {
 
 impl Handshake {
     /// Notes that no TLS handshake is left.
-    pub(super) fn secured(&self) {
+    pub(crate) fn secured(&self) {
         self.secured.store(true, Ordering::Relaxed);
     }
 
     /// Notes received bytes. Returns whether the handshake is complete.
-    pub(super) fn received(&mut self, len: usize) -> bool {
+    pub(crate) fn received(&mut self, len: usize) -> bool {
         if self.secured.load(Ordering::Relaxed) {
             self.received = self.received.saturating_add(len);
         }
@@ -139,7 +139,7 @@ impl Handshake {
     }
 
     /// Waits for the admission of a stream. After an error, the connection must be closed.
-    pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let is_late = self.received < PREFACE && self.timeout.as_mut().poll(cx).is_ready();
         // The admission drops the sender.
         let failed = is_late

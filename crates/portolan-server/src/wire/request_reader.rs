@@ -15,10 +15,10 @@ use tokio::time::timeout_at;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::repeated::RepeatedNames;
+use super::repeated_names::RepeatedNames;
 use super::request::{Bounds, Inbound, read};
-use super::unread::{Arriving, Reservation, UnreadBudget};
-use crate::long_turns::{LongTurns, Size, Stage};
+use crate::limits::large_work::{LargeWork, Size, Stage};
+use crate::limits::request_memory::{Arriving, RequestMemory, Reservation};
 use crate::{CloseReason, RequestError};
 
 /// Length of the header of a gRPC message.
@@ -32,7 +32,7 @@ pub(crate) struct Requests {
     bounds: Bounds,
     /// Received bytes that were not read yet: at most one message, and the remainder of its last frame.
     buffer: BytesMut,
-    budget: Arc<UnreadBudget>,
+    budget: Arc<RequestMemory>,
     peer: Option<SocketAddr>,
     /// The message in the buffer, as long as it is incomplete.
     arriving: Option<Box<Arriving>>,
@@ -53,9 +53,11 @@ pub(crate) struct Encoded {
 }
 
 impl Encoded {
-    pub(crate) async fn decode(self, turns: &LongTurns) -> Result<Inbound, RequestError> {
+    pub(crate) async fn decode(self, large_work: &LargeWork) -> Result<Inbound, RequestError> {
         let size = Size::of_bytes(self.message.len());
-        turns.run(self.peer, self.stage, size, || self.read()).await
+        large_work
+            .run(self.peer, self.stage, size, || self.read())
+            .await
     }
 
     fn read(self) -> Result<Inbound, RequestError> {
@@ -73,7 +75,7 @@ impl Requests {
         body: Body,
         variant: Variant,
         bounds: Bounds,
-        budget: Arc<UnreadBudget>,
+        budget: Arc<RequestMemory>,
         peer: Option<SocketAddr>,
     ) -> Self {
         Self {
@@ -220,7 +222,7 @@ mod tests {
     }
 
     fn of_body(body: Body) -> Requests {
-        let budget = UnreadBudget::new(BOUNDS.size, BOUNDS.size);
+        let budget = RequestMemory::new(BOUNDS.size, BOUNDS.size);
         Requests::new(body, Variant::Sotw, BOUNDS, Arc::new(budget), None)
     }
 

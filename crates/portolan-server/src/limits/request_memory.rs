@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::spare::SpareBuffers;
 use crate::RequestError;
-use crate::long_turns::Stage;
+use crate::limits::large_work::Stage;
+use crate::wire::SpareBuffers;
 
 /// How long a request may take to arrive after its memory was reserved.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,7 +34,7 @@ const MAX_WAITING: usize = 64;
 /// A request gets memory for its whole length before the server reads on. Otherwise many requests that are half read could
 /// each wait for the memory that the others have.
 #[derive(Debug)]
-pub(crate) struct UnreadBudget {
+pub(crate) struct RequestMemory {
     all: Arc<Semaphore>,
     /// The part of `all` that first requests can use.
     starting: Arc<Semaphore>,
@@ -44,7 +44,7 @@ pub(crate) struct UnreadBudget {
     /// Requests that wait for other connections.
     waiting: AtomicUsize,
     connections: Mutex<HashMap<Option<SocketAddr>, Usage>>,
-    pub(super) spare: SpareBuffers,
+    pub(crate) spare: SpareBuffers,
 }
 
 /// The part of one connection.
@@ -54,7 +54,7 @@ struct Usage {
     waiting: usize,
 }
 
-impl UnreadBudget {
+impl RequestMemory {
     /// A budget of `bytes`, of which a connection can use a quarter, but at least one request of the largest size.
     pub(crate) fn new(bytes: usize, max_request: usize) -> Self {
         // The length of a gRPC message has 32 bits.
@@ -106,7 +106,7 @@ impl UnreadBudget {
     }
 
     #[cfg(test)]
-    pub(super) fn unused(&self) -> usize {
+    pub(crate) fn unused(&self) -> usize {
         self.all.available_permits()
     }
 
@@ -128,7 +128,7 @@ pub(crate) struct Reservation {
 /// Bytes that count for a connection.
 #[derive(Debug)]
 struct Part {
-    budget: Arc<UnreadBudget>,
+    budget: Arc<RequestMemory>,
     peer: Option<SocketAddr>,
     len: usize,
     fits_own: bool,
@@ -136,7 +136,7 @@ struct Part {
 
 impl Part {
     fn new(
-        budget: &Arc<UnreadBudget>,
+        budget: &Arc<RequestMemory>,
         peer: Option<SocketAddr>,
         len: usize,
     ) -> Result<Self, RequestError> {
@@ -198,8 +198,8 @@ impl Drop for Waiting<'_> {
 
 /// A request of which a part has arrived.
 #[derive(Debug)]
-pub(super) struct Arriving {
-    budget: Arc<UnreadBudget>,
+pub(crate) struct Arriving {
+    budget: Arc<RequestMemory>,
     stage: Stage,
     memory: Memory,
     since: Instant,
@@ -213,7 +213,7 @@ enum Memory {
 }
 
 impl Arriving {
-    pub(super) fn new(budget: &Arc<UnreadBudget>, stage: Stage) -> Self {
+    pub(crate) fn new(budget: &Arc<RequestMemory>, stage: Stage) -> Self {
         Self {
             budget: Arc::clone(budget),
             stage,
@@ -224,7 +224,7 @@ impl Arriving {
 
     /// Waits for memory for a request of this length. Returns whether it was reserved just now. The request keeps its place in
     /// the queue if the wait is cancelled.
-    pub(super) async fn reserve(
+    pub(crate) async fn reserve(
         &mut self,
         peer: Option<SocketAddr>,
         len: usize,
@@ -242,7 +242,7 @@ impl Arriving {
         Ok(true)
     }
 
-    pub(super) fn into_reservation(self) -> Option<Reservation> {
+    pub(crate) fn into_reservation(self) -> Option<Reservation> {
         match self.memory {
             Memory::Reserved(reservation) => Some(reservation),
             _ => None,
@@ -250,12 +250,12 @@ impl Arriving {
     }
 
     /// When to check whether the request arrives too slowly.
-    pub(super) fn next_check(&self) -> Instant {
+    pub(crate) fn next_check(&self) -> Instant {
         (Instant::now() + CHECK_INTERVAL).min(self.since + TIMEOUT)
     }
 
     /// Checks a request of which `received` bytes have arrived.
-    pub(super) fn check(&self, received: usize) -> Result<(), RequestError> {
+    pub(crate) fn check(&self, received: usize) -> Result<(), RequestError> {
         let elapsed = self.since.elapsed();
         let expected = elapsed.saturating_sub(GRACE).as_secs_f64() * MIN_RATE;
         let is_shared =
@@ -288,11 +288,11 @@ mod tests {
         Some(([127, 0, 0, 1], port).into())
     }
 
-    fn budget() -> Arc<UnreadBudget> {
-        Arc::new(UnreadBudget::new(1000, 250))
+    fn budget() -> Arc<RequestMemory> {
+        Arc::new(RequestMemory::new(1000, 250))
     }
 
-    async fn reserved(budget: &Arc<UnreadBudget>, port: u16, len: usize) -> Arriving {
+    async fn reserved(budget: &Arc<RequestMemory>, port: u16, len: usize) -> Arriving {
         let mut arriving = Arriving::new(budget, Stage::Open);
         assert_eq!(arriving.reserve(peer(port), len).await, Ok(true));
         assert_eq!(arriving.reserve(peer(port), len).await, Ok(false));
@@ -346,7 +346,7 @@ mod tests {
 
     #[tokio::test]
     async fn large_first_requests_delay_neither_open_streams_nor_small_requests() {
-        let budget = Arc::new(UnreadBudget::new(4 << 20, 1 << 20));
+        let budget = Arc::new(RequestMemory::new(4 << 20, 1 << 20));
         let mut requests = Vec::new();
         for (port, stage, len, expected) in [
             (1, Stage::Starting, 1 << 20, true),
@@ -364,7 +364,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_connection_has_a_limit_on_requests_that_wait() {
-        let budget = Arc::new(UnreadBudget::new(1000, 1000));
+        let budget = Arc::new(RequestMemory::new(1000, 1000));
         let _all = reserved(&budget, 1, 1000).await;
         let mut waiting = Vec::new();
         for _ in 0..MAX_WAITING {

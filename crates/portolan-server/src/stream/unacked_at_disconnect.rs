@@ -15,7 +15,7 @@ const MAX_AGE: Duration = Duration::from_secs(60 * 60);
 
 /// The resources that disconnected nodes neither ACKed nor NACKed. Locked only when a stream opens or closes.
 #[derive(Debug, Default)]
-pub(crate) struct UnsettledNodes {
+pub(crate) struct UnackedAtDisconnect {
     memory: Mutex<Memory>,
     hasher: RandomState,
 }
@@ -36,21 +36,21 @@ struct Memory {
 struct Left {
     place: u64,
     when: Instant,
-    unsettled: Vec<UnackedResources>,
+    unacked: Vec<UnackedResources>,
 }
 
-impl UnsettledNodes {
+impl UnackedAtDisconnect {
     /// Remembers the resources of a node whose stream has closed. A node without an id is not remembered.
-    pub(crate) fn remember(&self, node: &str, unsettled: Vec<UnackedResources>) {
-        if node.is_empty() || unsettled.is_empty() {
+    pub(crate) fn remember(&self, node: &str, unacked: Vec<UnackedResources>) {
+        if node.is_empty() || unacked.is_empty() {
             return;
         }
         let key = self.key(node);
         let mut memory = self.memory();
         let mut all = memory.forget(key);
         // A node can have several streams. For each type, the last one that closed counts.
-        all.retain(|old| unsettled.iter().all(|new| new.type_url() != old.type_url()));
-        all.extend(unsettled);
+        all.retain(|old| unacked.iter().all(|new| new.type_url() != old.type_url()));
+        all.extend(unacked);
         memory.note(key, all);
     }
 
@@ -78,18 +78,18 @@ impl UnsettledNodes {
 }
 
 impl Memory {
-    fn note(&mut self, key: NodeKey, unsettled: Vec<UnackedResources>) {
-        if unsettled.is_empty() {
+    fn note(&mut self, key: NodeKey, unacked: Vec<UnackedResources>) {
+        if unacked.is_empty() {
             return;
         }
         self.last += 1;
         let (place, when) = (self.last, Instant::now());
-        self.bytes += bytes(&unsettled);
+        self.bytes += bytes(&unacked);
         self.order.insert(place, key);
         let left = Left {
             place,
             when,
-            unsettled,
+            unacked,
         };
         self.nodes.insert(key, left);
         self.expire();
@@ -100,8 +100,8 @@ impl Memory {
             return Vec::new();
         };
         self.order.remove(&left.place);
-        self.bytes -= bytes(&left.unsettled);
-        left.unsettled
+        self.bytes -= bytes(&left.unacked);
+        left.unacked
     }
 
     /// Forgets the oldest nodes until all limits hold.
@@ -117,8 +117,8 @@ impl Memory {
     }
 }
 
-fn bytes(unsettled: &[UnackedResources]) -> usize {
-    unsettled.iter().map(UnackedResources::size).sum()
+fn bytes(unacked: &[UnackedResources]) -> usize {
+    unacked.iter().map(UnackedResources::size).sum()
 }
 
 #[cfg(test)]
@@ -142,7 +142,7 @@ mod tests {
     }
 
     /// The state of a client that received a cluster and did not answer.
-    fn unsettled() -> Vec<UnackedResources> {
+    fn unacked() -> Vec<UnackedResources> {
         unsettled_cluster("a")
     }
 
@@ -163,19 +163,19 @@ mod tests {
 
     #[test]
     fn the_resources_of_a_node_are_returned_once() {
-        let nodes = UnsettledNodes::default();
-        nodes.remember("n", unsettled());
-        nodes.remember("n", unsettled());
+        let nodes = UnackedAtDisconnect::default();
+        nodes.remember("n", unacked());
+        nodes.remember("n", unacked());
         assert_eq!(nodes.take("n", &Scope::Aggregated).len(), 1);
         assert!(nodes.take("n", &Scope::Aggregated).is_empty());
-        nodes.remember("", unsettled());
+        nodes.remember("", unacked());
         assert!(nodes.take("", &Scope::Aggregated).is_empty());
     }
 
     #[test]
     fn a_stream_for_one_type_only_gets_its_resources() {
-        let nodes = UnsettledNodes::default();
-        nodes.remember("n", unsettled());
+        let nodes = UnackedAtDisconnect::default();
+        nodes.remember("n", unacked());
         let types = ResourceTypes::well_known();
         let of = |url| nodes.take("n", &Scope::Single(types.get(url)));
         assert!(of(ENDPOINT).is_empty());
@@ -185,12 +185,12 @@ mod tests {
 
     #[test]
     fn the_node_that_disconnected_first_is_removed_first() {
-        let nodes = UnsettledNodes::default();
+        let nodes = UnackedAtDisconnect::default();
         for n in 0..MAX_NODES {
-            nodes.remember(&n.to_string(), unsettled());
+            nodes.remember(&n.to_string(), unacked());
         }
-        nodes.remember("0", unsettled());
-        nodes.remember("one more", unsettled());
+        nodes.remember("0", unacked());
+        nodes.remember("one more", unacked());
         assert!(nodes.take("1", &Scope::Aggregated).is_empty());
         assert_eq!(nodes.take("0", &Scope::Aggregated).len(), 1);
         let memory = nodes.memory();
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_all_nodes_together_have_a_limit() {
-        let nodes = UnsettledNodes::default();
+        let nodes = UnackedAtDisconnect::default();
         let long = unsettled_cluster(&"n".repeat(1 << 16));
         for n in 0..1000 {
             nodes.remember(&n.to_string(), long.clone());
@@ -214,10 +214,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_is_forgotten_after_an_hour() {
-        let nodes = UnsettledNodes::default();
-        nodes.remember("early", unsettled());
+        let nodes = UnackedAtDisconnect::default();
+        nodes.remember("early", unacked());
         tokio::time::advance(MAX_AGE / 2).await;
-        nodes.remember("late", unsettled());
+        nodes.remember("late", unacked());
         tokio::time::advance(MAX_AGE / 2).await;
         assert_eq!(nodes.take("late", &Scope::Aggregated).len(), 1);
         assert!(nodes.memory().nodes.is_empty());

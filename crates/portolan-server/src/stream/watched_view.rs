@@ -7,14 +7,14 @@ use portolan_core::{
 };
 use tokio::time::Instant;
 
-use crate::notice::Notices;
+use crate::notice_times::NoticeTimes;
 use crate::{TurnInfo, TurnOutcome};
 
 /// The view of a stream. When the session loads a publication, a turn starts.
 #[derive(Debug)]
 pub(super) struct WatchedView {
     view: Box<dyn View>,
-    notices: Arc<Notices>,
+    notices: Arc<NoticeTimes>,
     /// The time of the first notification since the session last loaded.
     noticed: Option<Instant>,
     /// The publication loaded since the last call of `take_turn`. `Some(None)` if the source had none.
@@ -26,7 +26,7 @@ pub(super) struct WatchedView {
 }
 
 impl WatchedView {
-    pub(super) fn new(view: Box<dyn View>, notices: &Arc<Notices>) -> Self {
+    pub(super) fn new(view: Box<dyn View>, notices: &Arc<NoticeTimes>) -> Self {
         Self {
             view,
             notices: Arc::clone(notices),

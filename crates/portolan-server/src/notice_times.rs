@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// The announcer wakes the streams in batches, which takes some time. The age of a change is measured from the
 /// notification, not from the moment when a stream was woken.
 #[derive(Debug, Default)]
-pub(crate) struct Notices {
+pub(crate) struct NoticeTimes {
     rounds: Mutex<Rounds>,
     announcer: Notify,
 }
@@ -22,7 +22,7 @@ struct Rounds {
     next: Option<Instant>,
 }
 
-impl Notices {
+impl NoticeTimes {
     /// Starts a round of announcing, or continues an unfinished one.
     pub(crate) fn begin_round(&self) {
         let mut rounds = self.rounds();
@@ -63,7 +63,7 @@ impl Notices {
     }
 }
 
-impl Wake for Notices {
+impl Wake for NoticeTimes {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -85,7 +85,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn streams_are_woken_for_the_first_notification() {
-        let notices = Arc::new(Notices::default());
+        let notices = Arc::new(NoticeTimes::default());
         let waker = notices.waker();
         let first = Instant::now();
         waker.wake_by_ref();

@@ -12,9 +12,9 @@ const MAX_SUBSCRIPTIONS: usize = 200_000;
 
 /// For each subscription that is out of date: the last pair of versions, and how often it occurred. Only hashes are stored.
 #[derive(Debug, Default)]
-pub(crate) struct Unapplied(Mutex<HashMap<u64, (u64, u8)>>);
+pub(crate) struct IgnoredFetches(Mutex<HashMap<u64, (u64, u8)>>);
 
-impl Unapplied {
+impl IgnoredFetches {
     /// Counts a response with the version `sent` to a request with the version `applied`. Returns `true` once, when the
     /// client has ignored [`ATTEMPTS`] such responses.
     pub(crate) fn count(&self, subscription: impl Hash, applied: &str, sent: &str) -> bool {
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn an_ignored_version_is_reported_once() {
-        let unapplied = Unapplied::default();
+        let unapplied = IgnoredFetches::default();
         for sent in ["2", "3"] {
             let reported = (0..300).filter(|_| unapplied.count("a", "1", sent));
             assert_eq!(reported.collect::<Vec<_>>(), [3]);
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn a_client_that_applies_versions_or_restarts_is_not_reported() {
-        let unapplied = Unapplied::default();
+        let unapplied = IgnoredFetches::default();
         for polls in [[("1", "2"), ("2", "1")], [("", "1"), ("1", "1")]] {
             for (applied, sent) in polls.repeat(5) {
                 assert!(!unapplied.count("a", applied, sent));

@@ -1,5 +1,5 @@
 /// The default limit on connections: seven eighths of the file descriptors that the process may open.
-pub(super) fn max_connections() -> usize {
+pub(crate) fn max_connections() -> usize {
     match available() {
         Some(descriptors) => descriptors - descriptors / 8,
         None => usize::MAX,

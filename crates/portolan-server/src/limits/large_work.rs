@@ -4,7 +4,7 @@ use std::thread::available_parallelism;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
-use crate::peer_semaphore::PeerSemaphore;
+use crate::limits::peer_semaphore::PeerSemaphore;
 
 /// The sizes above which work belongs to the next class. Work up to the first one takes a few milliseconds at most.
 const CLASSES: [Size; 4] = [Size(2_000), Size(8_000), Size(32_000), Size(128_000)];
@@ -14,7 +14,7 @@ const CLASSES: [Size; 4] = [Size(2_000), Size(8_000), Size(32_000), Size(128_000
 /// Work waits only for work of a similar size and the same stage. So a proxy with 3,000 clusters waits neither for a client
 /// with 200,000 names nor for a storm of reconnects. Within a class, addresses and connections take turns.
 #[derive(Debug)]
-pub(crate) struct LongTurns {
+pub(crate) struct LargeWork {
     /// One permit per core, for each stage and class.
     permits: [[PeerSemaphore; CLASSES.len()]; 2],
 }
@@ -30,7 +30,7 @@ pub(crate) enum Stage {
     Open,
 }
 
-impl LongTurns {
+impl LargeWork {
     /// Runs large work while another thread takes over the tasks of this one. A runtime with a single thread has no other, so
     /// there they wait.
     pub(crate) async fn run<T>(
@@ -56,7 +56,7 @@ impl LongTurns {
     }
 }
 
-impl Default for LongTurns {
+impl Default for LargeWork {
     fn default() -> Self {
         let cores = available_parallelism().map_or(1, usize::from);
         Self {
@@ -81,10 +81,10 @@ mod tests {
 
     #[tokio::test]
     async fn work_waits_only_for_work_of_its_size_and_stage() {
-        let mut turns = LongTurns::default();
-        turns.permits[Stage::Starting as usize][CLASSES.len() - 1] = PeerSemaphore::new(0);
+        let mut large_work = LargeWork::default();
+        large_work.permits[Stage::Starting as usize][CLASSES.len() - 1] = PeerSemaphore::new(0);
         let waits = |stage, names| {
-            let work = pin!(turns.run(None, stage, Size(names), || ()));
+            let work = pin!(large_work.run(None, stage, Size(names), || ()));
             work.poll(&mut Context::from_waker(Waker::noop()))
                 .is_pending()
         };
