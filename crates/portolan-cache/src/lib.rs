@@ -57,11 +57,10 @@
 //! the protocol engine. They neither store data on disk nor delay or check snapshots. The crate has no threads, clocks
 //! or async runtime.
 
-mod announcer;
 mod compat;
 mod contain;
+mod head;
 mod history;
-mod ledger;
 mod linear_cache;
 mod lock;
 mod mux_cache;
@@ -70,7 +69,8 @@ mod sleepers;
 mod snapshot_cache;
 mod subscription;
 #[cfg(test)]
-mod wakes;
+mod test_waker;
+mod wake_queue;
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "only exported")]

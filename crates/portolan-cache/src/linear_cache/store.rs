@@ -12,9 +12,9 @@ use portolan_core::{
 use super::edit::LinearEdit;
 use super::streams::{Changed, Streams};
 use super::view::LinearView;
-use crate::announcer::Announcer;
-use crate::ledger::Ledger;
+use crate::head::Head;
 use crate::lock::lock;
+use crate::wake_queue::WakeQueue;
 
 /// The state that the writer and the reader share.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(super) struct Store {
     /// could starve a replacement of all resources. Streams do not use this lock.
     writing: Mutex<Decoration>,
     streams: Arc<Streams>,
-    announcer: Announcer<Streams>,
+    wake_queue: WakeQueue<Streams>,
     /// Number of views opened so far.
     opened: AtomicU64,
 }
@@ -41,7 +41,7 @@ impl Store {
             type_url,
             writing: Mutex::default(),
             streams: Arc::default(),
-            announcer: Announcer::new(),
+            wake_queue: WakeQueue::new(),
             opened: AtomicU64::new(0),
         }
     }
@@ -55,8 +55,8 @@ impl Store {
     }
 
     pub(super) fn resources(&self) -> Option<ResourceSet> {
-        let ledger = self.streams.ledger();
-        self.set_of(&ledger).cloned()
+        let head = self.streams.head();
+        self.set_of(&head).cloned()
     }
 
     /// Starts an edit of the current resources. It is prepared without a lock.
@@ -114,11 +114,11 @@ impl Store {
     }
 
     pub(super) fn announce(&self, budget: usize) -> Announced {
-        self.announcer.announce(budget)
+        self.wake_queue.announce(budget)
     }
 
     pub(super) fn register_announcer(&self, waker: Waker) {
-        self.announcer.register(waker);
+        self.wake_queue.register(waker);
     }
 
     pub(super) fn describe(&self, out: &mut fmt::DebugStruct<'_, '_>) -> fmt::Result {
@@ -140,7 +140,7 @@ impl Store {
     /// because a stream that is about to get a wildcard counts as outdated until it is woken.
     fn settle(&self, entered: Entered) -> Published {
         if entered.enqueue {
-            self.announcer.enqueue(Arc::clone(&self.streams));
+            self.wake_queue.enqueue(Arc::clone(&self.streams));
         }
         entered.published
     }
@@ -150,7 +150,7 @@ impl Store {
         decoration: &Decoration,
         make: impl FnOnce(Option<&Snapshot>) -> Option<SnapshotBuilder>,
     ) -> Entered {
-        let former = self.streams.ledger();
+        let former = self.streams.head();
         let held = former.publication().map(|held| held.snapshot());
         let Some(mut next) = make(held) else {
             return Entered {
@@ -193,17 +193,17 @@ impl Store {
         }
     }
 
-    fn set_of<'a>(&self, ledger: &'a Ledger) -> Option<&'a ResourceSet> {
-        let publication: &Publication = ledger.publication()?;
+    fn set_of<'a>(&self, head: &'a Head) -> Option<&'a ResourceSet> {
+        let publication: &Publication = head.publication()?;
         publication.snapshot().set(&self.type_url)
     }
 }
 
-/// The result of a write. It contains the previous ledger, so that this is dropped without a lock.
+/// The result of a write. It contains the previous head, so that this is dropped without a lock.
 #[derive(Debug)]
 struct Entered {
     published: Published,
     /// Whether the writer has to queue the streams for the announcer.
     enqueue: bool,
-    _former: Ledger,
+    _former: Head,
 }

@@ -7,11 +7,11 @@ use foldhash::fast::FixedState;
 use portolan_core::{Generation, Name, Publication, Resource, ResourceSet, ViewId};
 
 use super::watched::Watched;
-use crate::announcer::Audience;
 use crate::contain::contain;
-use crate::ledger::Ledger;
+use crate::head::Head;
 use crate::lock::lock;
 use crate::sleepers::Sleepers;
+use crate::wake_queue::Audience;
 
 /// Maximum number of changed names for which the streams with a subscription are looked up. A larger publication wakes
 /// all streams.
@@ -33,7 +33,7 @@ pub(super) struct Streams(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    ledger: Ledger,
+    head: Head,
     /// Clients cannot choose the ids, so a fast hash is sufficient.
     seats: HashMap<ViewId, Seat, FixedState>,
     /// Streams that are affected by every change.
@@ -101,16 +101,16 @@ impl Streams {
         self.state().seats.len()
     }
 
-    pub(super) fn ledger(&self) -> Ledger {
-        self.state().ledger.clone()
+    pub(super) fn head(&self) -> Head {
+        self.state().head.clone()
     }
 
-    /// Replaces the ledger. The caller must ensure that it has not changed since `next` was prepared. Returns whether
+    /// Replaces the head. The caller must ensure that it has not changed since `next` was prepared. Returns whether
     /// the caller has to queue the streams for the announcer.
-    pub(super) fn replace(&self, next: Ledger, changed: Changed) -> bool {
+    pub(super) fn replace(&self, next: Head, changed: Changed) -> bool {
         let mut state = self.state();
-        let former = mem::replace(&mut state.ledger, next);
-        let last = state.ledger.last();
+        let former = mem::replace(&mut state.head, next);
+        let last = state.head.last();
         state.note(&changed, last);
         let enqueue = !state.queued && state.has_outdated();
         state.queued |= enqueue;
@@ -120,15 +120,15 @@ impl Streams {
     }
 
     /// Deletes the data and returns it. Streams stay open and are not woken.
-    pub(super) fn clear(&self) -> Ledger {
+    pub(super) fn clear(&self) -> Head {
         let mut state = self.state();
-        let cleared = Ledger::starting_after(state.ledger.last());
-        mem::replace(&mut state.ledger, cleared)
+        let cleared = Head::starting_after(state.head.last());
+        mem::replace(&mut state.head, cleared)
     }
 
     pub(super) fn join(&self, view: ViewId, waker: Arc<Waker>) {
         let mut state = self.state();
-        let seen = state.ledger.last();
+        let seen = state.head.last();
         state.narrow.insert((seen, view), Arc::clone(&waker));
         let broad = false;
         state.seats.insert(view, Seat { seen, waker, broad });
@@ -146,12 +146,12 @@ impl Streams {
     /// publication is missed.
     pub(super) fn load(&self, view: ViewId) -> Option<Arc<Publication>> {
         let mut state = self.state();
-        let last = state.ledger.last();
+        let last = state.head.last();
         if state.seats.get(&view).is_some_and(|seat| seat.seen != last) {
             state.remove_sleeper(view);
             state.add_sleeper(view, |seat| seat.seen = last);
         }
-        state.ledger.publication().cloned()
+        state.head.publication().cloned()
     }
 
     /// Wakes the stream when one of these names changes.
@@ -186,9 +186,9 @@ impl Streams {
     /// subscribed to it.
     pub(super) fn catch_up(&self, view: ViewId) {
         let mut state = self.state();
-        let last = state.ledger.last();
+        let last = state.head.last();
         let is_behind = state.seats.get(&view).is_some_and(|seat| seat.seen < last);
-        let waker = match is_behind && state.ledger.publication().is_some() {
+        let waker = match is_behind && state.head.publication().is_some() {
             true => state.remove_sleeper(view),
             false => None,
         };
@@ -254,8 +254,8 @@ impl State {
 
     /// Whether a stream may be outdated. Without data, no stream is.
     fn has_outdated(&self) -> bool {
-        self.ledger.publication().is_some()
-            && (self.broad.has_before(self.ledger.last())
+        self.head.publication().is_some()
+            && (self.broad.has_before(self.head.last())
                 || self.narrow.has_before(self.floor)
                 || self.watched.has_queued())
     }
@@ -266,8 +266,8 @@ impl State {
         for _ in 0..3 {
             self.turn = self.turn.next();
             match self.turn {
-                Kind::Broad if self.broad.has_before(self.ledger.last()) => {
-                    return self.broad.pop_before(self.ledger.last());
+                Kind::Broad if self.broad.has_before(self.head.last()) => {
+                    return self.broad.pop_before(self.head.last());
                 }
                 Kind::Behind if self.narrow.has_before(self.floor) => {
                     return self.narrow.pop_before(self.floor);

@@ -11,10 +11,10 @@ use super::changes::Changes;
 use super::lifecycle::{Event, Lifecycle};
 use super::publications::{PastPublication, Publications};
 use super::seats::{Seats, Slot};
-use crate::announcer::Audience;
 use crate::contain::contain;
-use crate::ledger::Ledger;
+use crate::head::Head;
 use crate::lock::lock;
+use crate::wake_queue::Audience;
 
 /// Maximum number of names that are added or removed under one lock.
 const SLICE: usize = 64;
@@ -34,7 +34,7 @@ pub(super) struct Group<K> {
 
 #[derive(Debug, Default)]
 struct State {
-    ledger: Ledger,
+    head: Head,
     publications: Publications,
     seats: Seats,
     /// Whether the next publication wakes all streams.
@@ -69,7 +69,7 @@ impl<K: GroupKey> Group<K> {
             name,
             key,
             state: Mutex::new(State {
-                ledger: Ledger::starting_after(last).with_history(stored.sets),
+                head: Head::starting_after(last).with_history(stored.sets),
                 publications: Publications::bounded(stored.publications),
                 ..State::default()
             }),
@@ -86,7 +86,7 @@ impl<K: GroupKey> Group<K> {
 
     pub(super) fn is_in_use(&self) -> bool {
         let state = self.state();
-        state.seats.len() > 0 || state.ledger.publication().is_some()
+        state.seats.len() > 0 || state.head.publication().is_some()
     }
 
     pub(super) fn streams(&self) -> usize {
@@ -94,7 +94,7 @@ impl<K: GroupKey> Group<K> {
     }
 
     pub(super) fn publication(&self) -> Option<Arc<Publication>> {
-        self.state().ledger.publication().cloned()
+        self.state().head.publication().cloned()
     }
 
     /// The last publications, oldest first.
@@ -109,18 +109,18 @@ impl<K: GroupKey> Group<K> {
 
     /// The generation of the newest publication.
     pub(super) fn last(&self) -> Generation {
-        self.state().ledger.last()
+        self.state().head.last()
     }
 
-    /// A copy of the ledger, or `None` if the group was freed.
-    pub(super) fn ledger(&self) -> Option<Ledger> {
+    /// A copy of the head, or `None` if the group was freed.
+    pub(super) fn head(&self) -> Option<Head> {
         let state = self.state();
-        (!state.retired).then(|| state.ledger.clone())
+        (!state.retired).then(|| state.head.clone())
     }
 
-    /// Replaces the ledger, or returns `None` if it is no longer `seen`. Otherwise, returns whether the caller has to
+    /// Replaces the head, or returns `None` if it is no longer `seen`. Otherwise, returns whether the caller has to
     /// queue the group for the announcer.
-    pub(super) fn replace(&self, seen: &Ledger, next: Ledger) -> Option<bool> {
+    pub(super) fn replace(&self, seen: &Head, next: Head) -> Option<bool> {
         // A stream that becomes narrow in the meantime is woken as by a change of everything.
         let narrow = self.state().seats.narrow_len();
         let changes = match (seen.publication(), next.publication()) {
@@ -130,22 +130,20 @@ impl<K: GroupKey> Group<K> {
             _ => Changes::Everything,
         };
         let mut state = self.state();
-        if state.retired || !state.ledger.is(seen) {
+        if state.retired || !state.head.is(seen) {
             return None;
         }
-        let old = mem::replace(&mut state.ledger, next);
+        let old = mem::replace(&mut state.head, next);
         let State {
-            ledger,
-            publications,
-            ..
+            head, publications, ..
         } = &mut *state;
-        let dropped = match ledger.publication() {
+        let dropped = match head.publication() {
             Some(next) => (publications.add(next), None),
             None => ([None, None], Some(publications.cleared())),
         };
         let unused = state.note_change(&old, &changes);
         // The sinks learn from the announcer that a publication affects no stream.
-        let has_news = state.seats.narrow_len() > 0 && old.last() != state.ledger.last();
+        let has_news = state.seats.narrow_len() > 0 && old.last() != state.head.last();
         let enqueue = !state.queued && (has_news || state.has_outdated());
         state.queued |= enqueue;
         drop(state);
@@ -156,8 +154,8 @@ impl<K: GroupKey> Group<K> {
     /// Deletes the data. Streams stay open and are not woken.
     pub(super) fn clear(&self) {
         let mut state = self.state();
-        let cleared = state.ledger.cleared();
-        let old = mem::replace(&mut state.ledger, cleared);
+        let cleared = state.head.cleared();
+        let old = mem::replace(&mut state.head, cleared);
         let publications = state.publications.cleared();
         let unused = state.seats.subscribers.take_publications();
         drop(state);
@@ -180,7 +178,7 @@ impl<K: GroupKey> Group<K> {
         if state.retired {
             return None;
         }
-        let last = state.ledger.last();
+        let last = state.head.last();
         let slot = state.seats.join(view, Arc::clone(waker), last);
         if let (1, Some((node, peer))) = (state.seats.len(), node) {
             state.lifecycle.begin(Arc::clone(node), peer.clone());
@@ -200,10 +198,10 @@ impl<K: GroupKey> Group<K> {
     /// Returns the newest publication, and marks the stream as up to date. Both happen under one lock, so that no later
     /// publication is missed.
     pub(super) fn load(&self, place: &Place) -> Loaded {
-        let State { ledger, seats, .. } = &mut *self.state();
+        let State { head, seats, .. } = &mut *self.state();
         Loaded {
-            skipped: seats.load(place.slot, ledger.publication(), ledger.last()),
-            publication: ledger.publication().cloned(),
+            skipped: seats.load(place.slot, head.publication(), head.last()),
+            publication: head.publication().cloned(),
         }
     }
 
@@ -213,7 +211,7 @@ impl<K: GroupKey> Group<K> {
         if let Some(settlement) = settlement {
             state.seats.settle(place.slot, settlement);
         }
-        let last = state.ledger.last();
+        let last = state.head.last();
         let waker = state.seats.set_narrow(place.slot, is_narrow, last);
         drop(state);
         wake(waker);
@@ -225,8 +223,8 @@ impl<K: GroupKey> Group<K> {
 
     /// See [`Standing::settled`](portolan_core::Standing::settled).
     pub(super) fn settled(&self, place: &Place) -> Option<(Generation, Settlement)> {
-        let State { ledger, seats, .. } = &*self.state();
-        seats.settled((place.slot, place.view), ledger.publication())
+        let State { head, seats, .. } = &*self.state();
+        seats.settled((place.slot, place.view), head.publication())
     }
 
     /// Wakes a narrow stream when one of these names changes. `None` stands for the whole type.
@@ -238,11 +236,11 @@ impl<K: GroupKey> Group<K> {
     ) {
         let (mut names, mut waker) = (names.peekable(), None);
         while names.peek().is_some() {
-            let State { ledger, seats, .. } = &mut *self.state();
+            let State { head, seats, .. } = &mut *self.state();
             for name in names.by_ref().take(SLICE) {
                 seats.subscribers.add(url, name, place.slot);
             }
-            waker = seats.catch_up(place.slot, ledger.publication()).or(waker);
+            waker = seats.catch_up(place.slot, head.publication()).or(waker);
         }
         wake(waker);
     }
@@ -265,10 +263,7 @@ impl<K: GroupKey> Group<K> {
     /// The newest publication for which all affected streams were woken, unless this call has already returned it.
     pub(super) fn newly_announced(&self) -> Option<Generation> {
         let mut state = self.state();
-        let announced = state
-            .seats
-            .subscribers
-            .announced(state.ledger.publication());
+        let announced = state.seats.subscribers.announced(state.head.publication());
         let announced = announced?.generation();
         (mem::replace(&mut state.reported, announced) != announced).then_some(announced)
     }
@@ -280,7 +275,7 @@ impl<K: GroupKey> Group<K> {
 
     /// Earlier sets of a type, newest first.
     pub(super) fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
-        self.state().ledger.history().sets(type_url).to_vec()
+        self.state().head.history().sets(type_url).to_vec()
     }
 
     /// See [`Lifecycle::claim`].
@@ -298,7 +293,7 @@ impl<K: GroupKey> Group<K> {
     pub(super) fn retire_if_vacant(&self) -> bool {
         let mut state = self.state();
         let vacant = state.seats.len() == 0
-            && state.ledger.publication().is_none()
+            && state.head.publication().is_none()
             && state.lifecycle.is_settled();
         state.retired |= vacant;
         vacant
@@ -314,11 +309,11 @@ impl<K: GroupKey> Audience for Group<K> {
         // Declared first, so that it is dropped after the lock.
         let mut unused = Vec::new();
         let mut state = self.state();
-        let State { ledger, seats, .. } = &mut *state;
-        if let Some(current) = ledger.publication() {
+        let State { head, seats, .. } = &mut *state;
+        if let Some(current) = head.publication() {
             // Not each step yields a stream.
             for _ in 0..4 * limit {
-                if wakers.len() >= limit || !seats.has_outdated(ledger.last()) {
+                if wakers.len() >= limit || !seats.has_outdated(head.last()) {
                     break;
                 }
                 wakers.extend(seats.next_outdated(current, &mut unused));
@@ -332,21 +327,21 @@ impl<K: GroupKey> Audience for Group<K> {
 impl State {
     /// Whether a stream may have to be woken. Without data, this is never the case.
     fn has_outdated(&self) -> bool {
-        self.ledger.publication().is_some() && self.seats.has_outdated(self.ledger.last())
+        self.head.publication().is_some() && self.seats.has_outdated(self.head.last())
     }
 
-    /// Passes the step from the ledger `old` to the seats. Returns publications to drop without the lock.
-    fn note_change(&mut self, old: &Ledger, changes: &Changes) -> Vec<Arc<Publication>> {
-        if self.ledger.publication().is_none() {
+    /// Passes the step from the head `old` to the seats. Returns publications to drop without the lock.
+    fn note_change(&mut self, old: &Head, changes: &Changes) -> Vec<Arc<Publication>> {
+        if self.head.publication().is_none() {
             return self.seats.subscribers.take_publications();
         }
-        if old.last() != self.ledger.last() {
+        if old.last() != self.head.last() {
             let changes = match mem::take(&mut self.wakes_all) {
                 true => &Changes::Everything,
                 false => changes,
             };
             self.seats
-                .publish(changes, old.publication(), self.ledger.last());
+                .publish(changes, old.publication(), self.head.last());
         }
         Vec::new()
     }

@@ -98,10 +98,10 @@ mod tests {
     fn a_freed_group_accepts_neither_streams_nor_data() {
         let groups = Groups::new(Stored::default(), ToString::to_string);
         let group = groups.get_or_create(&"a");
-        let seen = group.ledger().unwrap();
+        let seen = group.head().unwrap();
         assert!(group.retire_if_vacant());
         let (next, _) = seen.enter(Snapshot::empty());
-        assert!(group.ledger().is_none());
+        assert!(group.head().is_none());
         assert!(group.replace(&seen, next.unwrap()).is_none());
         let waker = Arc::new(Waker::noop().clone());
         assert!(group.join(ViewId::new(1), &waker, None).is_none());

@@ -11,15 +11,15 @@ use super::group::{Group, Place};
 use super::groups::Groups;
 use super::lifecycle::Event;
 use super::view::GroupView;
-use crate::announcer::Announcer;
 use crate::contain::contain;
-use crate::ledger::Ledger;
+use crate::head::Head;
+use crate::wake_queue::WakeQueue;
 
 /// The state that the writer and the reader share.
 #[derive(Debug)]
 pub(super) struct Store<K: GroupKey> {
     groups: Groups<K>,
-    announcer: Announcer<Group<K>>,
+    wake_queue: WakeQueue<Group<K>>,
     streams: AtomicUsize,
     /// Number of views opened so far.
     opened: AtomicU64,
@@ -38,7 +38,7 @@ impl<K: GroupKey> Store<K> {
     ) -> Self {
         Self {
             groups,
-            announcer: Announcer::new(),
+            wake_queue: WakeQueue::new(),
             streams: AtomicUsize::new(0),
             opened: AtomicU64::new(0),
             delivery_sinks,
@@ -62,7 +62,7 @@ impl<K: GroupKey> Store<K> {
     pub(super) fn set(&self, key: &K, snapshot: &Snapshot) -> Published {
         loop {
             let group = self.groups.get_or_create(key);
-            let Some(seen) = group.ledger() else {
+            let Some(seen) = group.head() else {
                 self.forget(&group);
                 continue;
             };
@@ -82,7 +82,7 @@ impl<K: GroupKey> Store<K> {
             let Some(group) = self.groups.get(key) else {
                 return Ok(None);
             };
-            let seen = group.ledger();
+            let seen = group.head();
             let Some((seen, held)) = seen.and_then(|l| l.publication().cloned().map(|p| (l, p)))
             else {
                 return Ok(None);
@@ -103,7 +103,7 @@ impl<K: GroupKey> Store<K> {
     ) -> Option<Published> {
         loop {
             let group = self.groups.get_or_create(key);
-            let Some(seen) = group.ledger() else {
+            let Some(seen) = group.head() else {
                 self.forget(&group);
                 continue;
             };
@@ -162,11 +162,11 @@ impl<K: GroupKey> Store<K> {
     }
 
     pub(super) fn register_announcer(&self, waker: Waker) {
-        self.announcer.register(waker);
+        self.wake_queue.register(waker);
     }
 
     pub(super) fn announce(&self, budget: usize) -> Announced {
-        self.announcer.announce_and(budget, |group| {
+        self.wake_queue.announce_and(budget, |group| {
             if self.is_selective
                 && !self.delivery_sinks.is_empty()
                 && let Some(through) = group.newly_announced()
@@ -176,21 +176,21 @@ impl<K: GroupKey> Store<K> {
         })
     }
 
-    /// Publishes the result of a closure, or returns `None` if the ledger is no longer `seen`.
+    /// Publishes the result of a closure, or returns `None` if the head is no longer `seen`.
     ///
-    /// An unchanged snapshot also replaces the ledger. A concurrent closure may have read older data of the caller, and its
+    /// An unchanged snapshot also replaces the head. A concurrent closure may have read older data of the caller, and its
     /// result would otherwise remain published.
-    fn enter(&self, group: &Arc<Group<K>>, seen: &Ledger, snapshot: Snapshot) -> Option<Published> {
+    fn enter(&self, group: &Arc<Group<K>>, seen: &Head, snapshot: Snapshot) -> Option<Published> {
         let (next, published) = seen.enter(snapshot);
         let next = next.unwrap_or_else(|| seen.confirmed());
         self.replace(group, seen, next).then_some(published)
     }
 
-    /// Replaces the ledger, or returns `false` if it is no longer `seen`.
-    fn replace(&self, group: &Arc<Group<K>>, seen: &Ledger, next: Ledger) -> bool {
+    /// Replaces the head, or returns `false` if it is no longer `seen`.
+    fn replace(&self, group: &Arc<Group<K>>, seen: &Head, next: Head) -> bool {
         let enqueue = group.replace(seen, next);
         if enqueue == Some(true) {
-            self.announcer.enqueue(Arc::clone(group));
+            self.wake_queue.enqueue(Arc::clone(group));
         }
         enqueue.is_some()
     }
@@ -224,6 +224,6 @@ impl<K: GroupKey> Store<K> {
 
     fn forget(&self, group: &Arc<Group<K>>) {
         self.groups.forget(group);
-        self.announcer.remove(group);
+        self.wake_queue.remove(group);
     }
 }

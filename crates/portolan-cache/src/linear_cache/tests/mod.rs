@@ -14,7 +14,7 @@ use portolan_core::{
 };
 
 use super::{LinearCache, LinearCacheReader, LinearCacheWriter};
-use crate::wakes::Wakes;
+use crate::test_waker::Wakes;
 
 fn cache() -> (LinearCacheWriter, LinearCacheReader) {
     LinearCache::new(ENDPOINT).split()

@@ -1,7 +1,7 @@
 use portolan_core::Announced;
 
 use super::*;
-use crate::wakes::Wakes;
+use crate::test_waker::Wakes;
 use crate::{LinearCache, SnapshotCache};
 
 fn waker(wakes: &Arc<Wakes>) -> Waker {

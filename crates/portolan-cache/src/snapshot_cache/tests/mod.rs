@@ -15,7 +15,7 @@ use portolan_core::{
 };
 
 use super::{SnapshotCache, SnapshotCacheReader, SnapshotCacheWriter};
-use crate::wakes::Wakes;
+use crate::test_waker::Wakes;
 
 type Writer = SnapshotCacheWriter<String>;
 type Reader = SnapshotCacheReader<NodeId>;

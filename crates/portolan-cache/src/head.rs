@@ -9,16 +9,16 @@ use crate::history::History;
 /// This is an immutable value. A writer copies it, prepares the next one without a lock, and replaces the original if
 /// it has not changed. Writers therefore do not wait for each other's preparations.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ledger {
+pub(crate) struct Head {
     publication: Option<Arc<Publication>>,
     last: Generation,
     history: History,
-    /// Number of ledgers before this one.
+    /// Number of heads before this one.
     revision: u64,
 }
 
-impl Ledger {
-    /// Creates an empty ledger whose next publication has the generation after `last`.
+impl Head {
+    /// Creates an empty head whose next publication has the generation after `last`.
     pub(crate) fn starting_after(last: Generation) -> Self {
         Self {
             last,
@@ -32,7 +32,7 @@ impl Ledger {
         self
     }
 
-    /// Returns a ledger without data and history. Generations continue.
+    /// Returns a head without data and history. Generations continue.
     pub(crate) fn cleared(&self) -> Self {
         Self {
             publication: None,
@@ -42,7 +42,7 @@ impl Ledger {
         }
     }
 
-    /// Returns the next ledger, with the same data. Writers that copied this one then have to prepare theirs again.
+    /// Returns the next head, with the same data. Writers that copied this one then have to prepare theirs again.
     pub(crate) fn confirmed(&self) -> Self {
         Self {
             revision: self.revision + 1,
@@ -64,7 +64,7 @@ impl Ledger {
         self.last
     }
 
-    /// Returns the ledger after publishing `snapshot`, or `None` if it is unchanged, and the result of the publication.
+    /// Returns the head after publishing `snapshot`, or `None` if it is unchanged, and the result of the publication.
     ///
     /// Changed content, changed TTLs and a new mark of urgency result in a new publication.
     /// A changed label is stored without a new generation. Costs
@@ -101,7 +101,7 @@ impl Ledger {
         (Some(next), changed)
     }
 
-    /// Whether two ledgers of one group are the same, with no write in between.
+    /// Whether two heads of one group are the same, with no write in between.
     pub(crate) fn is(&self, other: &Self) -> bool {
         self.revision == other.revision
     }
@@ -131,16 +131,16 @@ mod tests {
 
     #[test]
     fn an_urgent_snapshot_with_equal_content_is_published_once() {
-        let ledger = Ledger::default().enter(Snapshot::empty()).0.unwrap();
+        let head = Head::default().enter(Snapshot::empty()).0.unwrap();
         let urgent = Snapshot::empty().urgent();
-        let (next, published) = ledger.enter(urgent.clone());
+        let (next, published) = head.enter(urgent.clone());
         assert!(matches!(published, Published::Changed(_)));
         assert!(next.unwrap().enter(urgent).0.is_none());
     }
 
     #[test]
     fn a_publication_that_was_cleared_meanwhile_counts_as_a_change() {
-        let seen = Ledger::default();
+        let seen = Head::default();
         let (given, _) = seen.enter(Snapshot::empty());
         let cleared = given.unwrap().cleared();
         assert!(cleared.publication().is_none());

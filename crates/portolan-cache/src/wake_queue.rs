@@ -23,7 +23,7 @@ pub(crate) trait Audience {
 ///
 /// An item must not be queued twice. Its owner has to remember whether it is queued.
 #[derive(Debug)]
-pub(crate) struct Announcer<T>(Mutex<Inner<T>>);
+pub(crate) struct WakeQueue<T>(Mutex<Inner<T>>);
 
 #[derive(Debug)]
 struct Inner<T> {
@@ -31,7 +31,7 @@ struct Inner<T> {
     waiting: Vec<Waker>,
 }
 
-impl<T> Announcer<T> {
+impl<T> WakeQueue<T> {
     pub(crate) fn new() -> Self {
         Self(Mutex::new(Inner {
             queue: VecDeque::new(),
@@ -92,7 +92,7 @@ impl<T> Announcer<T> {
     }
 }
 
-impl<T: Audience> Announcer<T> {
+impl<T: Audience> WakeQueue<T> {
     /// Wakes at most `budget` outdated streams.
     pub(crate) fn announce(&self, budget: usize) -> Announced {
         self.announce_and(budget, |_| {})
