@@ -12,9 +12,9 @@ use prost::{Message as _, Name as _};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use crate::encode::Encoder;
-use crate::node::{Entry, Node};
 use crate::place::Position;
 use crate::schema::Schema;
+use crate::tree::{Entry, Node};
 
 const BOOTSTRAP: &str = "envoy.config.bootstrap.v3.Bootstrap";
 

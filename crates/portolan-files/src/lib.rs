@@ -31,15 +31,14 @@
 //! # Limits
 //! The reader does not validate resources. Use the crate `portolan-consistency`. It does not read encoded messages.
 
-mod discovery;
+mod config_sources;
 mod document;
 mod encode;
-mod grpc;
+mod grpc_bootstrap;
 mod json;
-mod local;
+mod local_references;
 mod locate;
 mod merge;
-mod node;
 mod parse;
 mod place;
 mod printer;
@@ -48,13 +47,14 @@ mod reader;
 mod redact;
 mod schema;
 mod subscription;
-mod unknown;
+mod tree;
+mod unknown_names;
 mod write;
 
-pub use grpc::{GrpcBootstrap, GrpcServer};
+pub use grpc_bootstrap::{GrpcBootstrap, GrpcServer};
 pub use json::{InvalidJson, from_json, to_json};
 #[doc(hidden)]
-pub use local::LocalReference;
+pub use local_references::LocalReference;
 #[doc(hidden)]
 pub use merge::is_repetition;
 pub use merge::{Merged, merge};

@@ -4,8 +4,8 @@
 
 use std::collections::HashMap;
 
-use crate::node::{Node, Value, is_same_name};
 use crate::place::Position;
+use crate::tree::{Node, Value, is_same_name};
 
 /// The positions of fields, each given by the position of its resource and by its path. If the file does not have the
 /// field, the result is the innermost enclosing one that it has.

@@ -10,7 +10,7 @@ use prost_reflect::{DescriptorError, MessageDescriptor};
 use crate::Place;
 use crate::document::Finder;
 use crate::encode::Encoder;
-use crate::local::LocalReference;
+use crate::local_references::LocalReference;
 use crate::locate::locate;
 use crate::parse::{Parsed, parse};
 use crate::place::Position;

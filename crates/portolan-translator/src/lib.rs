@@ -229,11 +229,12 @@
 mod catch_panic;
 mod change;
 mod config;
-mod confirm;
+mod confirm_deletion;
 #[cfg_attr(feature = "consistency", path = "consistency/on.rs")]
 #[cfg_attr(not(feature = "consistency"), path = "consistency/off.rs")]
 mod consistency;
 mod debounce;
+mod delivery_tracker;
 mod difference;
 mod endpoint_loss;
 mod flushes;
@@ -241,6 +242,7 @@ mod gate;
 mod group_watch;
 mod malformed;
 mod mass_deletion;
+mod model_source;
 mod past_denial;
 mod pending_changes;
 mod publish_error;
@@ -249,28 +251,28 @@ mod publisher;
 mod repair;
 mod report;
 mod revision;
-mod rollout;
 mod schedule;
-mod source;
 mod stages;
 mod status;
 pub mod tracked;
-mod tracker;
 mod translator;
 mod validate;
+mod wait_result;
 mod wire;
 
 pub use change::Change;
-pub use confirm::{ConfirmError, DeletionId};
+pub use confirm_deletion::{ConfirmError, DeletionId};
 #[cfg(feature = "consistency")]
 pub use consistency::Inconsistent;
 pub use debounce::DebounceConfig;
+pub use delivery_tracker::{DeliveryTracker, NodeOutcome, Rejection, WaitScope};
 pub use difference::{Names, TypeDiff};
 pub use endpoint_loss::EndpointLoss;
 pub use gate::{Gate, GateError, Proposal};
 pub use group_watch::{GroupWatch, WatchedGroups};
 pub use malformed::MalformedResource;
 pub use mass_deletion::{Loss, MassDeletion, MassDeletionGuard};
+pub use model_source::{Feed, Follower, ModelSource, Polled, SourceState, SourceStatus};
 pub use past_denial::PastDenial;
 pub use publish_error::PublishError;
 pub use publish_loop::{PublishLoop, PublishLoopBuilder};
@@ -278,10 +280,8 @@ pub use publisher::{Closed, Publisher};
 pub use repair::{Repair, Repairs};
 pub use report::{Extent, Outcome, PublishObserver, PublishReport, Reports, Stage, StageTimes};
 pub use revision::Revision;
-pub use rollout::{GroupRollout, Publishing, Rollout, WaitError};
-pub use source::{Feed, Follower, ModelSource, Polled, SourceState, SourceStatus};
 pub use status::{Cause, Problem, PublishStatus};
-pub use tracker::{DeliveryTracker, NodeOutcome, Rejection, WaitScope};
 #[doc(hidden)]
 pub use translator::Withheld;
 pub use translator::{BoxError, IncrementalTranslator, Translator};
+pub use wait_result::{GroupRollout, Publishing, Rollout, WaitError};

@@ -8,11 +8,11 @@ use portolan_core::{Generation, GroupKey};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::delivery_tracker::{DeliveryTracker, Wait};
 use crate::group_watch::Registrar;
 use crate::pending_changes::PendingChanges;
 use crate::stages::Stages;
 use crate::status::Board;
-use crate::tracker::{DeliveryTracker, Wait};
 use crate::{
     Change, DeletionId, GroupRollout, PublishError, PublishReport, PublishStatus, Publishing,
     Reports, Revision, Rollout, WaitError, WaitScope,

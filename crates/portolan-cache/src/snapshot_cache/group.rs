@@ -10,7 +10,7 @@ use super::Stored;
 use super::changes::Changes;
 use super::lifecycle::{Event, Lifecycle};
 use super::publications::{PastPublication, Publications};
-use super::seats::{Seats, Slot};
+use super::wake_order::{Seats, Slot};
 use crate::contain::contain;
 use crate::head::Head;
 use crate::lock::lock;

@@ -7,12 +7,12 @@ mod interests;
 mod lifecycle;
 mod publications;
 mod reader;
-mod seats;
 mod store;
 mod subscribers;
 #[cfg(test)]
 mod tests;
 mod view;
+mod wake_order;
 mod writer;
 
 use std::sync::Arc;

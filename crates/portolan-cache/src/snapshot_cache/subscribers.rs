@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portolan_core::{Generation, Name, Publication, TypeUrl};
 
-use super::seats::Slot;
+use super::wake_order::Slot;
 
 /// The streams of a group by their subscriptions, and the changes whose streams are not woken yet.
 ///

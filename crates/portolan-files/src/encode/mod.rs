@@ -13,11 +13,11 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use self::scalar::{scalar, wire_type};
 pub(crate) use self::well_known::typed_struct;
-use crate::local::LocalReferences;
-use crate::node::{Entry, MERGE_KEY, Node, Value};
+use crate::local_references::LocalReferences;
 use crate::problem::{Problems, Severity};
 use crate::schema::Schema;
-use crate::unknown::{self, UnknownTypes};
+use crate::tree::{Entry, MERGE_KEY, Node, Value};
+use crate::unknown_names::{self, UnknownTypes};
 
 pub(crate) struct Encoder<'a> {
     pub(crate) schema: &'a Schema,
@@ -107,7 +107,7 @@ impl<'a> Encoder<'a> {
         let field = message.get_field_by_name(&entry.key);
         let field = field.or_else(|| message.get_field_by_json_name(&entry.key));
         if field.is_none() {
-            let reason = || unknown::field(message, &entry.key);
+            let reason = || unknown_names::field(message, &entry.key);
             let severity = self.severity_of_unknown();
             self.problems.add(severity, entry.at, reason);
         }

@@ -6,7 +6,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use prost::encoding::{WireType, encode_varint};
 use prost_reflect::{EnumDescriptor, Kind};
 
-use crate::node::{Node, Value};
+use crate::tree::{Node, Value};
 
 /// The number of enum names in an error message.
 const MAX_NAMES: usize = 12;

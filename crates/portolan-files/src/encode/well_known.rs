@@ -9,8 +9,8 @@ use prost_reflect::MessageDescriptor;
 
 use super::scalar::{must_be, string as text_of};
 use super::{Encoder, delimit};
-use crate::node::{Node, Value};
 use crate::problem::Severity;
+use crate::tree::{Node, Value};
 
 /// The type that stands for one that the schema does not have. Envoy reads it as the other.
 const TYPED_STRUCT: &str = "type.googleapis.com/xds.type.v3.TypedStruct";

@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 
 use super::{Parsed, Remark, check_keys, check_limits};
-use crate::node::{Entry, Node, Value};
 use crate::place::Position;
+use crate::tree::{Entry, Node, Value};
 
 pub(super) fn parse(text: &str) -> Result<Parsed<'_>, Remark> {
     let mut parser = Parser {

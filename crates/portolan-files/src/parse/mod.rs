@@ -14,8 +14,8 @@ use std::path::Path;
 
 use self::encoding::Decoded;
 use crate::Reader;
-use crate::node::{Entry, Node, Value};
 use crate::place::Position;
+use crate::tree::{Entry, Node, Value};
 
 /// The maximum number of values that are written in a file.
 const MAX_VALUES: usize = 16_000_000;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::node::Value;
+use crate::tree::Value;
 
 pub(super) fn is_null(text: &str) -> bool {
     matches!(text, "" | "~" | "null" | "Null" | "NULL")

@@ -9,8 +9,8 @@ use granit_parser::{
 
 use super::{Parsed, Remark, check_keys, check_limits, plain, too_deep};
 use crate::Reader;
-use crate::node::{Entry, Node, Value};
 use crate::place::Position;
+use crate::tree::{Entry, Node, Value};
 
 /// More warnings than a file shows.
 const MAX_WARNINGS: usize = 100;

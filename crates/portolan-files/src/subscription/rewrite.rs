@@ -11,7 +11,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::layout::Layout;
-use crate::discovery::Discovery;
+use crate::config_sources::Discovery;
 use crate::encode::delimit;
 use crate::schema::Schema;
 

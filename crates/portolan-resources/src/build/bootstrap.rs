@@ -23,7 +23,7 @@ use portolan_types::prost_types::{Struct, Value, value};
 use super::cluster::HTTP_OPTIONS;
 use super::duration::duration;
 use super::sealed::Sealed;
-use super::{ClusterExt, ads, socket_address, source};
+use super::{ClusterExt, ads, config_source, socket_address};
 
 /// The runtime flag that selects Envoy's implementation of the protocol.
 const UNIFIED_MUX: &str = "envoy.reloadable_features.unified_mux";
@@ -63,7 +63,10 @@ pub fn bootstrap(node: Node, server: Cluster) -> Bootstrap {
     let bootstrap = Bootstrap {
         node: Some(node),
         dynamic_resources: Some(DynamicResources {
-            ads_config: Some(source::service(server.name.clone(), ApiType::DeltaGrpc)),
+            ads_config: Some(config_source::service(
+                server.name.clone(),
+                ApiType::DeltaGrpc,
+            )),
             cds_config: Some(ads()),
             lds_config: Some(ads()),
             ..DynamicResources::default()
@@ -156,7 +159,7 @@ impl BootstrapExt for Bootstrap {
     fn with_separate_streams(mut self) -> Self {
         let resources = self.dynamic_resources.get_or_insert_default();
         if let Some(service) = resources.ads_config.take() {
-            let source = source::of(ConfigSourceSpecifier::ApiConfigSource(service));
+            let source = config_source::of(ConfigSourceSpecifier::ApiConfigSource(service));
             resources.cds_config = Some(source.clone());
             resources.lds_config = Some(source);
         }

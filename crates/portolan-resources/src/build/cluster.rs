@@ -23,7 +23,7 @@ use portolan_types::envoy::extensions::upstreams::http::v3::http_protocol_option
 
 use super::duration::duration;
 use super::tls::tls_socket;
-use super::{address, ads, endpoint, source};
+use super::{address, ads, config_source, endpoint};
 
 /// The key of the HTTP options in `typed_extension_protocol_options`.
 pub(super) const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
@@ -171,7 +171,7 @@ impl ClusterExt for Cluster {
         let server = SelfConfigSource {
             transport_api_version: ApiVersion::V3 as i32,
         };
-        self.lrs_server = Some(source::of(ConfigSourceSpecifier::Self_(server)));
+        self.lrs_server = Some(config_source::of(ConfigSourceSpecifier::Self_(server)));
         self
     }
 }

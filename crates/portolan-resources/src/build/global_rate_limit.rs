@@ -7,7 +7,7 @@ use portolan_types::envoy::config::route::v3::rate_limit::action::{
 };
 use portolan_types::envoy::extensions::filters::http::ratelimit::v3::RateLimit;
 
-use super::source;
+use super::config_source;
 
 /// An HTTP filter that asks a rate limit service whether a request is allowed, and responds to the others with 429.
 ///
@@ -34,7 +34,7 @@ pub fn global_rate_limit(domain: impl Into<String>, cluster: impl Into<String>) 
     RateLimit {
         domain: domain.into(),
         rate_limit_service: Some(RateLimitServiceConfig {
-            grpc_service: Some(source::grpc_service(cluster.into())),
+            grpc_service: Some(config_source::grpc_service(cluster.into())),
             transport_api_version: ApiVersion::V3 as i32,
         }),
         ..RateLimit::default()

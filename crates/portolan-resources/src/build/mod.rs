@@ -36,6 +36,7 @@ mod address;
 mod bootstrap;
 mod client_address;
 mod cluster;
+mod config_source;
 mod connection_manager;
 mod cors;
 mod duration;
@@ -53,7 +54,6 @@ mod rate_limit;
 mod rbac;
 mod route;
 mod secret;
-mod source;
 mod text;
 mod tls;
 
@@ -62,6 +62,7 @@ pub use address::socket_address;
 pub use bootstrap::{AuthorityExt, BootstrapExt, bootstrap, node};
 pub use client_address::TrustedHopsExt;
 pub use cluster::{ClusterExt, aggregate_cluster, eds_cluster, static_cluster, strict_dns_cluster};
+pub use config_source::{ads, delta_service, file_source, rest_service, sotw_service};
 pub use connection_manager::{HttpConnectionManagerExt, http_connection_manager};
 pub use cors::{CorsPolicyExt, cors, cors_policy};
 pub use edge::EdgeExt;
@@ -86,7 +87,6 @@ pub use route::{
     virtual_host, weighted_route,
 };
 pub use secret::{tls_certificate, trusted_ca, watched_tls_certificate};
-pub use source::{ads, delta_service, file_source, rest_service, sotw_service};
 pub use tls::{
     DownstreamTlsExt, UpstreamTlsExt, downstream_tls, upstream_tls, upstream_tls_from_file,
 };

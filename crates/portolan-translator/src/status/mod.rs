@@ -13,7 +13,7 @@ use portolan_core::{GroupKey, Name, TypeUrl};
 
 pub use self::problem::{Cause, Problem};
 use crate::consistency::{self, Findings};
-use crate::source::ShownSource;
+use crate::model_source::ShownSource;
 use crate::tracked::Groups;
 use crate::{Outcome, PublishReport};
 

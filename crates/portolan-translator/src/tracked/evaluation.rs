@@ -14,7 +14,7 @@ use super::run::{Outcome, Run, Types};
 use super::{Map, PartError, Reader, Tables};
 use crate::BoxError;
 use crate::catch_panic::catch_panic;
-use crate::source::with_causes;
+use crate::model_source::with_causes;
 
 /// How deep calls of `include_value` can be nested. Each level uses the stack.
 const MAX_DEPTH: usize = 64;

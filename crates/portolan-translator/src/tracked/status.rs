@@ -9,7 +9,7 @@ use portolan_core::{Generation, GroupKey, Resource, Snapshot, SnapshotWriter};
 use super::contents::entry;
 use super::run::{Run, Types};
 use super::{Groups, Key, Part, PartError, Tables, key_of, lock};
-use crate::tracker::Subject;
+use crate::delivery_tracker::Subject;
 use crate::{Publisher, Rejection};
 
 /// The state of a part in all groups that have it. Its `Display` output is a line for the status of your own object, such as

@@ -8,7 +8,7 @@ use portolan_core::{
 };
 use proptest::prelude::*;
 
-use super::super::seats::MAX_BEHIND;
+use super::super::wake_order::MAX_BEHIND;
 use super::*;
 
 /// A stream whose client ACKs everything at once.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use portolan_core::TypeUrl;
 use prost_reflect::{FieldDescriptor, Kind};
 
-use crate::discovery::Discovery;
-use crate::node::Node;
+use crate::config_sources::Discovery;
 use crate::place::Position;
+use crate::tree::Node;
 
 /// The maximum number of different references of one file.
 const MAX_REFERENCES: usize = 1_000;

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use prost_reflect::MessageDescriptor;
 use strsim::osa_distance;
 
-use crate::node::is_same_name;
 use crate::schema::Schema;
+use crate::tree::is_same_name;
 
 /// The number of unknown types in a file that are compared with all known ones.
 const MAX_SEARCHES: usize = 50;
