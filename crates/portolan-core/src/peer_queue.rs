@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-/// A queue in which IP addresses take turns, and within an address its connections. A client with many items therefore
+/// A queue that serves IP addresses round-robin, and within an address its connections. A client with many items therefore
 /// delays another client by only one of them. Items without an address count as one connection.
 ///
 /// ```
@@ -17,7 +17,7 @@ use std::net::{IpAddr, SocketAddr};
 #[derive(Debug)]
 pub struct PeerQueue<T> {
     items: BTreeMap<QueuePlace, T>,
-    addresses: Turns<Option<IpAddr>, Turns<Option<SocketAddr>, ()>>,
+    addresses: Ring<Option<IpAddr>, Ring<Option<SocketAddr>, ()>>,
     pushed: u64,
 }
 
@@ -87,22 +87,22 @@ impl<T> Default for PeerQueue<T> {
     fn default() -> Self {
         Self {
             items: BTreeMap::new(),
-            addresses: Turns::default(),
+            addresses: Ring::default(),
             pushed: 0,
         }
     }
 }
 
-/// Members that take turns, each with a value.
+/// Members in round-robin order, each with a value.
 #[derive(Debug, Default)]
-struct Turns<K, V> {
+struct Ring<K, V> {
     order: BTreeMap<u64, K>,
     members: BTreeMap<K, (u64, V)>,
     last: u64,
 }
 
-impl<K: Copy + Ord, V: Default> Turns<K, V> {
-    /// Returns the value of a member. A new member has the last turn.
+impl<K: Copy + Ord, V: Default> Ring<K, V> {
+    /// Returns the value of a member. A new member is the last one.
     fn join(&mut self, key: K) -> &mut V {
         let (_, value) = self.members.entry(key).or_insert_with(|| {
             self.last += 1;
@@ -113,8 +113,8 @@ impl<K: Copy + Ord, V: Default> Turns<K, V> {
     }
 
     fn leave(&mut self, key: K) -> Option<V> {
-        let (turn, value) = self.members.remove(&key)?;
-        self.order.remove(&turn);
+        let (place, value) = self.members.remove(&key)?;
+        self.order.remove(&place);
         Some(value)
     }
 

@@ -254,7 +254,7 @@ impl XdsServerBuilder {
     /// response, for at most a second.
     ///
     /// If all clients reconnect at once, the others wait, so that updates of open streams are not delayed. Clients without
-    /// resources start first, since they serve no requests until then. Addresses and their connections take turns, and one
+    /// resources start first, since they serve no requests until then. Addresses and their connections are served round-robin, and one
     /// address can use three quarters of the limit. A stream that waits for 10 s is closed with the
     /// status `UNAVAILABLE`, so that its client tries again, possibly on another replica. `Fetch` calls do not wait.
     pub fn with_max_starting_streams(mut self, max: usize) -> Self {

@@ -56,18 +56,18 @@ pub(crate) struct DrainWatch {
 
 impl DrainWatch {
     /// The time at which this stream has to end, if the server drains.
-    pub(crate) fn turn(&self) -> Option<Instant> {
-        // A lock would make all cores write to the same memory in each turn.
+    pub(crate) fn ends_at(&self) -> Option<Instant> {
+        // A lock would make all cores write to the same memory in each iteration of their streams.
         let window = self
             .started
             .load(Ordering::Acquire)
             .then(|| *self.window.borrow())??;
-        Some(window.turn_of(self.stream))
+        Some(window.end_of(self.stream))
     }
 
     /// Whether this stream has to end now.
     pub(crate) fn is_due(&self) -> bool {
-        self.turn().is_some_and(|turn| turn <= Instant::now())
+        self.ends_at().is_some_and(|end| end <= Instant::now())
     }
 
     /// Waits until this stream has to end. A new window replaces the current one.
@@ -75,8 +75,8 @@ impl DrainWatch {
         loop {
             let window = *self.window.borrow_and_update();
             let changed = self.window.changed();
-            let is_open = match window.map(|window| window.turn_of(self.stream)) {
-                Some(turn) => match timeout_at(turn, changed).await {
+            let is_open = match window.map(|window| window.end_of(self.stream)) {
+                Some(end) => match timeout_at(end, changed).await {
                     Err(_) => return,
                     Ok(changed) => changed.is_ok(),
                 },
@@ -90,7 +90,7 @@ impl DrainWatch {
 }
 
 impl Window {
-    fn turn_of(self, stream: u64) -> Instant {
+    fn end_of(self, stream: u64) -> Instant {
         let wait = share_of(self.length, stream);
         self.start.checked_add(wait).unwrap_or(self.start)
     }

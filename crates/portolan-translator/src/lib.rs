@@ -110,8 +110,8 @@
 //! # cache.node_accepts("edge");
 //!
 //! // Wait until every node has sent an ACK or a NACK.
-//! let rollout = publisher.wait(WaitScope::all(), Duration::from_secs(10)).await?;
-//! assert!(rollout.is_accepted());
+//! let result = publisher.wait(WaitScope::all(), Duration::from_secs(10)).await?;
+//! assert!(result.is_accepted());
 //! # Ok(())
 //! # }
 //! ```

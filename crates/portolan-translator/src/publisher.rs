@@ -211,11 +211,11 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     /// # async fn roll_out(publisher: &Publisher<Vec<String>, String>, services: Vec<String>)
     /// #     -> Result<(), Box<dyn std::error::Error>> {
     /// publisher.update(services)?;
-    /// let rollout = publisher.wait(WaitScope::all(), Duration::from_secs(10)).await?;
-    /// for (group, failed) in rollout.not_published() {
+    /// let result = publisher.wait(WaitScope::all(), Duration::from_secs(10)).await?;
+    /// for (group, failed) in result.not_published() {
     ///     println!("{group} keeps its previous snapshot: {:?}", failed.report());
     /// }
-    /// for (group, node, outcome) in rollout.nodes().filter(|(.., outcome)| !outcome.is_accepted()) {
+    /// for (group, node, outcome) in result.nodes().filter(|(.., outcome)| !outcome.is_accepted()) {
     ///     println!("{node} of {group}: {outcome}");
     /// }
     /// # Ok(())
@@ -248,12 +248,12 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
                 .get(&group)
                 .copied()
                 .unwrap_or(Publishing::Pending);
-            let rollout = GroupRollout {
+            let result = GroupRollout {
                 publishing,
                 report: self.last_report(&group),
                 nodes,
             };
-            (group, rollout)
+            (group, result)
         });
         Ok(Rollout::new(groups.collect()))
     }

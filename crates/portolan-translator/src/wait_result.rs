@@ -5,13 +5,14 @@ use portolan_core::{Generation, GroupKey};
 
 use crate::{Closed, NodeOutcome, PublishReport};
 
-/// The progress of a rollout by group and node: the result of [`Publisher::wait`](crate::Publisher::wait).
+/// The result of [`Publisher::wait`](crate::Publisher::wait): how far a model has come, by group and node. It is not one of
+/// steering's rollouts in steps.
 ///
 /// It contains only groups that had nodes when the wait started.
 #[derive(Clone, Debug)]
 pub struct Rollout<G>(BTreeMap<G, GroupRollout>);
 
-/// The progress of a rollout in one group.
+/// The result of a wait for one group.
 #[derive(Clone, Debug)]
 pub struct GroupRollout {
     pub(crate) publishing: Publishing,
@@ -64,8 +65,8 @@ impl<G: GroupKey> Rollout<G> {
 
     /// The outcome for each node, sorted by group and node id.
     pub fn nodes(&self) -> impl Iterator<Item = (&G, &str, &NodeOutcome)> {
-        let of_group = |(group, rollout)| {
-            let nodes = GroupRollout::nodes(rollout);
+        let of_group = |(group, result)| {
+            let nodes = GroupRollout::nodes(result);
             nodes.map(move |(node, outcome)| (group, node, outcome))
         };
         self.0.iter().flat_map(of_group)
@@ -74,9 +75,9 @@ impl<G: GroupKey> Rollout<G> {
     /// The groups for which the loop did not publish the model before the deadline.
     pub fn not_published(&self) -> impl Iterator<Item = (&G, &GroupRollout)> {
         let is_published =
-            |rollout: &GroupRollout| matches!(rollout.publishing, Publishing::Published(_));
+            |result: &GroupRollout| matches!(result.publishing, Publishing::Published(_));
         self.groups()
-            .filter(move |(_, rollout)| !is_published(rollout))
+            .filter(move |(_, result)| !is_published(result))
     }
 
     /// Whether the model was published for every group, and every node ACKed it or a newer publication. Also true if

@@ -27,8 +27,8 @@ use crate::ControlPlaneBuilder;
 /// # struct Model;
 /// # async fn roll_out(plane: &ControlPlane<Model, String>, model: Model) -> Result<(), Box<dyn std::error::Error>> {
 /// plane.publish(model).await?;
-/// let rollout = plane.publisher().wait(WaitScope::all(), Duration::from_secs(10)).await?;
-/// for (_, node, outcome) in rollout.nodes().filter(|(.., outcome)| !outcome.is_accepted()) {
+/// let result = plane.publisher().wait(WaitScope::all(), Duration::from_secs(10)).await?;
+/// for (_, node, outcome) in result.nodes().filter(|(.., outcome)| !outcome.is_accepted()) {
 ///     println!("{node}: {outcome}");
 /// }
 /// # Ok(())

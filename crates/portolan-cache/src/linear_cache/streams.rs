@@ -44,8 +44,8 @@ struct State {
     floor: Generation,
     watched: Watched,
     behind: Behind,
-    /// The kind of streams to wake next. The kinds take turns, so that none of them delays another.
-    turn: Kind,
+    /// The kind of streams to wake next. The kinds alternate, so that none of them delays another.
+    kind: Kind,
     /// Whether the streams are queued for the announcer, or about to be.
     queued: bool,
 }
@@ -264,8 +264,8 @@ impl State {
     /// date.
     fn next_outdated(&mut self) -> Option<Arc<Waker>> {
         for _ in 0..3 {
-            self.turn = self.turn.next();
-            match self.turn {
+            self.kind = self.kind.next();
+            match self.kind {
                 Kind::Broad if self.broad.has_before(self.head.last()) => {
                     return self.broad.pop_before(self.head.last());
                 }

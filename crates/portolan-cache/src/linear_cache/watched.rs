@@ -65,7 +65,7 @@ impl Watched {
     }
 
     /// Returns a stream that watches the next queued name, if there still is one, and the publication that changed the
-    /// name. Names take turns.
+    /// name. Names are served round-robin.
     pub(super) fn visit(&mut self) -> Option<(ViewId, Generation)> {
         let name = self.queue.pop_front()?;
         let watchers = self.names.get_mut(&name).expect("a queued name exists");
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn changed_names_take_turns() {
+    fn changed_names_are_served_round_robin() {
         let mut watched = Watched::default();
         let names = ["a", "b"].map(Name::from);
         for (at, name) in names.iter().enumerate() {

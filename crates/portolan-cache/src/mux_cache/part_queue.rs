@@ -18,7 +18,7 @@ pub(super) struct PartQueue(Mutex<State>);
 struct State {
     parts: Vec<Place>,
     /// The next part to process.
-    turn: usize,
+    first: usize,
     waiting: Vec<Waker>,
 }
 
@@ -45,7 +45,7 @@ impl PartQueue {
         };
         Self(Mutex::new(State {
             parts: vec![place; parts],
-            turn: 0,
+            first: 0,
             waiting: Vec::new(),
         }))
     }
@@ -74,7 +74,7 @@ impl PartQueue {
         }
     }
 
-    /// Lets the parts wake at most `budget` streams. Parts with outdated streams share the budget, and take turns if it
+    /// Lets the parts wake at most `budget` streams. Parts with outdated streams share the budget, round-robin if it
     /// is smaller than their number.
     pub(super) fn announce(
         self: &Arc<Self>,
@@ -110,12 +110,12 @@ impl PartQueue {
     /// The next part that may have outdated streams, and whether it needs a waker.
     fn take(&self) -> Option<(usize, bool)> {
         let mut state = lock(&self.0);
-        let (turn, len) = (state.turn, state.parts.len());
-        let order = (turn..len).chain(0..turn);
+        let (first, len) = (state.first, state.parts.len());
+        let order = (first..len).chain(0..first);
         let part = order
             .into_iter()
             .find(|part| state.parts[*part].is_outdated)?;
-        state.turn = (part + 1) % len;
+        state.first = (part + 1) % len;
         state.parts[part].is_outdated = false;
         let had_waker = mem::replace(&mut state.parts[part].has_waker, true);
         Some((part, !had_waker))

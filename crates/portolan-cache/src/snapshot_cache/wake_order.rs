@@ -35,8 +35,8 @@ pub(super) struct Seats {
     /// The last publication that affected all streams.
     everything: Generation,
     aging: Aging,
-    /// Broad, affected and aged streams take turns, so that no kind delays another.
-    turn: u8,
+    /// Broad, affected and aged streams are woken round-robin, so that no kind delays another.
+    kind: u8,
 }
 
 #[derive(Debug)]
@@ -210,8 +210,8 @@ impl Seats {
         unused: &mut Vec<Arc<Publication>>,
     ) -> Option<Arc<Waker>> {
         for _ in 0..3 {
-            self.turn = (self.turn + 1) % 3;
-            let slot = match self.turn {
+            self.kind = (self.kind + 1) % 3;
+            let slot = match self.kind {
                 0 => first_before(&self.broad, current.generation()),
                 1 => self.next_affected(unused),
                 _ => self.aged().inspect(|_| self.aging.credit -= 1),

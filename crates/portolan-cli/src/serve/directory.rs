@@ -99,7 +99,7 @@ pub(super) async fn follow(
         printed: Vec::new(),
         published: None,
     };
-    let follower = Follower::spawn("directory", Source(Arc::new(poller.into())), drop);
+    let follower = Follower::spawn("directory", PolledDirectory(Arc::new(poller.into())), drop);
     publisher.show_source(&follower);
     Ok(Following { follower, flags })
 }
@@ -193,10 +193,10 @@ impl Resources {
     }
 }
 
-/// The poller publishes by itself, because some groups can be valid while the source as a whole is not.
-struct Source(Arc<Mutex<Poller>>);
+/// The poller publishes by itself, because some groups can be valid while the directory as a whole is not.
+struct PolledDirectory(Arc<Mutex<Poller>>);
 
-impl ModelSource for Source {
+impl ModelSource for PolledDirectory {
     type Model = ();
 
     async fn watch(&mut self, feed: &mut Feed<()>) -> Result<Infallible, BoxError> {

@@ -12,7 +12,7 @@ const CLASSES: [Size; 4] = [Size(2_000), Size(8_000), Size(32_000), Size(128_000
 /// Runs work that can take long, so that it delays no other task.
 ///
 /// Work waits only for work of a similar size and the same stage. So a proxy with 3,000 clusters waits neither for a client
-/// with 200,000 names nor for a storm of reconnects. Within a class, addresses and connections take turns.
+/// with 200,000 names nor for a storm of reconnects. Within a class, addresses and connections are served round-robin.
 #[derive(Debug)]
 pub(crate) struct LargeWork {
     /// One permit per core, for each stage and class.

@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use portolan_core::{PeerQueue, QueuePlace};
 use tokio::sync::oneshot;
 
-/// A semaphore at which addresses and their connections take turns.
+/// A semaphore that serves addresses and their connections round-robin.
 #[derive(Debug)]
 pub(crate) struct PeerSemaphore(Mutex<State>);
 
@@ -29,13 +29,13 @@ impl PeerSemaphore {
     }
 
     pub(crate) async fn acquire(&self, peer: Option<SocketAddr>) -> Permit<'_> {
-        let (place, turn) = self.take_or_queue(peer).unzip();
+        let (place, granted) = self.take_or_queue(peer).unzip();
         let permit = Permit {
             semaphore: self,
             place,
         };
-        if let Some(turn) = turn {
-            let _ = turn.await;
+        if let Some(granted) = granted {
+            let _ = granted.await;
         }
         permit
     }
@@ -49,8 +49,8 @@ impl PeerSemaphore {
             state.free -= 1;
             return None;
         }
-        let (sender, turn) = oneshot::channel();
-        Some((state.waiting.push(peer, sender), turn))
+        let (sender, granted) = oneshot::channel();
+        Some((state.waiting.push(peer, sender), granted))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

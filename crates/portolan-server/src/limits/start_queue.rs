@@ -98,7 +98,7 @@ impl StartQueue {
     ) -> Option<Start> {
         let key = (peer.map(|peer| peer.ip()), stream);
         let class = usize::from(has_resources(first));
-        let (sender, turn) = oneshot::channel();
+        let (sender, granted) = oneshot::channel();
         let mut start = Start {
             queue: Arc::clone(self),
             key,
@@ -106,7 +106,7 @@ impl StartQueue {
             place: self.change(|state| state.waiting[class].push(peer, (key, sender))),
             until: Instant::now(),
         };
-        timeout(MAX_WAIT, turn).await.ok()?.ok()?;
+        timeout(MAX_WAIT, granted).await.ok()?.ok()?;
         start.until = Instant::now() + MAX_START;
         Some(start)
     }
@@ -166,7 +166,7 @@ impl State {
                 let fits = |used: usize, max: usize| used < max - max / 4;
                 address.is_none() || fits(streams, limits.streams) && fits(bytes, limits.bytes)
             };
-            let (key, turn) = self
+            let (key, granted) = self
                 .waiting
                 .iter_mut()
                 .find_map(|class| class.pop_from(has_room))?;
@@ -174,7 +174,7 @@ impl State {
             self.bytes += self.last_len;
             self.due = Some(due + limits.interval);
             // A stream that no longer waits is about to drop its `Start`.
-            let _ = turn.send(());
+            let _ = granted.send(());
         }
         None
     }

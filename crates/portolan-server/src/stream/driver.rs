@@ -33,7 +33,7 @@ use crate::{CloseReason, RequestInfo, ResponseInfo, TurnOutcome};
 
 /// Maximum number of events before the next check of requests and transport. A request or response usually causes only
 /// a few.
-const EVENTS_PER_TURN: usize = 64;
+const EVENTS_PER_ITERATION: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Driver<'a> {
@@ -104,7 +104,7 @@ impl<'a> Driver<'a> {
 
     /// Serves the stream until it ends, and returns the reason.
     pub(super) async fn run(mut self: Box<Self>) -> CloseReason {
-        // All cores share this reference count, so the turns do not change it.
+        // All cores share this reference count, so the iterations do not change it.
         let server = Arc::clone(&self.stream.server);
         let peer = self.stream.info.peer().address();
         let reason = self.serve(&server.large_work, peer).await;
@@ -125,11 +125,11 @@ impl<'a> Driver<'a> {
 
     async fn serve(&mut self, large_work: &LargeWork, peer: Option<SocketAddr>) -> CloseReason {
         loop {
-            // On a stream with many names a turn can take long, so then other streams do not wait for this thread.
+            // On a stream with many names an iteration can take long, so then other streams do not wait for this thread.
             let (stage, size) = self.next_work();
-            match large_work.run(peer, stage, size, || self.turn()).await {
-                Ok(Turn::Sent) => {}
-                Ok(Turn::Idle) => {
+            match large_work.run(peer, stage, size, || self.iterate()).await {
+                Ok(Iteration::Sent) => {}
+                Ok(Iteration::Idle) => {
                     self.end_start();
                     if let Some(reason) = self.ended() {
                         return reason;
@@ -145,7 +145,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Estimates the work of the next turn.
+    /// Estimates the work of the next iteration.
     fn next_work(&mut self) -> (Stage, Size) {
         if let Some(inbound) = &self.inbound {
             self.largest_request = self.largest_request.max(inbound.size());
@@ -162,7 +162,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Steps 2 to 4.
-    fn turn(&mut self) -> Result<Turn, CloseReason> {
+    fn iterate(&mut self) -> Result<Iteration, CloseReason> {
         let now = self.epoch.elapsed();
         if let Some(inbound) = self.inbound.take() {
             self.request(inbound)?;
@@ -227,7 +227,7 @@ impl<'a> Driver<'a> {
     fn report_events(&mut self) {
         self.events_left = false;
         for reported in 0.. {
-            if reported == EVENTS_PER_TURN {
+            if reported == EVENTS_PER_ITERATION {
                 self.events_left = true;
                 return;
             }
@@ -247,14 +247,14 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn respond(&mut self, now: Duration) -> Result<Turn, CloseReason> {
+    fn respond(&mut self, now: Duration) -> Result<Iteration, CloseReason> {
         if !self.stream.outlet.is_writable() || self.stream.signal.is_up(Flag::Muted) {
-            return Ok(Turn::Idle);
+            return Ok(Iteration::Idle);
         }
         let response = self.session.poll_response(now, &self.view);
         self.report_turn(response.is_some());
         let Some(response) = response else {
-            return Ok(Turn::Idle);
+            return Ok(Iteration::Idle);
         };
         let framed = frame(&response, &self.stream.server.config.control_plane)?;
         let info = ResponseInfo {
@@ -288,7 +288,7 @@ impl<'a> Driver<'a> {
         ));
         self.stream
             .observe(|callbacks, stream| callbacks.response(stream, &info));
-        Ok(Turn::Sent)
+        Ok(Iteration::Sent)
     }
 
     fn report_turn(&mut self, answered: bool) {
@@ -373,7 +373,7 @@ impl<'a> Driver<'a> {
                 .stream
                 .expires
                 .into_iter()
-                .chain(self.stream.drain.turn())
+                .chain(self.stream.drain.ends_at())
                 .min(),
         };
         let start = self.start.as_ref().map(|start| start.until);
@@ -400,7 +400,7 @@ impl<'a> Driver<'a> {
 
 /// The result of an iteration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
+enum Iteration {
     /// A response was passed to the transport.
     Sent,
     /// There was no response, or the transport did not request one.

@@ -3,12 +3,12 @@ use std::net::SocketAddr;
 use portolan_core::{PeerQueue, QueuePlace};
 
 /// The queued groups, in two classes: groups without a snapshot, and groups with an outdated one. The classes
-/// alternate, so that neither starves the other. The clients of new groups take turns, because a client can invent any
+/// alternate, so that neither starves the other. The clients of new groups are served round-robin, because a client can invent any
 /// number of groups. Otherwise the order is first in, first out.
 #[derive(Debug)]
 pub(super) struct Queue<G> {
     classes: [PeerQueue<G>; 2],
-    turn: usize,
+    first: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,10 +40,10 @@ impl<G> Queue<G> {
     }
 
     pub(super) fn pop(&mut self) -> Option<G> {
-        let turn = self.turn;
-        self.turn = 1 - turn;
+        let first = self.first;
+        self.first = 1 - first;
         let mut pop = |class: usize| self.classes[class].pop();
-        pop(turn).or_else(|| pop(1 - turn))
+        pop(first).or_else(|| pop(1 - first))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -55,7 +55,7 @@ impl<G> Default for Queue<G> {
     fn default() -> Self {
         Self {
             classes: Default::default(),
-            turn: 0,
+            first: 0,
         }
     }
 }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_classes_take_turns() {
+    fn the_classes_alternate() {
         let mut queue = Queue::default();
         for (group, class) in [
             ("new 1", Class::New(None)),

@@ -40,8 +40,8 @@ impl Bed {
     }
 }
 
-fn outcomes(rollout: &Rollout<String>) -> Vec<String> {
-    let nodes = rollout.nodes();
+fn outcomes(waited: &Rollout<String>) -> Vec<String> {
+    let nodes = waited.nodes();
     nodes
         .map(|(group, node, outcome)| format!("{group}/{node} {outcome}"))
         .collect()
@@ -53,13 +53,13 @@ async fn a_wait_without_nodes_returns_at_once() {
     bed.publisher.serve_group(&"edge".to_owned());
     bed.settle(Model::of(["a"])).await;
     bed.publisher.update(Model::of(["b"])).unwrap();
-    let rollout = bed
+    let waited = bed
         .publisher
         .wait(WaitScope::all(), ms(10_000))
         .await
         .unwrap();
-    assert_eq!(rollout.groups().count(), 0);
-    assert!(rollout.is_accepted());
+    assert_eq!(waited.groups().count(), 0);
+    assert!(waited.is_accepted());
     assert_eq!(bed.elapsed(), ms(0));
 }
 
@@ -75,14 +75,14 @@ async fn a_wait_ends_when_the_last_node_has_settled() {
     sleep(ms(500)).await;
     assert!(!waiting.is_finished());
     bed.stream_settles(2, "edge", bed.generation("edge"));
-    let rollout = waiting.await.unwrap();
-    assert_eq!(outcomes(&rollout), ["edge/a ACKed", "edge/b ACKed"]);
-    let edge = rollout.get(&"edge".to_owned()).unwrap();
+    let waited = waiting.await.unwrap();
+    assert_eq!(outcomes(&waited), ["edge/a ACKed", "edge/b ACKed"]);
+    let edge = waited.get(&"edge".to_owned()).unwrap();
     assert_eq!(
         edge.publishing(),
         Publishing::Published(bed.generation("edge"))
     );
-    assert!(rollout.is_accepted());
+    assert!(waited.is_accepted());
     assert_eq!(bed.elapsed(), ms(500));
 }
 
@@ -97,12 +97,12 @@ async fn at_the_deadline_the_wait_returns_the_current_state() {
     bed.publisher.flush().await.unwrap();
     bed.stream_settles(0, "edge", bed.generation("edge"));
     bed.stream_closes(1, "edge");
-    let rollout = waiting.await.unwrap();
+    let waited = waiting.await.unwrap();
     assert_eq!(
-        outcomes(&rollout),
+        outcomes(&waited),
         ["edge/a ACKed", "edge/b disconnected", "edge/c pending"]
     );
-    assert!(!rollout.is_accepted());
+    assert!(!waited.is_accepted());
     assert_eq!(bed.elapsed(), ms(10_000));
 }
 
@@ -113,7 +113,7 @@ async fn a_wait_for_an_unchanged_model_uses_the_existing_publication() {
     bed.settle(Model::of(["x"])).await;
     bed.stream_settles(1, "edge", bed.generation("edge"));
     bed.publisher.update(Model::of(["x"])).unwrap();
-    let rollout = bed
+    let waited = bed
         .publisher
         .wait(WaitScope::all(), ms(10_000))
         .await
@@ -122,7 +122,7 @@ async fn a_wait_for_an_unchanged_model_uses_the_existing_publication() {
         bed.report("edge").outcome,
         Outcome::Unchanged { .. }
     ));
-    assert_eq!(outcomes(&rollout), ["edge/a ACKed"]);
+    assert_eq!(outcomes(&waited), ["edge/a ACKed"]);
     assert_eq!(
         bed.elapsed(),
         ms(100),
@@ -136,12 +136,12 @@ async fn a_group_that_is_not_published_does_not_delay_the_wait() {
     bed.stream_opens(1, "edge", "a");
     bed.settle(Model::of(["x"])).await;
     bed.publisher.update(Model::numbered(0..0)).unwrap();
-    let rollout = bed
+    let waited = bed
         .publisher
         .wait(WaitScope::all(), ms(10_000))
         .await
         .unwrap();
-    let failed: Vec<_> = rollout.not_published().collect();
+    let failed: Vec<_> = waited.not_published().collect();
     assert_eq!(failed.len(), 1);
     let (group, edge) = failed[0];
     assert_eq!(
@@ -150,7 +150,7 @@ async fn a_group_that_is_not_published_does_not_delay_the_wait() {
     );
     assert!(matches!(edge.report().unwrap().outcome, Outcome::Denied(_)));
     assert_eq!(edge.nodes().count(), 0);
-    assert!(!rollout.is_accepted());
+    assert!(!waited.is_accepted());
     assert_eq!(bed.elapsed(), ms(100));
 }
 
@@ -165,23 +165,23 @@ async fn a_group_not_translated_before_the_deadline_is_pending() {
     });
     bed.translations_begin(1).await;
     advance(ms(300)).await;
-    let rollout = waiting.await.unwrap();
-    let edge = rollout.get(&"edge".to_owned()).unwrap();
+    let waited = waiting.await.unwrap();
+    let edge = waited.get(&"edge".to_owned()).unwrap();
     assert_eq!(edge.publishing(), Publishing::Pending);
     assert!(edge.report().is_none());
-    assert_eq!(outcomes(&rollout), ["edge/a pending"]);
+    assert_eq!(outcomes(&waited), ["edge/a pending"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_a_model_a_group_is_not_published() {
     let bed = Bed::new();
     bed.stream_opens(1, "edge", "a");
-    let rollout = bed
+    let waited = bed
         .publisher
         .wait(WaitScope::all(), ms(10_000))
         .await
         .unwrap();
-    let edge = rollout.get(&"edge".to_owned()).unwrap();
+    let edge = waited.get(&"edge".to_owned()).unwrap();
     assert_eq!(edge.publishing(), Publishing::NotPublished);
     assert!(edge.report().is_none());
     assert_eq!(bed.elapsed(), ms(0));
@@ -198,10 +198,10 @@ async fn an_ack_of_a_newer_publication_counts() {
     assert!(!waiting.is_finished());
     let newer = bed.generation("edge");
     bed.stream_settles(1, "edge", newer);
-    let rollout = waiting.await.unwrap();
-    let (_, _, outcome) = rollout.nodes().next().unwrap();
+    let waited = waiting.await.unwrap();
+    let (_, _, outcome) = waited.nodes().next().unwrap();
     assert!(matches!(outcome, NodeOutcome::Superseded { by, .. } if *by == newer));
-    assert!(rollout.is_accepted());
+    assert!(waited.is_accepted());
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,10 +219,10 @@ async fn a_failure_of_a_later_model_does_not_affect_the_wait() {
     bed.settle(Model::failing()).await;
     let newer = published.next();
     bed.stream_settles(1, "edge", newer);
-    let rollout = waiting.await.unwrap();
-    let edge = rollout.get(&"edge".to_owned()).unwrap();
+    let waited = waiting.await.unwrap();
+    let edge = waited.get(&"edge".to_owned()).unwrap();
     assert_eq!(edge.publishing(), Publishing::Published(newer));
-    assert_eq!(outcomes(&rollout), ["edge/a ACKed"]);
+    assert_eq!(outcomes(&waited), ["edge/a ACKed"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -233,12 +233,12 @@ async fn the_wait_for_an_unaffected_group_uses_its_existing_publication() {
     bed.stream_settles(1, "edge", bed.generation("edge"));
     let change = Change::config().in_groups(["inner".to_owned()]);
     bed.publisher.update_with(Model::of(["y"]), change).unwrap();
-    let rollout = bed
+    let waited = bed
         .publisher
         .wait(WaitScope::all(), ms(10_000))
         .await
         .unwrap();
-    assert_eq!(outcomes(&rollout), ["edge/a ACKed"]);
+    assert_eq!(outcomes(&waited), ["edge/a ACKed"]);
     assert_eq!(bed.elapsed(), ms(0));
 }
 

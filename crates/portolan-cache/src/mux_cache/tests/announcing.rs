@@ -30,7 +30,7 @@ fn parts_with_outdated_streams_share_the_budget() {
 }
 
 #[test]
-fn parts_take_turns_if_the_budget_is_small() {
+fn parts_alternate_if_the_budget_is_small() {
     let ([a, b, c], mux) = union();
     drain(&mux, 100);
     for part in [&a, &b, &c] {
