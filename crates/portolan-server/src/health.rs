@@ -9,7 +9,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use crate::server::Condition;
+use crate::condition::Condition;
 use crate::service::NAMES;
 
 /// The gRPC health service of a server, see [`XdsServer::health`](crate::XdsServer::health).

@@ -97,10 +97,12 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod announcer;
+mod builder;
 mod callbacks;
 mod client_features;
 mod close_reason;
 mod compat;
+mod condition;
 mod config;
 mod grpc_status;
 #[cfg(feature = "health")]
@@ -109,6 +111,7 @@ mod limits;
 #[cfg(feature = "load-reports")]
 mod load_reports;
 mod log;
+mod method;
 mod notice_times;
 mod observe;
 mod panics;
@@ -117,6 +120,7 @@ mod peer;
 mod reflection;
 mod server;
 pub mod service;
+mod shared;
 mod shutdown;
 mod spread;
 mod stream;
@@ -137,19 +141,18 @@ pub use portolan_engine::{
 #[doc(no_inline)]
 pub use {http, tonic};
 
+pub use crate::builder::XdsServerBuilder;
 pub use crate::callbacks::{Callbacks, RequestInfo, ResponseInfo};
 pub use crate::close_reason::CloseReason;
-pub use crate::config::XdsServerBuilder;
 #[cfg(feature = "health")]
 pub use crate::health::ServerHealth;
 pub use crate::limits::admission::{Admission, AdmissionRequest};
-pub use crate::limits::start_queue::StartStatus;
 #[cfg(feature = "load-reports")]
 pub use crate::load_reports::{Load, LoadReport, LoadReportReceiver, LoadReports, LoadService};
 pub use crate::observe::{
     DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, NodeSummaries, RejectionStatus,
-    ResponseStatus, StatusRegistry, StreamStatus, TransitionStatus, TurnInfo, TurnOutcome,
-    TypeStatus,
+    ResponseStatus, StartStatus, StatusRegistry, StreamStatus, TransitionStatus, TurnInfo,
+    TurnOutcome, TypeStatus,
 };
 #[cfg(feature = "reflection")]
 pub use crate::reflection::reflection;

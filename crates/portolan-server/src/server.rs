@@ -3,26 +3,17 @@ use std::time::Duration;
 
 use portolan_core::{Node, Peer, References, Source, StreamError};
 use portolan_engine::SessionConfig;
-use tokio::sync::watch;
 use tonic::service::Routes;
 use tonic::transport::Server;
 #[cfg(feature = "health")]
 use tonic_health::pb::health_server::HealthServer;
 
-use crate::announcer::Announcer;
+use crate::condition::Condition;
 use crate::config::Config;
-use crate::grpc_status::Rejection;
 #[cfg(feature = "health")]
 use crate::health::ServerHealth;
-use crate::limits::handshakes::Listeners;
-use crate::limits::large_work::LargeWork;
-use crate::limits::request_memory::RequestMemory;
-use crate::limits::start_queue::StartQueue;
-use crate::log::ClientLog;
-use crate::observe::Observatory;
 use crate::service::{self, Ads, DiscoveryService, ServiceKind};
-use crate::shutdown::Drain;
-use crate::stream::{IgnoredFetches, OpenStreams, UnackedAtDisconnect};
+use crate::shared::Shared;
 use crate::transport::{Incoming, Lenders, Serve, tuned};
 use crate::{StartStatus, StatusRegistry, StreamInfo, XdsServerBuilder};
 
@@ -34,30 +25,6 @@ use crate::{StartStatus, StatusRegistry, StreamInfo, XdsServerBuilder};
 /// Each stream is a task in the Tokio runtime that received its call.
 #[derive(Clone, Debug)]
 pub struct XdsServer(Arc<Shared>);
-
-/// The state that all streams of a server share.
-#[derive(Debug)]
-pub(crate) struct Shared {
-    pub(crate) source: Arc<dyn Source>,
-    pub(crate) session: Arc<SessionConfig>,
-    pub(crate) config: Config,
-    pub(crate) drain: Drain,
-    pub(crate) ignored_fetches: IgnoredFetches,
-    pub(crate) unacked: UnackedAtDisconnect,
-    /// The start of the clock of all sessions, so that their time limits continue after a reconnect.
-    pub(crate) epoch: tokio::time::Instant,
-    pub(crate) request_memory: Arc<RequestMemory>,
-    pub(crate) large_work: LargeWork,
-    pub(crate) starts: Arc<StartQueue>,
-    pub(crate) open_streams: OpenStreams,
-    pub(crate) listeners: Listeners,
-    pub(crate) lenders: Lenders,
-    pub(crate) observatory: Observatory,
-    pub(crate) announcer: Announcer,
-    pub(crate) log: ClientLog,
-    condition: watch::Sender<Condition>,
-    streams: Arc<watch::Sender<usize>>,
-}
 
 impl XdsServer {
     /// Starts to configure a server that reads from `source`.
@@ -71,30 +38,7 @@ impl XdsServer {
         config: Config,
         ready: bool,
     ) -> Self {
-        let session = Arc::new(session);
-        Self(Arc::new(Shared {
-            observatory: Observatory::new(&session),
-            request_memory: Arc::new(RequestMemory::new(
-                config.max_unread,
-                config.max_request_size,
-            )),
-            starts: StartQueue::new(config.starts),
-            open_streams: OpenStreams::default(),
-            listeners: Listeners::default(),
-            lenders: Lenders::default(),
-            source,
-            session,
-            config,
-            drain: Drain::new(),
-            ignored_fetches: IgnoredFetches::default(),
-            unacked: UnackedAtDisconnect::default(),
-            epoch: tokio::time::Instant::now(),
-            large_work: LargeWork::default(),
-            announcer: Announcer::default(),
-            log: ClientLog::default(),
-            condition: watch::Sender::new(Condition::of(ready)),
-            streams: Arc::new(watch::Sender::new(0)),
-        }))
+        Self(Arc::new(Shared::new(source, session, config, ready)))
     }
 
     /// The aggregated discovery service (ADS), which serves all types on one stream.
@@ -143,7 +87,7 @@ impl XdsServer {
     /// [`Server::add_routes`](tonic::transport::server::Server::add_routes).
     #[must_use]
     pub fn routes(&self) -> Routes {
-        service::all(self)
+        service::all(&self.0)
     }
 
     /// Serves on `incoming` with HTTP/2 settings for discovery services and a graceful shutdown. See [`Serve`].
@@ -194,7 +138,7 @@ impl XdsServer {
     /// Number of open streams, including waiting `Fetch` calls.
     #[must_use]
     pub fn streams(&self) -> usize {
-        *self.0.streams.borrow()
+        self.0.streams.get()
     }
 
     /// Starts to collect load reports (LRS). Clients report their load once per interval; Envoy's minimum is a second. See
@@ -357,9 +301,7 @@ impl XdsServer {
 
     /// Waits until there are no open streams.
     pub async fn drained(&self) {
-        let mut streams = self.0.streams.subscribe();
-        // This cannot fail, because `self` contains the sender.
-        let _ = streams.wait_for(|streams| *streams == 0).await;
+        self.0.streams.zero().await;
     }
 
     /// Waits for a signal and then closes the streams within the [drain window](XdsServerBuilder::with_drain_window).
@@ -393,55 +335,5 @@ impl XdsServer {
             let _ = signal.await;
             server.drain_within(server.drain_window());
         }
-    }
-}
-
-impl Shared {
-    /// Counts a new stream, unless the server denies it.
-    pub(crate) fn take_place(&self) -> Result<Place, Rejection> {
-        match *self.condition.borrow() {
-            Condition::Ready => {}
-            Condition::NotReady => return Err(Rejection::NotReady),
-            Condition::Draining => return Err(Rejection::Draining),
-        }
-        let max = self.config.max_streams;
-        let taken = self.streams.send_if_modified(|streams| {
-            let free = *streams < max || self.open_streams.make_room();
-            *streams += usize::from(free);
-            free
-        });
-        if !taken {
-            return Err(Rejection::TooManyStreams { max });
-        }
-        self.announcer.ensure_running(&self.source);
-        Ok(Place(Arc::clone(&self.streams)))
-    }
-}
-
-/// Whether the server accepts new streams.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Condition {
-    NotReady,
-    Ready,
-    /// The server is shutting down permanently.
-    Draining,
-}
-
-impl Condition {
-    const fn of(ready: bool) -> Self {
-        match ready {
-            true => Self::Ready,
-            false => Self::NotReady,
-        }
-    }
-}
-
-/// Counts a stream until it is dropped.
-#[derive(Debug)]
-pub(crate) struct Place(Arc<watch::Sender<usize>>);
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        self.0.send_modify(|streams| *streams -= 1);
     }
 }

@@ -8,8 +8,8 @@
 //! | | the number of connections | [`connections`] |
 //! | shakes hands | the time, and which connection a new one replaces | [`handshakes`] |
 //! | sends frames | the frames that the server reads at once | `transport/bursts.rs` |
-//! | opens a stream | readiness, and the number of streams | `server.rs` |
-//! | | the streams without a request | `stream/open_streams.rs` |
+//! | opens a stream | readiness, and the number of streams | [`stream_count`] |
+//! | | the streams without a request | [`silent_streams`] |
 //! | sends a request | the memory and the time until it has arrived | [`request_memory`] |
 //! | | the threads that decode and process large requests | [`large_work`] |
 //! | | its size, its names and its node | `wire/request.rs`, `wire/node.rs` |
@@ -24,9 +24,11 @@
 
 pub(crate) mod admission;
 pub(crate) mod connections;
-pub(crate) mod eviction;
+mod eviction;
 pub(crate) mod handshakes;
 pub(crate) mod large_work;
 mod peer_semaphore;
 pub(crate) mod request_memory;
+pub(crate) mod silent_streams;
 pub(crate) mod start_queue;
+pub(crate) mod stream_count;

@@ -13,6 +13,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::StartStatus;
+
 /// How long a stream waits for its start. Envoy waits 15 s for a resource before it continues without it.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
@@ -22,18 +24,6 @@ const MAX_START: Duration = Duration::from_secs(1);
 
 /// How far the starts may be ahead of their rate. Timers are too coarse to start each stream on time.
 const BURST: Duration = Duration::from_millis(10);
-
-/// The streams that start at this moment, see [`XdsServer::starts`](crate::XdsServer::starts).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct StartStatus {
-    /// The number of streams that wait for their start.
-    pub waiting: usize,
-    /// The number of streams that start.
-    pub streams: usize,
-    /// The bytes of their first responses. A response that is not built yet counts with the size of the previous one.
-    pub bytes: usize,
-}
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StartLimits {

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 pub use self::service::LoadService;
 pub use self::sum::Load;
-use crate::server;
+use crate::shared;
 
 /// The number of reports that a [`LoadReportReceiver`] can be behind.
 const BACKLOG: usize = 64;
@@ -58,7 +58,7 @@ const MAX_AGE: u32 = 3;
 pub struct LoadReports(Arc<Shared>);
 
 struct Shared {
-    server: Arc<server::Shared>,
+    server: Arc<shared::Shared>,
     interval: Duration,
     /// The number of streams that were opened.
     streams: AtomicU64,
@@ -90,7 +90,7 @@ impl LoadReport {
 }
 
 impl LoadReports {
-    pub(crate) fn new(server: Arc<server::Shared>, interval: Duration) -> Self {
+    pub(crate) fn new(server: Arc<shared::Shared>, interval: Duration) -> Self {
         Self(Arc::new(Shared {
             server,
             interval,

@@ -12,8 +12,8 @@ use tonic::{Code, Status};
 
 use super::{LoadReport, LoadService, Shared};
 use crate::grpc_status::Rejection;
+use crate::limits::stream_count::Place;
 use crate::peer::connection_of;
-use crate::server::Place;
 use crate::service::accept;
 use crate::stream::Signal;
 use crate::wire::{Bounds, Requests, load_report, parse_node};
@@ -50,7 +50,7 @@ impl LoadStream {
         let place = server.take_place()?;
         let info = StreamInfo::new(LoadService::NAME, Method::Stream, peer, Arc::default());
         let signal = Arc::default();
-        server.open_streams.add(&info, &signal);
+        server.open_streams.silent.add(&info, &signal);
         Ok(Self {
             _place: place,
             number: shared.streams.fetch_add(1, Ordering::Relaxed),

@@ -9,6 +9,7 @@
 #[cfg(feature = "metrics")]
 mod metrics;
 mod registry;
+mod start_status;
 #[cfg(test)]
 mod tests;
 mod turn;
@@ -20,13 +21,14 @@ use portolan_engine::SessionConfig;
 #[cfg(feature = "metrics")]
 pub(crate) use self::metrics::StartGauges;
 #[cfg(feature = "metrics")]
-use self::metrics::{Series, StreamMetrics};
+use self::metrics::{RECORDER, Series, StreamMetrics};
 pub(crate) use self::registry::Commands;
 use self::registry::Entry;
 pub use self::registry::{
     DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, NodeSummaries, RejectionStatus,
     ResponseStatus, StatusRegistry, StreamStatus, TransitionStatus, TypeStatus,
 };
+pub use self::start_status::StartStatus;
 pub use self::turn::{TurnInfo, TurnOutcome};
 #[cfg(feature = "metrics")]
 use crate::panics::Panics;
@@ -86,9 +88,6 @@ pub(crate) struct StreamRecord {
     #[cfg(feature = "metrics")]
     panics: Panics,
 }
-
-#[cfg(feature = "metrics")]
-const RECORDER: &str = "a metrics recorder";
 
 impl StreamRecord {
     pub(crate) fn notify(&self, call: impl Fn(&dyn Callbacks)) {

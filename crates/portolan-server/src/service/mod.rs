@@ -21,154 +21,16 @@
 //! Calls of other methods, of disabled protocol variants and of services that were not added get the status
 //! `UNIMPLEMENTED`.
 
+mod discovery;
 mod kind;
+mod xds;
 
-use std::convert::Infallible;
-use std::fmt;
-use std::future::{Ready, ready};
-use std::marker::PhantomData;
-use std::sync::Arc;
-use std::task::{Context, Poll};
-
-use bytes::Bytes;
-use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Request, Response, header};
-use portolan_core::Peer;
-use portolan_engine::Scope;
-use tonic::body::Body;
-use tonic::server::NamedService;
-use tower_service::Service;
-
+pub use self::discovery::DiscoveryService;
+#[cfg(feature = "load-reports")]
+pub(crate) use self::discovery::{accept, grpc_response};
+pub use self::kind::ServiceKind;
 #[cfg(any(feature = "health", feature = "reflection"))]
-pub(crate) use self::kind::NAMES;
-pub use self::kind::{
-    Ads, Cds, Ecds, Eds, Lds, Leds, Method, Rds, Rls, Rtds, Sds, ServiceKind, Srds, Vhds,
-};
-pub(crate) use self::kind::{Description, all};
-use crate::grpc_status::Rejection;
-use crate::server::Shared;
-use crate::stream::{Call, spawn};
-use crate::wire::{Bounds, Requests};
-
-/// A discovery service for a tonic server.
-pub struct DiscoveryService<K> {
-    server: Arc<Shared>,
-    kind: PhantomData<fn() -> K>,
-}
-
-impl<K: ServiceKind> DiscoveryService<K> {
-    pub(crate) fn new(server: Arc<Shared>) -> Self {
-        Self {
-            server,
-            kind: PhantomData,
-        }
-    }
-}
-
-/// Opens a stream. The response headers are sent before a request is read, because some clients wait for them.
-fn open(
-    server: &Arc<Shared>,
-    service: &Description,
-    request: Request<Body>,
-) -> Result<Response<Body>, Rejection> {
-    let method = service
-        .method(request.uri().path())
-        .ok_or(Rejection::NoSuchMethod)?;
-    let config = &server.config;
-    if config.disabled == Some(method.variant()) {
-        return Err(Rejection::VariantDisabled);
-    }
-    let (head, body) = request.into_parts();
-    let peer = accept(server, &head)?;
-    let place = server.take_place()?;
-    let bounds = Bounds {
-        size: config.max_request_size,
-        names: server.session.limits().names(),
-    };
-    let (memory, address) = (Arc::clone(&server.request_memory), peer.address());
-    let requests = Requests::new(body, method.variant(), bounds, memory, address);
-    let call = Box::new(Call {
-        service: service.name,
-        method,
-        scope: match &service.type_url {
-            Some(type_url) => Scope::Single(server.session.types().get(type_url)),
-            None => Scope::Aggregated,
-        },
-        peer,
-        head,
-    });
-    Ok(grpc_response(spawn(
-        Arc::clone(server),
-        place,
-        call,
-        requests,
-    )))
-}
-
-/// Checks the headers of a call, and returns its peer.
-pub(crate) fn accept(server: &Shared, head: &Parts) -> Result<Peer, Rejection> {
-    if is_compressed(&head.headers) {
-        return Err(Rejection::Compressed);
-    }
-    let peer = server.config.peer.extract(&head.extensions);
-    peer.ok_or(Rejection::NoPeer)
-}
-
-pub(crate) fn grpc_response(body: Body) -> Response<Body> {
-    let mut response = Response::new(body);
-    let content_type = HeaderValue::from_static("application/grpc");
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, content_type);
-    response
-}
-
-fn is_compressed(headers: &HeaderMap) -> bool {
-    headers
-        .get("grpc-encoding")
-        .is_some_and(|encoding| encoding != "identity")
-}
-
-impl<K: ServiceKind, B> Service<Request<B>> for DiscoveryService<K>
-where
-    B: http_body::Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Ready<Result<Response<Body>, Infallible>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        let service = Description::of::<K>();
-        let opened = open(&self.server, &service, request.map(Body::new));
-        ready(Ok(opened.unwrap_or_else(|rejection| {
-            self.server.log.not_opened(K::NAME, rejection);
-            #[cfg(feature = "metrics")]
-            self.server.observatory.not_opened(rejection);
-            rejection.status().into_http()
-        })))
-    }
-}
-
-impl<K: ServiceKind> NamedService for DiscoveryService<K> {
-    const NAME: &'static str = K::NAME;
-}
-
-impl<K> Clone for DiscoveryService<K> {
-    fn clone(&self) -> Self {
-        Self {
-            server: Arc::clone(&self.server),
-            kind: PhantomData,
-        }
-    }
-}
-
-impl<K: ServiceKind> fmt::Debug for DiscoveryService<K> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct(K::NAME).finish_non_exhaustive()
-    }
-}
+pub(crate) use self::xds::NAMES;
+pub(crate) use self::xds::all;
+pub use self::xds::{Ads, Cds, Ecds, Eds, Lds, Leds, Rds, Rls, Rtds, Sds, Srds, Vhds};
+pub use crate::method::Method;

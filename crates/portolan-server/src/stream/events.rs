@@ -1,7 +1,7 @@
 use portolan_core::{Delivery, DeliveryOutcome, Node, Settlement, SubscriptionChange, View};
 use portolan_engine::{Event, RemovalDelayEnd};
 
-use super::OpenStream;
+use super::state::OpenStream;
 use crate::text::{Few, MAX_LOGGED, cut};
 
 /// Passes an event to the log, the source and the observers.

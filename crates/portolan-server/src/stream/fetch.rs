@@ -10,7 +10,7 @@ use super::events::notify_inferred;
 use super::ignored_fetches::ATTEMPTS;
 use super::opening::Opened;
 use super::signal::Flag;
-use super::{OpenStream, reached};
+use super::state::{OpenStream, reached};
 use crate::limits::large_work::Stage;
 use crate::wire::frame;
 use crate::{CloseReason, RequestInfo, ResponseInfo};

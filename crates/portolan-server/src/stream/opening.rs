@@ -6,7 +6,7 @@ use std::task::Waker;
 use bytes::Bytes;
 use portolan_core::{Node, View};
 
-use super::{Call, OpenStream};
+use super::state::{Call, OpenStream};
 use crate::limits::start_queue::Start;
 use crate::peer::connection_of;
 use crate::text::{MAX_LOGGED, cut};

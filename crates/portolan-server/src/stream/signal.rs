@@ -84,7 +84,7 @@ impl Signal {
     }
 
     /// Makes the task close the stream. Returns whether this is the first reason.
-    pub(super) fn close(&self, reason: CloseReason) -> bool {
+    pub(crate) fn close(&self, reason: CloseReason) -> bool {
         let is_first = self.closed.set(Box::new(reason)).is_ok();
         self.interrupt();
         is_first

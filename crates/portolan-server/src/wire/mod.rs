@@ -1,5 +1,6 @@
 //! Converts between encoded messages and the types of the session and the source.
 
+mod error;
 mod fields;
 #[cfg(feature = "load-reports")]
 pub(crate) mod load_report;
@@ -10,8 +11,8 @@ mod request_reader;
 mod response;
 mod spare;
 
+pub use error::RequestError;
 pub(crate) use node::{NodeWatch, parse_node};
-pub use request::RequestError;
 pub(crate) use request::{Bounds, Inbound};
 pub(crate) use request_reader::Requests;
 pub(crate) use response::{Framed, frame};

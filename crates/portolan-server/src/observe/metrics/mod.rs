@@ -11,6 +11,7 @@ mod table;
 pub(super) use self::series::Series;
 pub(crate) use self::starts::StartGauges;
 pub(super) use self::stream::StreamMetrics;
+pub(super) use self::table::RECORDER;
 
 /// Counts a call that did not become a stream.
 pub(super) fn not_opened(reason: &str) {

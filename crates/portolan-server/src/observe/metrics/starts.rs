@@ -2,9 +2,8 @@ use std::sync::OnceLock;
 
 use metrics::Gauge;
 
-use super::table;
+use super::table::{self, RECORDER};
 use crate::StartStatus;
-use crate::observe::RECORDER;
 use crate::panics::Panics;
 
 /// The gauges of a [`StartStatus`]. Registered when the first stream opens.

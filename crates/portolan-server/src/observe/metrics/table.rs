@@ -2,6 +2,9 @@
 
 use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Unit, with_recorder};
 
+/// The name of the user's recorder in the log line of its panic.
+pub(crate) const RECORDER: &str = "a metrics recorder";
+
 const METADATA: Metadata<'static> = Metadata::new("portolan", Level::INFO, None);
 
 const SERVICE: &str = "service";

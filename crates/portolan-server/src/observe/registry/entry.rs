@@ -9,7 +9,7 @@ use portolan_engine::{Event, Reason};
 use super::commands::Commands;
 use super::ended::{EndedStream, EndedStreams};
 use super::progress::FullState;
-use super::{Index, Progress, ResponseStatus, Slot, StatusRegistry};
+use super::{Index, Progress, ResponseStatus, Slot};
 use crate::{Callbacks, CloseReason, Method, ResponseInfo, StreamInfo, TurnInfo};
 
 /// The entry of a stream in the registry. It exists until it is dropped.
@@ -29,11 +29,17 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn new(registry: &StatusRegistry, stream: &StreamInfo, task: Waker) -> Self {
+    pub(super) fn new(
+        index: Arc<Index>,
+        ended: Arc<EndedStreams>,
+        types: Arc<ResourceTypes>,
+        stream: &StreamInfo,
+        task: Waker,
+    ) -> Self {
         Self {
-            index: Arc::clone(&registry.index),
-            ended: Arc::clone(&registry.ended),
-            types: Arc::clone(&registry.types),
+            index,
+            ended,
+            types,
             method: stream.method(),
             opened: SystemTime::now(),
             task,

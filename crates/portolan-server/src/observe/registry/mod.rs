@@ -81,7 +81,12 @@ impl StatusRegistry {
 
     /// Adds a stream. `task` wakes its task.
     pub(super) fn entry(&self, stream: &StreamInfo, task: Waker) -> Entry {
-        Entry::new(self, stream, task)
+        let Self {
+            index,
+            ended,
+            types,
+        } = self.clone();
+        Entry::new(index, ended, types, stream, task)
     }
 
     /// Re-sends the NACKed resources of these nodes. Returns the number of streams.

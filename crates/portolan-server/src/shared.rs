@@ -1,0 +1,94 @@
+use std::sync::Arc;
+
+use portolan_core::Source;
+use portolan_engine::SessionConfig;
+use tokio::sync::watch;
+
+use crate::announcer::Announcer;
+use crate::condition::Condition;
+use crate::config::Config;
+use crate::grpc_status::Rejection;
+use crate::limits::handshakes::Listeners;
+use crate::limits::large_work::LargeWork;
+use crate::limits::request_memory::RequestMemory;
+use crate::limits::start_queue::StartQueue;
+use crate::limits::stream_count::{Place, StreamCount};
+use crate::log::ClientLog;
+use crate::observe::Observatory;
+use crate::shutdown::Drain;
+use crate::stream::{IgnoredFetches, OpenStreams, UnackedAtDisconnect};
+use crate::transport::Lenders;
+
+/// The state that all streams of a server share.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) source: Arc<dyn Source>,
+    pub(crate) session: Arc<SessionConfig>,
+    pub(crate) config: Config,
+    pub(crate) drain: Drain,
+    pub(crate) ignored_fetches: IgnoredFetches,
+    pub(crate) unacked: UnackedAtDisconnect,
+    /// The start of the clock of all sessions, so that their time limits continue after a reconnect.
+    pub(crate) epoch: tokio::time::Instant,
+    pub(crate) request_memory: Arc<RequestMemory>,
+    pub(crate) large_work: LargeWork,
+    pub(crate) starts: Arc<StartQueue>,
+    pub(crate) open_streams: OpenStreams,
+    pub(crate) listeners: Listeners,
+    pub(crate) lenders: Lenders,
+    pub(crate) observatory: Observatory,
+    pub(crate) announcer: Announcer,
+    pub(crate) log: ClientLog,
+    pub(crate) condition: watch::Sender<Condition>,
+    pub(crate) streams: StreamCount,
+}
+
+impl Shared {
+    pub(crate) fn new(
+        source: Arc<dyn Source>,
+        session: SessionConfig,
+        config: Config,
+        ready: bool,
+    ) -> Self {
+        let session = Arc::new(session);
+        Self {
+            observatory: Observatory::new(&session),
+            request_memory: Arc::new(RequestMemory::new(
+                config.max_unread,
+                config.max_request_size,
+            )),
+            starts: StartQueue::new(config.starts),
+            open_streams: OpenStreams::default(),
+            listeners: Listeners::default(),
+            lenders: Lenders::default(),
+            source,
+            session,
+            config,
+            drain: Drain::new(),
+            ignored_fetches: IgnoredFetches::default(),
+            unacked: UnackedAtDisconnect::default(),
+            epoch: tokio::time::Instant::now(),
+            large_work: LargeWork::default(),
+            announcer: Announcer::default(),
+            log: ClientLog::default(),
+            condition: watch::Sender::new(Condition::of(ready)),
+            streams: StreamCount::default(),
+        }
+    }
+
+    /// Counts a new stream, unless the server denies it.
+    pub(crate) fn take_place(&self) -> Result<Place, Rejection> {
+        match *self.condition.borrow() {
+            Condition::Ready => {}
+            Condition::NotReady => return Err(Rejection::NotReady),
+            Condition::Draining => return Err(Rejection::Draining),
+        }
+        let max = self.config.max_streams;
+        let place = self
+            .streams
+            .take(max, || self.open_streams.silent.make_room());
+        let place = place.ok_or(Rejection::TooManyStreams { max })?;
+        self.announcer.ensure_running(&self.source);
+        Ok(place)
+    }
+}
