@@ -5,6 +5,7 @@ use std::task::Waker;
 use portolan_core::{Announced, Node, Peer, Source, StreamError, View};
 
 use super::store::Store;
+use super::view::LinearView;
 
 /// The reader of a [`LinearCache`](super::LinearCache), which implements [`Source`] for servers. Clones share the
 /// cache.
@@ -26,7 +27,7 @@ impl LinearCacheReader {
 impl Source for LinearCacheReader {
     /// Opens a view. All nodes see the same resources. Never returns an error.
     fn open(&self, _: &Arc<Node>, _: &Peer, waker: Waker) -> Result<Box<dyn View>, StreamError> {
-        Ok(Box::new(self.store.open(waker)))
+        Ok(Box::new(LinearView::open(Arc::clone(&self.store), waker)))
     }
 
     fn announce(&self, budget: usize) -> Announced {

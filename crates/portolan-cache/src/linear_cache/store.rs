@@ -11,7 +11,6 @@ use portolan_core::{
 
 use super::edit::LinearEdit;
 use super::streams::{Changed, Streams};
-use super::view::LinearView;
 use crate::head::Head;
 use crate::lock::lock;
 use crate::wake_queue::WakeQueue;
@@ -107,10 +106,10 @@ impl Store {
         drop((label, former));
     }
 
-    pub(super) fn open(self: &Arc<Self>, waker: Waker) -> LinearView {
+    pub(super) fn join(&self, waker: Waker) -> ViewId {
         let view = ViewId::new(self.opened.fetch_add(1, Ordering::Relaxed));
         self.streams.join(view, Arc::new(waker));
-        LinearView::new(Arc::clone(self), view)
+        view
     }
 
     pub(super) fn announce(&self, budget: usize) -> Announced {

@@ -1,5 +1,6 @@
 use std::fmt;
 use std::sync::Arc;
+use std::task::Waker;
 
 use portolan_core::{Publication, SubscriptionChange, View, ViewId};
 
@@ -14,10 +15,10 @@ pub(super) struct LinearView {
 }
 
 impl LinearView {
-    pub(super) fn new(store: Arc<Store>, view: ViewId) -> Self {
+    pub(super) fn open(store: Arc<Store>, waker: Waker) -> Self {
         Self {
+            view: store.join(waker),
             store,
-            view,
             subscription: Subscription::default(),
         }
     }

@@ -1,22 +1,14 @@
-use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::{Node, Peer, Source, TypeUrl};
 
+use super::MuxCache;
 use super::clashes::{ClashObserver, Clashes};
-use super::memo::Memo;
 use super::part_queue::PartQueue;
-use super::routes::{Parts, Routes, Table};
+use super::plan::{Chosen, PartId, Plan};
+use super::shared::Shared;
+use super::table::{Parts, Table};
 use super::unions::Unions;
-use super::{MuxCache, Shared};
-
-/// Identifies a part of a [`MuxCache`]. Returned by [`MuxCacheBuilder::part`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PartId(usize);
-
-/// Chooses the part that serves a type, by node.
-type Choose = dyn Fn(&Node, &Peer, &TypeUrl) -> Option<PartId> + Send + Sync;
 
 /// Builds a [`MuxCache`] from its parts, with routes that assign types to parts.
 ///
@@ -29,13 +21,6 @@ pub struct MuxCacheBuilder {
     table: Table,
     chosen: Chosen,
     observers: Vec<Arc<dyn ClashObserver>>,
-}
-
-/// Types whose part is chosen by node.
-#[derive(Default)]
-struct Chosen {
-    types: BTreeSet<TypeUrl>,
-    choose: Option<Box<Choose>>,
 }
 
 impl MuxCacheBuilder {
@@ -121,51 +106,5 @@ impl MuxCacheBuilder {
             }
         }
         known.into()
-    }
-}
-
-/// Determines the routes of each stream.
-#[derive(Debug)]
-pub(super) struct Plan {
-    /// The routes that do not depend on the node.
-    table: Table,
-    chosen: Chosen,
-    parts: usize,
-    made: Memo<Table, Routes>,
-}
-
-impl Plan {
-    fn new(table: Table, mut chosen: Chosen, parts: usize) -> Self {
-        chosen.types.retain(|url| !table.types.contains_key(url));
-        Self {
-            table,
-            chosen,
-            parts,
-            made: Memo::keeping(1),
-        }
-    }
-
-    /// The routes of a stream. Streams with equal routes share one value.
-    pub(super) fn routes(&self, node: &Node, peer: &Peer) -> Arc<Routes> {
-        let mut table = self.table.clone();
-        if let Some(choose) = &self.chosen.choose {
-            for url in &self.chosen.types {
-                let part = choose(node, peer, url).filter(|part| part.0 < self.parts);
-                let part = part.into_iter().map(|part| part.0);
-                table.types.insert(url.clone(), part.collect());
-            }
-        }
-        match self.made.get(&table) {
-            Some(known) => known,
-            None => self.made.put(&table, Arc::new(Routes::new(table.clone()))),
-        }
-    }
-}
-
-impl fmt::Debug for Chosen {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Chosen")
-            .field("types", &self.types)
-            .finish_non_exhaustive()
     }
 }

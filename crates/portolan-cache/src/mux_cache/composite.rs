@@ -5,7 +5,7 @@ use portolan_core::{Coverage, ResourceSet, Snapshot, SnapshotBuilder, TypeUrl, V
 
 use super::clashes::ClashSet;
 use super::merged::Merged;
-use super::routes::Routes;
+use super::table::Table;
 use super::unions::Unions;
 
 /// A snapshot that combines the parts. Streams that see the same values of the parts share it.
@@ -23,12 +23,11 @@ impl Composite {
     /// Combines `values`. `previous` is the stream's previous composite, or that of another stream. Unions and
     /// references are updated from it.
     pub(super) fn new(
-        routes: &Routes,
+        table: &Table,
         values: &Values,
         unions: &Unions,
         previous: Option<&Self>,
     ) -> Self {
-        let table = routes.table();
         let mut making = Making {
             snapshot: match previous {
                 Some(previous) => Snapshot::builder_from(&previous.snapshot),

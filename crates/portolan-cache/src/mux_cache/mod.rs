@@ -6,7 +6,10 @@ mod composite;
 mod memo;
 mod merged;
 mod part_queue;
+mod plan;
 mod routes;
+mod shared;
+mod table;
 #[cfg(test)]
 mod tests;
 mod trail;
@@ -19,12 +22,10 @@ use std::task::Waker;
 
 use portolan_core::{Announced, Node, Peer, Source, StreamError, View};
 
-use self::builder::Plan;
-pub use self::builder::{MuxCacheBuilder, PartId};
-use self::clashes::Clashes;
+pub use self::builder::MuxCacheBuilder;
 pub use self::clashes::{Clash, ClashObserver};
-use self::part_queue::PartQueue;
-use self::unions::Unions;
+pub use self::plan::PartId;
+use self::shared::Shared;
 use self::view::MuxView;
 
 /// Combines several [`Source`]s. Each type comes from one source or from the union of several. Publishers write to the
@@ -86,17 +87,6 @@ use self::view::MuxView;
 #[derive(Clone)]
 pub struct MuxCache {
     shared: Arc<Shared>,
-}
-
-/// The state that all streams of a cache share.
-#[derive(Debug)]
-struct Shared {
-    names: Box<[Box<str>]>,
-    sources: Box<[Arc<dyn Source>]>,
-    plan: Plan,
-    queue: Arc<PartQueue>,
-    unions: Unions,
-    clashes: Clashes,
 }
 
 impl MuxCache {

@@ -1,28 +1,18 @@
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portolan_core::{TypeUrl, ValueId};
 
 use super::composite::Composite;
 use super::memo::Memo;
+use super::table::Table;
 
-/// The parts that serve a type, in order of precedence. Empty if the type is not served.
-pub(super) type Parts = Box<[usize]>;
-
-/// The parts that serve each type. Streams with equal routes share this value.
+/// A table with its combined snapshots. Streams with equal tables share this value.
 #[derive(Debug)]
 pub(super) struct Routes {
     table: Table,
     /// All parts in use, sorted.
     used: Box<[usize]>,
     composites: Memo<Box<[Option<ValueId>]>, Composite>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Table {
-    pub(super) types: BTreeMap<TypeUrl, Parts>,
-    /// The parts for all other types.
-    pub(super) others: Parts,
 }
 
 impl Routes {

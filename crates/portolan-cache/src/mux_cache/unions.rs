@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use portolan_core::TypeUrl;
 
 use super::merged::Union;
-use super::routes::Parts;
+use super::table::Parts;
 use crate::lock::lock;
 
 /// The unions of a cache, by type and parts. There is one for each declared union. If several parts serve all other

@@ -9,9 +9,9 @@ use portolan_core::{
     Standing, SubscriptionChange, TurnEnd, TypeUrl, View,
 };
 
-use super::Shared;
 use super::composite::Composite;
 use super::routes::Routes;
+use super::shared::Shared;
 use super::trail::Trail;
 
 /// Number of attempts to read all parts without a change in between.
@@ -116,7 +116,7 @@ impl MuxView {
         self.routes.composite(ids, |last| {
             let values: Vec<_> = values.map(|value| value.cloned()).collect();
             let previous = shown.map(|shown| &*shown.composite).or(last);
-            Composite::new(&self.routes, &values, &self.shared.unions, previous)
+            Composite::new(self.routes.table(), &values, &self.shared.unions, previous)
         })
     }
 }

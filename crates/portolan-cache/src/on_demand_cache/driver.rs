@@ -13,7 +13,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use portolan_core::GroupKey;
 
 use super::resolution::{RequestedName, Resolution};
-use super::resolutions::{Resolutions, Step, Ticket};
+use super::resolutions::Resolutions;
+use super::step::{Step, Ticket};
 use crate::contain::contain;
 
 /// Number of rounds after which other tasks can run. A client can cause very many steps at once.

@@ -8,6 +8,7 @@ mod queue;
 mod reader;
 mod resolution;
 mod resolutions;
+mod step;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -19,5 +20,6 @@ pub use self::driver::{Clock, Resolver};
 pub use self::limits::OnDemandLimits;
 pub use self::reader::OnDemandCacheReader;
 pub use self::resolution::{Keep, RequestedName, Resolution};
-pub use self::resolutions::{Resolutions, Step, Ticket};
+pub use self::resolutions::Resolutions;
+pub use self::step::{Step, Ticket};
 pub use self::writer::OnDemandCacheWriter;

@@ -8,7 +8,7 @@ use portolan_core::{GroupKey, Name, Resource, ResourceFailure, TypeUrl};
 use super::limits::OnDemandLimits;
 use super::queue::Queue;
 use super::resolution::{Found, Keep, RequestedName, Resolution};
-use super::resolutions::{Step, Ticket};
+use super::step::{Step, Ticket};
 
 /// All names of a request have their timers at the same moment. After this many, the deadline is still due.
 const TIMERS_AT_ONCE: usize = 64;

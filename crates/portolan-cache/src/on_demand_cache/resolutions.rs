@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use portolan_core::GroupKey;
 
-use super::resolution::{RequestedName, Resolution};
+use super::resolution::Resolution;
+use super::step::{Step, Ticket};
 use super::store::Store;
 
 /// The names of an [`OnDemandCache`](super::OnDemandCache) that have to be resolved. Usually, you call
@@ -20,24 +21,6 @@ use super::store::Store;
 pub struct Resolutions<K: GroupKey> {
     pub(super) store: Arc<Store<K>>,
 }
-
-/// A task for the resolver.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Step<K> {
-    /// Resolve the name, and pass the result with the ticket to [`Resolutions::answer`]. A name that has to be resolved
-    /// again has the same ticket.
-    Resolve(Ticket, RequestedName<K>),
-    /// Stop resolving the name, because its deadline passed or its result was set otherwise. A result would be ignored.
-    Cancel(Ticket),
-    /// Stop resolving the name and free its data, because no client is subscribed to it anymore. Occurs once for each
-    /// ticket.
-    Release(Ticket, RequestedName<K>),
-}
-
-/// Identifies a requested name while clients are subscribed to it or its result is kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(pub(super) u64);
 
 impl<K: GroupKey> Resolutions<K> {
     pub(super) fn new(store: Arc<Store<K>>) -> Self {

@@ -6,11 +6,11 @@ use portolan_core::{
     Generation, GroupKey, Name, Node, Peer, Publication, ResourceSet, Settlement, TypeUrl, ViewId,
 };
 
-use super::Stored;
 use super::changes::Changes;
 use super::lifecycle::{Event, Lifecycle};
-use super::publications::{PastPublication, Publications};
-use super::wake_order::{Seats, Slot};
+use super::publications::{PastPublication, Publications, Stored};
+use super::subscribers::Slot;
+use super::wake_order::Seats;
 use crate::contain::contain;
 use crate::head::Head;
 use crate::lock::lock;

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use dashmap::DashMap;
 use portolan_core::{Generation, GroupKey};
 
-use super::Stored;
 use super::group::Group;
+use super::publications::Stored;
 use crate::lock::lock;
 
 /// The groups by key. Locks are held for one map operation.

@@ -21,8 +21,8 @@ use std::time::SystemTime;
 use portolan_core::{DeliverySink, GroupObserver, NodeHash};
 
 use self::groups::Groups;
-use self::publications::Kept;
 pub use self::publications::PastPublication;
+use self::publications::{Kept, Stored};
 pub use self::reader::SnapshotCacheReader;
 use self::store::Store;
 pub use self::writer::SnapshotCacheWriter;
@@ -68,14 +68,6 @@ pub struct SnapshotCache<H: NodeHash> {
     max_groups: Option<usize>,
     is_selective: bool,
     group_name: fn(&H::Key) -> String,
-}
-
-/// The data of a group besides its current snapshot.
-#[derive(Clone, Copy, Debug, Default)]
-struct Stored {
-    /// Number of former sets of each type.
-    sets: usize,
-    publications: Kept,
 }
 
 impl<H: NodeHash> SnapshotCache<H> {

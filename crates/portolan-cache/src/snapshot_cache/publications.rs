@@ -55,6 +55,14 @@ pub(super) struct Publications {
     kept: Kept,
 }
 
+/// The data of a group besides its current snapshot.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Stored {
+    /// Number of former sets of each type.
+    pub(super) sets: usize,
+    pub(super) publications: Kept,
+}
+
 /// How many publications a group stores, and the clock for their times.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Kept {

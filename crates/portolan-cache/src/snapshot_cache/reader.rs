@@ -5,6 +5,7 @@ use std::task::Waker;
 use portolan_core::{Announced, Node, NodeHash, Peer, Source, StreamError, StreamErrorKind, View};
 
 use super::store::Store;
+use super::view::GroupView;
 
 /// The reader of a [`SnapshotCache`](super::SnapshotCache), which implements [`Source`] for servers. Clones share the
 /// cache.
@@ -42,7 +43,8 @@ impl<H: NodeHash> SnapshotCacheReader<H> {
             let reason = format!("the server has reached its limit of {max} node groups");
             return Err(StreamError::new(StreamErrorKind::Exhausted, reason));
         }
-        let view = self.store.open(&key, node, peer, waker);
+        let (group, place) = self.store.join(&key, node, peer, waker);
+        let view = GroupView::new(Arc::clone(&self.store), group, place);
         Ok((key, Box::new(view)))
     }
 }

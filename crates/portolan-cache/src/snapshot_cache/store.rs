@@ -10,7 +10,6 @@ use portolan_core::{
 use super::group::{Group, Place};
 use super::groups::Groups;
 use super::lifecycle::Event;
-use super::view::GroupView;
 use crate::contain::contain;
 use crate::head::Head;
 use crate::wake_queue::WakeQueue;
@@ -125,13 +124,13 @@ impl<K: GroupKey> Store<K> {
         }
     }
 
-    pub(super) fn open(
-        self: &Arc<Self>,
+    pub(super) fn join(
+        &self,
         key: &K,
         node: &Arc<Node>,
         peer: &Peer,
         waker: Waker,
-    ) -> GroupView<K> {
+    ) -> (Arc<Group<K>>, Place) {
         let waker = Arc::new(waker);
         let view = ViewId::new(self.opened.fetch_add(1, Ordering::Relaxed));
         let first_node = (!self.observers.is_empty()).then_some((node, peer));
@@ -139,10 +138,9 @@ impl<K: GroupKey> Store<K> {
             let group = self.groups.get_or_create(key);
             if let Some(place) = group.join(view, &waker, first_node) {
                 self.streams.fetch_add(1, Ordering::Relaxed);
-                let opened = GroupView::new(Arc::clone(self), group, place);
                 self.notify_sinks(|sink| sink.opened(key, view, node));
-                self.settle(opened.group());
-                return opened;
+                self.settle(&group);
+                return (group, place);
             }
             self.forget(&group);
         }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use portolan_core::{Generation, Name, Publication, TypeUrl};
 
-use super::wake_order::Slot;
+/// The index of a seat. A later stream can get the same one.
+pub(super) type Slot = usize;
 
 /// The streams of a group by their subscriptions, and the changes whose streams are not woken yet.
 ///

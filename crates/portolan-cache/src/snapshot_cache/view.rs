@@ -54,10 +54,6 @@ impl<K: GroupKey> GroupView<K> {
         }
     }
 
-    pub(super) fn group(&self) -> &Arc<Group<K>> {
-        &self.group
-    }
-
     fn notify(&self, notify: impl Fn(&dyn DeliverySink<K>, &K, ViewId)) {
         let (key, view) = (self.group.key(), self.place.view());
         self.store.notify_sinks(|sink| notify(sink, key, view));

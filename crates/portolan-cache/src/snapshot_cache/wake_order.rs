@@ -6,14 +6,11 @@ use std::task::Waker;
 use portolan_core::{Generation, Publication, Settlement, ViewId};
 
 use super::changes::Changes;
-use super::subscribers::{Subscribers, Visit};
+use super::subscribers::{Slot, Subscribers, Visit};
 
 /// A stream keeps the snapshot that it last loaded in memory. After one to two times this many changed resources, it is due
 /// for a wake-up although none of them affects it.
 pub(super) const MAX_BEHIND: usize = 1_024;
-
-/// The index of a seat. A later stream can get the same one.
-pub(super) type Slot = usize;
 
 /// The newest publication of the group, if it has data.
 pub(super) type Current<'a> = Option<&'a Arc<Publication>>;

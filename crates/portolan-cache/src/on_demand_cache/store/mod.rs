@@ -11,7 +11,7 @@ use portolan_core::{
 use super::limits::OnDemandLimits;
 use super::names::Names;
 use super::resolution::{RequestedName, Resolution};
-use super::resolutions::{Step, Ticket};
+use super::step::{Step, Ticket};
 use crate::SnapshotCacheWriter;
 use crate::contain::contain;
 use crate::lock::lock;
