@@ -76,7 +76,7 @@ impl Checker {
         self.check_cycles(&changes, next);
         self.check_external_types(next);
         self.previous = Some(next.clone());
-        self.store.report(&self.checks)
+        self.store.report(self.checks.most_shown)
     }
 
     fn check_resource(&mut self, resource: &Resource, next: &Snapshot) {

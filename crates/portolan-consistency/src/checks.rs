@@ -4,20 +4,7 @@ use std::sync::Arc;
 use portolan_core::{References, Snapshot, TypeUrl};
 use portolan_resources::EnvoyReferences;
 
-use crate::{Checker, FindingKind, Report, Severity};
-
-/// How a check handles findings of one kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Policy {
-    /// Leaves them out of the report.
-    Ignore,
-    /// Reports them.
-    Warn,
-    /// Reports them and [denies](Report::is_denied) the snapshot. The publish loop does not publish a denied
-    /// snapshot.
-    Deny,
-}
+use crate::{Checker, FindingKind, Policy, Report, Severity};
 
 /// Configures the checks: a policy per kind of finding, and resources that proxies get from elsewhere.
 ///

@@ -42,11 +42,13 @@ mod checks;
 mod compat;
 mod cycles;
 mod finding;
+mod policy;
 mod report;
 #[cfg(feature = "schema")]
 pub mod schema;
 
 pub use checker::Checker;
-pub use checks::{Checks, Policy};
+pub use checks::Checks;
 pub use finding::{Finding, FindingKind, Severity};
+pub use policy::Policy;
 pub use report::Report;

@@ -4,7 +4,7 @@ use std::fmt;
 use portolan_core::{Name, TypeUrl};
 
 use crate::finding::FindingKey;
-use crate::{Checks, Finding, FindingKind, Policy, Severity};
+use crate::{Finding, FindingKind, Policy, Severity};
 
 /// The findings of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// The findings, the most severe first, then by type and name. [`Checks::with_most_shown`] limits their number.
+    /// The findings, the most severe first, then by type and name. [`Checks::with_most_shown`](crate::Checks::with_most_shown) limits their number.
     #[must_use]
     pub fn findings(&self) -> &[Finding] {
         &self.shown
@@ -120,12 +120,12 @@ impl Store {
         }
     }
 
-    pub(crate) fn report(&self, checks: &Checks) -> Report {
+    pub(crate) fn report(&self, most_shown: usize) -> Report {
         let findings = self.by_severity.values().rev().flat_map(BTreeMap::values);
         let counts = self.counts.iter().filter(|(_, count)| **count > 0);
         let counts: BTreeMap<_, _> = counts.map(|(kind, count)| (*kind, *count)).collect();
         Report {
-            shown: findings.take(checks.most_shown).cloned().collect(),
+            shown: findings.take(most_shown).cloned().collect(),
             denied: self.denied > 0,
             counts,
         }

@@ -19,6 +19,7 @@
 )]
 mod generated;
 mod location;
+mod messages;
 mod plan;
 mod requirements;
 mod rule;

@@ -1,7 +1,6 @@
 use std::collections::BTreeMap;
 
-use super::generated::MESSAGES;
-use super::plan::Message;
+use super::messages::message_named;
 use super::walk::walk;
 use super::{Rule, Violation};
 use crate::Policy;
@@ -107,14 +106,4 @@ impl Default for Validator {
     fn default() -> Self {
         Self::new()
     }
-}
-
-/// Looks up the message of a type URL.
-pub(super) fn message_of(type_url: &str) -> Option<&'static Message> {
-    message_named(type_url.rsplit_once('/')?.1)
-}
-
-pub(super) fn message_named(name: &str) -> Option<&'static Message> {
-    let at = MESSAGES.binary_search_by_key(&name, |message| message.name);
-    at.ok().map(|at| MESSAGES[at])
 }

@@ -2,10 +2,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::location::{Location, Step};
+use super::messages::message_of;
 use super::plan::{Field, Holds, Items, Members, Message, Real, Times};
 use super::requirements::Seconds;
-use super::structure::{Body, Problem, Reporter};
-use super::validator::message_of;
+use super::structure::{Body, Problem, Reporter, check_of};
 use super::wire::{self, Malformed, Order, Value};
 use super::{Rule, Validator, Violation};
 
@@ -80,7 +80,7 @@ impl Walk<'_> {
     /// Checks how the fields of a message fit together.
     #[inline]
     fn check_structure(&mut self, plan: &'static Message, bytes: &[u8], location: &Location<'_>) {
-        if let Some(check) = plan.structure.get(plan.name)
+        if let Some(check) = check_of(plan.name, &plan.structure)
             && !self.is_done()
         {
             let location = location.at_message(plan);

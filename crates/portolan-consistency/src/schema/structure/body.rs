@@ -1,6 +1,9 @@
-use super::Field;
 use crate::schema::plan::Wire;
 use crate::schema::wire::{self, Value};
+
+/// A field that a check reads, with its name and number.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Field(pub(super) &'static str, pub(super) u32);
 
 /// An encoded message. Malformed fields end it: the walk reports them. Fields that are not repeated are set once: the
 /// walk merges them before it reports anything.

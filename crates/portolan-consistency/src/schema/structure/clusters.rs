@@ -1,6 +1,6 @@
-use super::body::Body;
+use super::body::{Body, Field};
 use super::endpoints::addresses;
-use super::{Field, Reporter};
+use super::reporter::Reporter;
 
 pub(super) const DISCOVERY_TYPE: Field = Field("type", 2);
 pub(super) const CLUSTER_TYPE: Field = Field("cluster_type", 38);

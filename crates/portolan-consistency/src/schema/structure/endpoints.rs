@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 
-use super::body::Body;
+use super::body::{Body, Field};
 use super::listeners::ip;
-use super::{Field, Reporter};
+use super::reporter::Reporter;
 
 pub(super) const ENDPOINTS: Field = Field("endpoints", 2);
 pub(super) const PRIORITY: Field = Field("priority", 5);

@@ -1,7 +1,7 @@
 //! Extensions without a configuration. Envoy finds an extension by the type of its `typed_config`, and not by its name.
 
-use super::body::Body;
-use super::{Field, Reporter};
+use super::body::{Body, Field};
+use super::reporter::Reporter;
 
 /// `typed_config` and `config_discovery` have different numbers in the kinds of extensions.
 pub(super) const CONFIG_2: Field = Field("typed_config", 2);

@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 
-use super::body::Body;
-use super::{Field, Reporter};
-use crate::schema::validator::message_named;
+use super::body::{Body, Field};
+use super::reporter::Reporter;
+use crate::schema::messages::message_named;
 
 pub(super) const NETWORK_FILTERS: Field = Field("filters", 3);
 pub(super) const HTTP_FILTERS: Field = Field("http_filters", 5);

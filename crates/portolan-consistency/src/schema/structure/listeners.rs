@@ -1,9 +1,8 @@
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
-use super::body::Body;
-use super::matches::overlaps;
-use super::{Field, Reporter};
+use super::body::{Body, Field};
+use super::matches::{is_ip, overlaps};
+use super::reporter::Reporter;
 
 pub(super) const ADDRESS: Field = Field("address", 2);
 pub(super) const ADDITIONAL_ADDRESSES: Field = Field("additional_addresses", 33);
@@ -98,9 +97,3 @@ pub(super) fn ip(address: Body<'_>, path: &str, reporter: &mut Reporter<'_>) {
 
 const REMEDY: &str =
     "use an IP address; only clusters of the type STRICT_DNS or LOGICAL_DNS resolve host names";
-
-/// Whether Envoy parses this text as an IP address. An IPv6 address can have a zone.
-pub(super) fn is_ip(text: &str) -> bool {
-    let address = text.split_once('%').map_or(text, |(address, _)| address);
-    address.parse::<IpAddr>().is_ok()
-}

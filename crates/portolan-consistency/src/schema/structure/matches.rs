@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::body::Body;
-use super::listeners::is_ip;
-use super::{Field, Reporter};
+use super::body::{Body, Field};
+use super::reporter::Reporter;
 
 pub(super) const FILTER_CHAIN_MATCH: Field = Field("filter_chain_match", 1);
 pub(super) const DESTINATION_PORT: Field = Field("destination_port", 8);
@@ -166,4 +165,10 @@ fn network(range: Body<'_>) -> String {
         }
         Err(_) => text.to_owned(),
     }
+}
+
+/// Whether Envoy parses this text as an IP address. An IPv6 address can have a zone.
+pub(super) fn is_ip(text: &str) -> bool {
+    let address = text.split_once('%').map_or(text, |(address, _)| address);
+    address.parse::<IpAddr>().is_ok()
 }

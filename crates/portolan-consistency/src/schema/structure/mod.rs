@@ -11,15 +11,16 @@ mod filters;
 mod listeners;
 mod matches;
 mod patterns;
+mod reporter;
 mod routes;
+mod slot;
 #[cfg(test)]
 mod tests;
 mod tls;
 
-use std::sync::atomic::{AtomicU8, Ordering};
-
 pub(super) use self::body::Body;
-use super::Rule;
+pub(super) use self::reporter::{Problem, Reporter};
+pub(super) use self::slot::Slot;
 
 /// Checks a message. Reports each problem.
 type Check = fn(Body<'_>, &mut Reporter<'_>);
@@ -100,76 +101,9 @@ const CHECKS: &[(&str, Check)] = &[
     ),
 ];
 
-/// The check of a message, found by name on first use.
-#[derive(Debug)]
-pub(super) struct Slot(AtomicU8);
-
-impl Slot {
-    const UNKNOWN: u8 = u8::MAX;
-    const NONE: u8 = u8::MAX - 1;
-
-    pub(super) const fn new() -> Self {
-        Self(AtomicU8::new(Self::UNKNOWN))
-    }
-
-    #[inline]
-    pub(super) fn get(&self, message: &str) -> Option<Check> {
-        match self.0.load(Ordering::Relaxed) {
-            Self::NONE => None,
-            Self::UNKNOWN => self.find(message),
-            at => Some(CHECKS[usize::from(at)].1),
-        }
-    }
-
-    #[cold]
-    fn find(&self, message: &str) -> Option<Check> {
-        let at = CHECKS.iter().position(|(name, _)| *name == message);
-        let slot = at
-            .and_then(|at| u8::try_from(at).ok())
-            .unwrap_or(Self::NONE);
-        self.0.store(slot, Ordering::Relaxed);
-        at.map(|at| CHECKS[at].1)
-    }
-}
-
-/// A field that a check reads, with its name and number.
-#[derive(Clone, Copy, Debug)]
-struct Field(&'static str, u32);
-
-/// Receives the problems of a message.
-pub(super) struct Reporter<'a> {
-    /// Whether the message is a whole resource, not a part of one.
-    pub(super) is_resource: bool,
-    pub(super) report: &'a mut dyn FnMut(Problem),
-}
-
-/// Fields that do not fit together.
-#[derive(Debug)]
-pub(super) struct Problem {
-    pub(super) rule: Rule,
-    /// The path from the message to the field. Empty: the message itself.
-    pub(super) path: String,
-    pub(super) says: String,
-    pub(super) remedy: &'static str,
-}
-
-impl Reporter<'_> {
-    /// Reports a problem for which Envoy rejects the resource.
-    fn envoy(&mut self, path: impl Into<String>, says: impl Into<String>, remedy: &'static str) {
-        self.report(Rule::Structure, path.into(), says.into(), remedy);
-    }
-
-    /// Reports a problem for which only gRPC clients reject the resource.
-    fn grpc(&mut self, path: impl Into<String>, says: impl Into<String>, remedy: &'static str) {
-        self.report(Rule::GrpcStructure, path.into(), says.into(), remedy);
-    }
-
-    fn report(&mut self, rule: Rule, path: String, says: String, remedy: &'static str) {
-        (self.report)(Problem {
-            rule,
-            path,
-            says,
-            remedy,
-        });
-    }
+/// The check of a message, if it has one.
+#[inline]
+pub(super) fn check_of(message: &str, slot: &Slot) -> Option<Check> {
+    let at = slot.get(|| CHECKS.iter().position(|(name, _)| *name == message))?;
+    Some(CHECKS[at].1)
 }

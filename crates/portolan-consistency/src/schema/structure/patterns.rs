@@ -1,7 +1,7 @@
 use regex_syntax::ast::{ErrorKind, parse::Parser};
 
-use super::body::Body;
-use super::{Field, Reporter};
+use super::body::{Body, Field};
+use super::reporter::Reporter;
 
 pub(super) const REGEX: Field = Field("regex", 2);
 

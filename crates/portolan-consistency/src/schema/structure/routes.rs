@@ -1,8 +1,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::body::Body;
-use super::{Field, Reporter};
+use super::body::{Body, Field};
+use super::reporter::Reporter;
 
 pub(super) const VIRTUAL_HOSTS: Field = Field("virtual_hosts", 2);
 pub(super) const DOMAINS: Field = Field("domains", 2);

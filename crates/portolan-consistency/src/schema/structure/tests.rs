@@ -2,8 +2,9 @@
 
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
+use super::body::Field;
 use super::*;
-use crate::schema::validator::message_named;
+use crate::schema::messages::message_named;
 
 /// The fields by message.
 fn fields() -> Vec<(&'static str, Vec<Field>)> {
@@ -332,15 +333,10 @@ fn merged_messages_keep_the_fields_that_checks_read() {
 fn the_walk_visits_each_message_with_a_check() {
     for (name, _) in CHECKS {
         let plan = message_named(name).unwrap_or_else(|| panic!("{name} is not visited"));
-        assert!(plan.structure.get(plan.name).is_some());
+        assert!(check_of(plan.name, &plan.structure).is_some());
     }
-    assert!(
-        message_named("envoy.config.core.v3.Node")
-            .unwrap()
-            .structure
-            .get("x")
-            .is_none()
-    );
+    let node = message_named("envoy.config.core.v3.Node").unwrap();
+    assert!(check_of(node.name, &node.structure).is_none());
 }
 
 #[test]

@@ -1,5 +1,5 @@
-use super::body::Body;
-use super::{Field, Reporter};
+use super::body::{Body, Field};
+use super::reporter::Reporter;
 
 pub(super) const COMMON_TLS_CONTEXT: Field = Field("common_tls_context", 1);
 pub(super) const TLS_CERTIFICATES: Field = Field("tls_certificates", 2);
