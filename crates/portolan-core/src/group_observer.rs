@@ -1,6 +1,6 @@
 use std::fmt::Debug;
 
-use crate::{GroupKey, Node, Peer, Snapshot};
+use crate::{GroupKey, Node, Peer};
 
 /// Is notified when a group gets its first node and when it loses the last one. The calls run in the task of a stream
 /// and must not block.
@@ -10,78 +10,4 @@ pub trait GroupObserver<K: GroupKey>: Debug + Send + Sync {
 
     /// The last stream of the group ended.
     fn last_node_left(&self, group: &K);
-}
-
-/// The writing side of a cache that contains one snapshot per group.
-pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
-    /// Publishes a snapshot for a group. This call neither waits for streams nor runs their work.
-    fn set(&self, group: &K, snapshot: Snapshot) -> Published;
-
-    /// The last published snapshot of the group.
-    fn get(&self, group: &K) -> Option<Snapshot>;
-
-    /// Deletes the snapshot of the group. Its streams stay open, and their clients keep their resources. The server
-    /// sends nothing until a snapshot is published again.
-    fn clear(&self, group: &K);
-
-    /// The groups that have a snapshot or open streams, sorted.
-    fn groups(&self) -> Vec<K>;
-
-    /// The name of a group on the fleet page, in commands and in stores. Default:
-    /// [`group_name`](crate::node_hash::group_name).
-    fn group_name(&self, group: &K) -> String {
-        crate::node_hash::group_name(group)
-    }
-
-    /// The publisher has its first model. From now on, each group with a stream gets `set` or one of the two calls below.
-    #[doc(hidden)]
-    fn model_arrived(&self) {}
-
-    /// The translator returned an error for the group.
-    #[doc(hidden)]
-    fn translation_failed(&self, _group: &K) {}
-
-    /// A translation of the group ended without a publication for another reason: a gate, a panic or the deadline.
-    #[doc(hidden)]
-    fn publication_denied(&self, _group: &K) {}
-
-    /// The state of a group whose nodes may get other snapshots than the last one that was set.
-    #[doc(hidden)]
-    fn withheld(&self, _group: &K) -> Option<Withheld> {
-        None
-    }
-}
-
-/// See [`SnapshotWriter::withheld`].
-#[derive(Debug)]
-#[expect(
-    clippy::exhaustive_structs,
-    reason = "only for the crates of the project"
-)]
-pub struct Withheld {
-    /// A description for operators.
-    pub reason: String,
-    /// The node id and the snapshot of each stream.
-    pub nodes: Vec<(String, Snapshot)>,
-}
-
-/// The result of publishing a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use]
-#[non_exhaustive]
-pub enum Published {
-    /// The snapshot is the group's newest publication. The server is notifying its streams.
-    Changed(crate::Generation),
-    /// The group already had a snapshot with this content. There is no new publication.
-    Unchanged(crate::Generation),
-}
-
-impl Published {
-    /// The group's newest publication.
-    #[must_use]
-    pub const fn generation(self) -> crate::Generation {
-        match self {
-            Self::Changed(generation) | Self::Unchanged(generation) => generation,
-        }
-    }
 }

@@ -36,6 +36,7 @@ mod resource_set;
 mod resource_type;
 mod secret_text;
 mod snapshot;
+mod snapshot_writer;
 mod source;
 mod stream_error;
 mod timed_entry;
@@ -51,9 +52,7 @@ pub use compat::{Refusal, RefusalKind};
 pub use delivery::Standing;
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use error::ResourceError;
-#[doc(hidden)]
-pub use group_observer::Withheld;
-pub use group_observer::{GroupObserver, Published, SnapshotWriter};
+pub use group_observer::GroupObserver;
 pub use log_limit::LogLimit;
 pub use lookup::Lookup;
 pub use name::Name;
@@ -78,6 +77,9 @@ pub use resource_type::{
 #[doc(hidden)]
 pub use secret_text::{REDACTED, text_without_secrets, without_secrets};
 pub use snapshot::{Coverage, Generation, Publication, Referrer, Snapshot, SnapshotBuilder};
+#[doc(hidden)]
+pub use snapshot_writer::Withheld;
+pub use snapshot_writer::{Published, SnapshotWriter};
 pub use source::{Announced, Source, SubscriptionChange, TurnEnd, View};
 pub use stream_error::{StreamError, StreamErrorKind};
 pub use timed_entry::{heartbeat_entry, timed_entry, timed_entry_len};
