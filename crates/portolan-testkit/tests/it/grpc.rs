@@ -12,7 +12,7 @@ fn service() -> (TestSource, Pair<GrpcClient>) {
         fixture::cluster("a").service("e"),
         fixture::endpoints("e", "1"),
     ]);
-    // The client is not sent resources that it did not subscribe to (C-381).
+    // The client is not sent resources that it did not subscribe to.
     source.put((0..50).map(|i| fixture::cluster(format!("other{i}"))));
     let pair = Pair::new(GrpcClient::new(["svc"]), &source);
     (source, pair)
@@ -27,7 +27,6 @@ fn started() -> (TestSource, Pair<GrpcClient>) {
 
 #[test]
 fn each_type_is_sent_when_it_is_requested() {
-    // C-380, C-381
     let (_, mut pair) = service();
     pair.drive();
     pair.expect([
@@ -145,7 +144,6 @@ fn a_missing_listener_is_sent_when_it_exists() {
 
 #[test]
 fn a_repeated_error_is_one_nack_and_does_not_prevent_subscriptions() {
-    // C-385, AMB-05
     let (source, _) = service();
     source.put([
         fixture::route("r", ["a", "b"]),
@@ -180,7 +178,6 @@ fn a_repeated_error_is_one_nack_and_does_not_prevent_subscriptions() {
 
 #[test]
 fn the_valid_clusters_of_a_nacked_response_are_used() {
-    // C-383
     let (source, mut pair) = started();
     source.put([fixture::route("r", ["a", "b"]), fixture::cluster("b").bad()]);
     pair.drive();
@@ -192,7 +189,6 @@ fn the_valid_clusters_of_a_nacked_response_are_used() {
 
 #[test]
 fn a_client_may_unsubscribe_and_subscribe_in_quick_succession() {
-    // C-382, C-399
     let (source, mut pair) = started();
     source.put([
         fixture::listener("svc2", "r2"),
@@ -215,7 +211,6 @@ fn a_client_may_unsubscribe_and_subscribe_in_quick_succession() {
 
 #[test]
 fn a_grpc_server_subscribes_to_its_listener_by_address() {
-    // C-392
     let name = "grpc/server?xds.resource.listening_address=127.0.0.1:50051";
     let source = TestSource::new();
     source.put([fixture::tcp_listener(name), fixture::tcp_listener("other")]);
