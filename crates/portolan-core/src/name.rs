@@ -1,10 +1,7 @@
 use std::borrow::{Borrow, Cow};
 use std::fmt;
-use std::hash::{BuildHasher, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
-
-use foldhash::quality::FixedState;
 
 use crate::xdstp;
 
@@ -74,14 +71,6 @@ impl Name {
     pub fn is_glob(&self) -> bool {
         self.is_url() && xdstp::is_glob(self)
     }
-}
-
-/// A short hash of a name, which rules out most other names without reading them.
-#[inline]
-pub(crate) fn tag_of(name: &str) -> u8 {
-    let mut hasher = FixedState::default().build_hasher();
-    hasher.write(name.as_bytes());
-    hasher.finish() as u8
 }
 
 impl Deref for Name {

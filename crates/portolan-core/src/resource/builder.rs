@@ -8,7 +8,6 @@ use bytes::Bytes;
 use super::entry::Entries;
 use super::{Attributes, Extras, Inner, Resource, Standing};
 use crate::digest::Digest;
-use crate::name::tag_of;
 use crate::{Name, Pool, ResourceError, TypeUrl, Version, xdstp};
 
 /// A [`Resource`] under construction.
@@ -184,7 +183,6 @@ impl ResourceBuilder {
         let glob = self.name.glob();
         Resource(Arc::new(Inner {
             type_url: self.type_url,
-            tag: tag_of(&self.name),
             valid_for: AtomicU32::new(0),
             name: self.name,
             version,

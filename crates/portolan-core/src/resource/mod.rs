@@ -17,7 +17,6 @@ pub(crate) use self::entry::Entries;
 pub(crate) use self::entry::put_name;
 pub use self::entry::{EntryForm, empty_entry};
 use crate::digest::Digest;
-use crate::name::tag_of;
 use crate::well_known::VIRTUAL_HOST;
 use crate::{Facts, Name, References, ResourceError, ResourceFailure, TypeUrl, Version};
 
@@ -47,11 +46,8 @@ use crate::{Facts, Name, References, ResourceError, ResourceFailure, TypeUrl, Ve
 #[derive(Clone)]
 pub struct Resource(Arc<Inner>);
 
-/// An edit and an encoding read the first three fields of each resource in a chunk, so these are next to the reference count.
-#[repr(C)]
 pub(crate) struct Inner {
     extras: Option<Box<Extras>>,
-    tag: u8,
     /// The last validator that found no fault in the resource, or 0.
     valid_for: AtomicU32,
     entries: Entries,
@@ -282,7 +278,6 @@ impl Resource {
         };
         Some(Self(Arc::new(Inner {
             type_url: builder.type_url,
-            tag: tag_of(&builder.name),
             valid_for: AtomicU32::new(0),
             name: builder.name,
             version: inner.version.clone(),
@@ -395,11 +390,6 @@ impl Resource {
     #[must_use]
     pub fn identity(&self) -> Identity {
         Identity(self.0.identity)
-    }
-
-    /// The [tag](tag_of) of the name.
-    pub(crate) fn tag(&self) -> u8 {
-        self.0.tag
     }
 
     fn extras(&self) -> &Extras {

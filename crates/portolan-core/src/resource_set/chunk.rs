@@ -3,10 +3,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 
-use super::pages::Pages;
 use super::readers::Sharing;
-use super::scratch::Scratch;
-use crate::name::tag_of;
 use crate::{EntryForm, Name, References, Resource, TypeUrl};
 
 /// Maximum number of resources in a chunk. With resources of a few hundred bytes, a chunk has 16 to 64 KiB. This is
@@ -25,9 +22,7 @@ pub fn encoded_chunks() -> u64 {
 /// A run of resources sorted by name. Never empty. Different versions of a set share unchanged chunks, and all streams
 /// share their encoded bytes.
 pub(super) struct Chunk {
-    resources: Pages,
-    /// The tags of the names. A binary search would wait for the memory twice in each step.
-    tags: [u8; MAX_CHUNK],
+    resources: Box<[Resource]>,
     on_demand: usize,
     has_pending: bool,
     lens: EncodedLen,
@@ -40,52 +35,18 @@ pub(super) struct Chunk {
 impl Chunk {
     pub(super) fn new(resources: Vec<Resource>) -> Self {
         debug_assert!(!resources.is_empty() && resources.len() <= MAX_CHUNK);
-        let (mut on_demand, mut has_pending) = (0, false);
-        let mut tags = [0; MAX_CHUNK];
-        // One pass, since each resource is a cache miss. Pending entries are on demand.
-        let covered = resources.iter().zip(&mut tags).filter_map(|(r, tag)| {
-            *tag = r.tag();
-            if r.on_demand() {
-                on_demand += 1;
-                has_pending |= r.is_pending();
-            }
-            (!r.on_demand()).then_some(r)
-        });
         Self {
-            lens: EncodedLen::of(covered),
-            resources: Pages::new(resources),
-            tags,
-            on_demand,
-            has_pending,
+            on_demand: resources.iter().filter(|r| r.on_demand()).count(),
+            has_pending: resources.iter().any(Resource::is_pending),
+            lens: EncodedLen::of(resources.iter().filter(|r| !r.on_demand())),
+            resources: resources.into_boxed_slice(),
             stored: Mutex::default(),
             referenced: OnceLock::new(),
             has_references_or_empty: OnceLock::new(),
         }
     }
 
-    /// The chunk after `changes`, if each one replaces a resource that is part of a wildcard with another such resource. It does
-    /// not read the other resources.
-    pub(super) fn replaced(&self, changes: &[(Name, Option<Resource>)]) -> Option<Self> {
-        let (mut resources, mut lens) = (self.resources.clone(), self.lens);
-        for (name, new) in changes {
-            let (new, at) = (new.as_ref()?, self.position(name)?);
-            let old = resources.replace(at, new.clone());
-            if old.on_demand() || new.on_demand() {
-                return None;
-            }
-            lens.replace(&old, new);
-        }
-        Some(Self {
-            resources,
-            lens,
-            stored: Mutex::default(),
-            referenced: OnceLock::new(),
-            has_references_or_empty: OnceLock::new(),
-            ..*self
-        })
-    }
-
-    pub(super) fn resources(&self) -> &Pages {
+    pub(super) fn resources(&self) -> &[Resource] {
         &self.resources
     }
 
@@ -94,12 +55,10 @@ impl Chunk {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&Resource> {
-        self.position(name).map(|at| &self.resources[at])
-    }
-
-    pub(super) fn position(&self, name: &str) -> Option<usize> {
-        let mut candidates = memchr::memchr_iter(tag_of(name), &self.tags[..self.resources.len()]);
-        candidates.find(|&at| self.resources[at].name().as_str() == name)
+        let found = self
+            .resources
+            .binary_search_by(|r| r.name().as_str().cmp(name));
+        found.ok().map(|at| &self.resources[at])
     }
 
     /// Number of resources that are not part of a wildcard.
@@ -124,38 +83,17 @@ impl Chunk {
         match (&stored, sharing) {
             (Some(bytes), _) => bytes.clone(),
             (None, Sharing::Shared) => stored.insert(self.encode(form)).clone(),
-            (None, Sharing::Single) => self.encode_once(form),
+            (None, Sharing::Single) => self.encode(form),
         }
     }
 
     fn encode(&self, form: EntryForm) -> Bytes {
         ENCODED.fetch_add(1, Ordering::Relaxed);
         let mut bytes = Vec::with_capacity(self.lens.get(form));
-        self.entries(form)
-            .for_each(|entry| bytes.extend_from_slice(entry));
+        for resource in self.resources.iter().filter(|r| !r.on_demand()) {
+            bytes.extend_from_slice(resource.entry_slice(form));
+        }
         bytes.into()
-    }
-
-    /// Encodes the chunk for a single stream, whose resources are rarely in the processor's cache.
-    #[inline(never)]
-    fn encode_once(&self, form: EntryForm) -> Bytes {
-        ENCODED.fetch_add(1, Ordering::Relaxed);
-        let mut entries = [&[][..]; MAX_CHUNK];
-        let entries = &mut entries[..self.resources.len() - self.on_demand];
-        self.entries(form)
-            .enumerate()
-            .for_each(|(at, entry)| entries[at] = entry);
-        prefetch(entries);
-        let mut bytes = Scratch::new(self.lens.get(form));
-        entries
-            .iter()
-            .for_each(|entry| bytes.0.extend_from_slice(entry));
-        Bytes::from_owner(bytes)
-    }
-
-    fn entries(&self, form: EntryForm) -> impl Iterator<Item = &[u8]> {
-        let covered = self.resources.iter().filter(|r| !r.on_demand());
-        covered.map(move |resource| resource.entry_slice(form))
     }
 
     /// Frees the stored encodings.
@@ -200,21 +138,6 @@ impl Chunk {
     }
 }
 
-/// Loads the first cache lines and the last one of each entry. These loads overlap, whereas each copy would wait for the memory.
-fn prefetch(entries: &[&[u8]]) {
-    let mut sum = 0;
-    for entry in entries {
-        for byte in [0, 64, 128, 192, 256]
-            .into_iter()
-            .map_while(|at| entry.get(at))
-        {
-            sum ^= byte;
-        }
-        sum ^= entry.last().unwrap_or(&0);
-    }
-    std::hint::black_box(sum);
-}
-
 /// The encoded length in both forms.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct EncodedLen {
@@ -230,12 +153,6 @@ impl EncodedLen {
             lens.delta += resource.entry_len(EntryForm::Delta);
         }
         lens
-    }
-
-    fn replace(&mut self, old: &Resource, new: &Resource) {
-        let after = |len, form| len - old.entry_len(form) + new.entry_len(form);
-        self.sotw = after(self.sotw, EntryForm::Sotw);
-        self.delta = after(self.delta, EntryForm::Delta);
     }
 
     pub(super) fn get(self, form: EntryForm) -> usize {

@@ -133,13 +133,7 @@ fn rebuild(chunks: &[Arc<Chunk>], changes: Changes) -> Vec<Arc<Chunk>> {
         if pending.len() >= SPARSE {
             flush(&mut pending, &mut out);
         }
-        if pending.is_empty()
-            && let Some(replaced) = chunks[at].replaced(&here)
-        {
-            out.push(Arc::new(replaced));
-        } else {
-            merge(&chunks[at], here, &mut pending);
-        }
+        merge(&chunks[at], here, &mut pending);
         at += 1;
     }
     pending.extend(changes.filter_map(|(_, resource)| resource));
@@ -154,16 +148,16 @@ fn place(chunks: &[Arc<Chunk>], name: &Name) -> usize {
 
 /// Appends the resources of a chunk with `changes` applied, which are sorted by name.
 fn merge(chunk: &Chunk, changes: Vec<(Name, Option<Resource>)>, out: &mut Vec<Resource>) {
-    let (held, mut from) = (Vec::from_iter(chunk.resources().iter()), 0);
-    out.reserve(held.len());
+    let mut rest = chunk.resources();
+    out.reserve(rest.len());
     for (name, new) in changes {
-        let found = chunk.position(&name);
-        let at = found.unwrap_or_else(|| from + held[from..].partition_point(|r| *r.name() < name));
-        out.extend(held[from..at].iter().copied().cloned());
+        let found = rest.binary_search_by(|r| r.name().cmp(&name));
+        let (Ok(at) | Err(at)) = found;
+        out.extend_from_slice(&rest[..at]);
         out.extend(new);
-        from = at + usize::from(found.is_some());
+        rest = &rest[at + usize::from(found.is_ok())..];
     }
-    out.extend(held[from..].iter().copied().cloned());
+    out.extend_from_slice(rest);
 }
 
 /// Splits the pending resources into chunks of similar size.
@@ -248,19 +242,6 @@ mod tests {
                 .build(),
         };
         entry.unwrap()
-    }
-
-    #[test]
-    fn a_replacement_shares_most_of_its_chunk() {
-        let old = ResourceSet::new((0..MAX_CHUNK).map(|number| entry(number, 2))).unwrap();
-        let mut edit = old.edit();
-        edit.upsert(entry(MAX_CHUNK - 1, 3));
-        let new = edit.finish();
-        let copied = old
-            .iter()
-            .zip(new.iter())
-            .filter(|(a, b)| !std::ptr::eq(*a, *b));
-        assert_eq!(copied.count(), 16);
     }
 
     #[test]

@@ -5,12 +5,9 @@ mod chunk;
 mod diff;
 mod edit;
 mod former;
-mod joined;
 mod name_index;
 mod new_references;
-mod pages;
 mod readers;
-mod scratch;
 mod selection;
 #[cfg(test)]
 mod tests;
@@ -26,7 +23,6 @@ pub use self::diff::Diff;
 use self::diff::Memo;
 pub use self::edit::ResourceSetEdit;
 use self::former::Mixtures;
-use self::joined::Joined;
 use self::name_index::NameIndex;
 pub use self::new_references::NewReference;
 use self::readers::Readers;
@@ -86,7 +82,6 @@ pub(crate) struct Inner {
     aliases: Option<Aliases>,
     version: Version,
     readers: Readers,
-    joined: Joined,
     memo: Mutex<Memo>,
     mixtures: Mutex<Mixtures>,
     name_index: OnceLock<Arc<NameIndex>>,
@@ -150,7 +145,6 @@ impl ResourceSet {
             aliases,
             version: Version::of_set(sum, len),
             readers,
-            joined: Joined::default(),
             memo: Mutex::default(),
             mixtures: Mutex::default(),
             name_index: OnceLock::new(),

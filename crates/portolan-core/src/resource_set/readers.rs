@@ -12,11 +12,7 @@ pub(super) enum Sharing {
     Shared,
 }
 
-/// The number of responses from which the chunks of a set are [joined](super::joined). Fewer streams would hardly make up for
-/// the copy.
-const MANY: u8 = 32;
-
-/// Counts the responses with chunks of a set, up to [`MANY`]. A set that needs several responses thus counts as shared.
+/// Counts the responses with chunks of a set, up to two. A set that needs several responses thus counts as shared.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
     count: AtomicU8,
@@ -37,14 +33,10 @@ impl Readers {
     }
 
     pub(super) fn add(&self) {
-        let next = |count| (count < MANY).then_some(count + 1);
+        let next = |count| (count < 2).then_some(count + 1);
         let _ = self
             .count
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
-    }
-
-    pub(super) fn are_many(&self) -> bool {
-        self.count.load(Ordering::Relaxed) == MANY
     }
 
     pub(super) fn sharing(&self) -> Sharing {
@@ -62,7 +54,6 @@ impl ResourceSet {
     /// Costs O(changed chunks) plus a pointer comparison per chunk.
     pub fn release_encodings(&self, successor: &Self) {
         self.memo().clear();
-        self.0.joined.release();
         let (mut old, mut new) = (self.chunks(), successor.chunks());
         loop {
             let shared = old
@@ -88,7 +79,6 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::resource_set::joined::MAX_JOINED;
     use crate::well_known::CLUSTER;
     use crate::{EntryForm, Resource, Selection};
 
@@ -136,29 +126,6 @@ mod tests {
         let later = change_second_chunk(&change_second_chunk(&set, 1), 2);
         send(&later);
         assert_eq!(stored(&later), [true; 3]);
-    }
-
-    #[test]
-    fn a_set_with_many_readers_is_joined_until_it_is_released() {
-        let body = |number| vec![number as u8; 1_000];
-        let large = |number| Resource::builder(CLUSTER, format!("{number:04}"), body(number));
-        let set = |len| ResourceSet::new((0..len).map(|n| large(n).build().unwrap())).unwrap();
-        for (set, joins) in [(set(300), true), (set(MAX_JOINED / 1_000), false)] {
-            let all = Selection::wildcard(&set);
-            let forms = [EntryForm::Sotw, EntryForm::Delta];
-            let first = forms.map(|form| all.parts(form));
-            (3..MANY).for_each(|_| assert!(send(&set) == first[0]));
-            let later = forms.map(|form| all.parts(form));
-            for (first, later) in first.iter().zip(&later) {
-                assert_eq!(later.len(), if joins { 3 } else { first.len() });
-                assert!(later.concat() == first.concat());
-            }
-            assert_eq!(send(&set)[0].as_ptr(), later[0][0].as_ptr());
-            let two_chunks = all.clone().split(forms[0], 210_000).remove(0);
-            assert!(two_chunks.parts(forms[0]) == first[0][..2]);
-            set.release_encodings(&set);
-            assert!(send(&set) == first[0]);
-        }
     }
 
     #[test]

@@ -4,8 +4,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::chunk::Chunk;
-use super::joined::MAX_JOINED;
-use super::readers::Sharing;
 use super::{Diff, ResourceSet};
 use crate::{EntryForm, References, Resource};
 
@@ -150,27 +148,16 @@ impl Selection {
                 if !range.is_empty() {
                     set.0.readers.add();
                 }
-                let parts = || self.encoded_chunks(form, set.0.readers.sharing());
-                let is_joined = set.0.readers.are_many()
-                    && range.len() > 1
-                    && range.len() == set.chunks().len()
-                    && self.encoded_len(form) <= MAX_JOINED;
-                match is_joined {
-                    true => set.0.joined.pieces(form, parts),
-                    false => parts(),
+                let sharing = set.0.readers.sharing();
+                let mut parts = Vec::with_capacity(range.len());
+                for chunk in self.chunks().iter().filter(|c| c.lens().get(form) > 0) {
+                    parts.push(chunk.encoded(form, sharing));
                 }
+                parts
             }
             Picked::Diff(diff) => diff.parts(form).to_vec(),
             Picked::Some(resources) => coalesce(resources.iter().map(|r| r.entry(form))),
         }
-    }
-
-    fn encoded_chunks(&self, form: EntryForm, sharing: Sharing) -> Vec<Bytes> {
-        let mut parts = Vec::with_capacity(self.chunks().len());
-        for chunk in self.chunks().iter().filter(|c| c.lens().get(form) > 0) {
-            parts.push(chunk.encoded(form, sharing));
-        }
-        parts
     }
 
     /// Total length of [`parts`](Self::parts) in bytes.
