@@ -1,16 +1,13 @@
 //! Reads a burst of HTTP/2 frames in batches.
 //!
 //! h2 reads all available frames at once, and each one can start or wake a task. Other connections would then wait behind
-//! the tasks of up to 10,000 streams. The short reads of a batch would need two system calls for each long frame, so long frames
-//! pass through a buffer.
+//! the tasks of up to 10,000 streams.
 
 use std::io;
-use std::ops::RangeInclusive;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
@@ -26,12 +23,6 @@ const READ_AHEAD: usize = 1024;
 const BATCH: usize = 32;
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// The unread length of a long frame after the read of its head. Further long frames are then likely to follow.
-const LONG_REST: RangeInclusive<usize> = 8 * 1024..=16 * 1024;
-
-/// The size of the buffer for long frames. It is as large as the window of a stream.
-const BUFFER: usize = 64 * 1024;
-
 /// The position in the frames of a connection. If tonic decrypts the bytes, the lengths are random, and almost never short.
 #[derive(Debug)]
 pub(super) struct Bursts {
@@ -39,8 +30,6 @@ pub(super) struct Bursts {
     payload_left: usize,
     frames: usize,
     pause: Option<Pin<Box<Sleep>>>,
-    /// Bytes of the connection that h2 has not read yet. The buffer is freed with its last byte.
-    buffered: Option<Bytes>,
 }
 
 impl Bursts {
@@ -50,7 +39,6 @@ impl Bursts {
             payload_left: PREFACE,
             frames: 0,
             pause: None,
-            buffered: None,
         }
     }
 
@@ -66,35 +54,13 @@ impl Bursts {
             (self.frames, self.pause) = (0, None);
         }
         let before = out.filled().len();
-        let read = self.poll_read_limited(connection, cx, out);
+        let limit = self.payload_left + READ_AHEAD;
+        let read = pin!(connection.take(limit as u64)).poll_read(cx, out);
         match read {
             Poll::Ready(_) => self.count(&out.filled()[before..]),
             Poll::Pending => self.frames = 0,
         }
         read
-    }
-
-    fn poll_read_limited(
-        &mut self,
-        mut connection: impl AsyncRead + Unpin,
-        cx: &mut Context<'_>,
-        out: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let limit = self.payload_left + READ_AHEAD;
-        let mut buffered = match self.buffered.take() {
-            Some(buffered) => buffered,
-            None if LONG_REST.contains(&self.payload_left) => {
-                let mut buffer = BytesMut::with_capacity(BUFFER);
-                ready!(pin!(connection.read_buf(&mut buffer)).poll(cx))?;
-                buffer.freeze()
-            }
-            None => return pin!(connection.take(limit as u64)).poll_read(cx, out),
-        };
-        let len = buffered.len().min(limit).min(out.remaining());
-        out.put_slice(&buffered[..len]);
-        buffered.advance(len);
-        self.buffered = buffered.has_remaining().then_some(buffered);
-        Poll::Ready(Ok(()))
     }
 
     fn count(&mut self, mut bytes: &[u8]) {
@@ -121,49 +87,37 @@ mod tests {
 
     const LONG: u16 = 16 * 1024;
 
-    /// Reads frames with these lengths in pieces of at most `piece` bytes. Returns the time, and the number of pieces that
-    /// needed a read of the connection.
-    async fn read(lens: &[u16], piece: usize) -> (Duration, usize) {
+    /// Reads frames with these lengths in pieces of at most `piece` bytes, and returns the time.
+    async fn read(lens: &[u16], piece: usize) -> Duration {
         let mut sent = vec![b'P'; PREFACE];
         for &len in lens {
             sent.extend(&u32::from(len).to_be_bytes()[1..]);
             sent.extend((3..HEAD + usize::from(len)).map(|at| (at % 251) as u8));
         }
         let (mut bursts, mut rest, start) = (Bursts::new(), &sent[..], Instant::now());
-        let (mut received, mut reads, mut buffer) = (Vec::<u8>::new(), 0, vec![0; piece]);
+        let (mut received, mut buffer) = (Vec::<u8>::new(), vec![0; piece]);
         loop {
-            let (mut out, before) = (ReadBuf::new(&mut buffer), rest.len());
+            let mut out = ReadBuf::new(&mut buffer);
             let read = poll_fn(|cx| bursts.poll_read(Pin::new(&mut rest), cx, &mut out));
             read.await.unwrap();
             if out.filled().is_empty() {
-                assert!(received == sent && bursts.buffered.is_none());
-                return (start.elapsed(), reads);
+                assert!(received == sent);
+                return start.elapsed();
             }
             received.extend(out.filled());
-            reads += usize::from(rest.len() < before);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_pauses_after_each_batch_of_short_frames() {
         // The pieces split the heads of the frames.
-        assert_eq!(
-            read(&[100; 1000], 97).await.0,
-            PAUSE * (1000 / BATCH as u32)
-        );
-        assert_eq!(read(&[2000; 1000], 97).await.0, Duration::ZERO);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_window_of_long_frames_needs_two_reads() {
-        for piece in [READ_AHEAD, BUFFER] {
-            assert_eq!(read(&[LONG; 4], piece).await, (Duration::ZERO, 2));
-        }
+        assert_eq!(read(&[100; 1000], 97).await, PAUSE * (1000 / BATCH as u32));
+        assert_eq!(read(&[2000; 1000], 97).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
     async fn short_frames_behind_a_long_one_are_read_in_batches() {
         let lens = [&[LONG][..], &[100; 400]].concat();
-        assert!(read(&lens, BUFFER).await.0 >= PAUSE * (400 / (2 * BATCH) as u32));
+        assert!(read(&lens, 64 * 1024).await >= PAUSE * (400 / (2 * BATCH) as u32));
     }
 }

@@ -1,4 +1,5 @@
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -37,6 +38,7 @@ pub struct Serve {
     transport: Option<Server>,
     routes: Option<Routes>,
     grace: Duration,
+    gathers_frames: bool,
     #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
     tls: Option<Tls>,
 }
@@ -49,6 +51,7 @@ impl Serve {
             incoming,
             routes: None,
             grace: Duration::from_secs(10),
+            gathers_frames: true,
             #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
             tls: None,
         }
@@ -112,6 +115,16 @@ impl Serve {
         self
     }
 
+    /// Writes each HTTP/2 frame with a system call of its own, as tonic does. Default: up to 32 frames of a large response
+    /// share one call.
+    ///
+    /// Gathering depends on the way in which hyper and h2 flush a connection. Use this switch if the end of a large response
+    /// arrives late after an update of these crates. Large responses then need more CPU time.
+    pub fn without_gathered_frames(mut self) -> Self {
+        self.gathers_frames = false;
+        self
+    }
+
     /// Serves until `signal` completes, and then shuts down:
     ///
     /// 1. The server accepts no further connections and streams. Clients are notified with a GOAWAY, and the health
@@ -156,15 +169,16 @@ impl Serve {
         let transport = self.transport.clone();
         let mut transport = transport.unwrap_or_else(|| self.xds.transport());
         let router = transport.add_routes(routes);
+        let lenders = self.gathers_frames.then(|| Arc::clone(self.xds.lenders()));
         #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
         if let Some(tls) = self.tls {
             // tonic has no getter for `accept_http1`, so the user's settings may have it.
             let incoming = self.incoming.with_tls(tls);
             let incoming = incoming.with_http1(self.transport.is_some());
-            let incoming = Gathering::new(incoming, self.xds.lenders());
+            let incoming = Gathering::new(incoming, lenders);
             return router.serve_with_incoming_shutdown(incoming, signal).await;
         }
-        let incoming = Gathering::new(self.incoming, self.xds.lenders());
+        let incoming = Gathering::new(self.incoming, lenders);
         router.serve_with_incoming_shutdown(incoming, signal).await
     }
 }

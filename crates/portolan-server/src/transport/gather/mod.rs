@@ -2,22 +2,27 @@
 //!
 //! h2 writes and flushes each DATA frame of 16 KiB by itself. A connection therefore queues the frames of a large response, and
 //! ignores the flush that directly follows a write. It writes the queue when that is full, at the next flush or read, and
-//! at its shutdown. This breaks the contract of `poll_flush`, so only hyper gets such a connection: hyper polls it again after
-//! a wake-up, and shuts it down at its end.
+//! at its shutdown. This breaks the contract of `poll_flush`, so only hyper gets such a connection. The module assumes three things
+//! that hyper and h2 do not promise, and the tests in `with_hyper` check each:
+//!
+//! 1. A frame's payload is a slice of the response, not a copy. Otherwise nothing is gathered.
+//! 2. After a wake-up, hyper reads or flushes again. Otherwise the end of a response stays in the queue.
+//! 3. hyper shuts a connection down at its end. Otherwise the last frames are lost.
+
+#[cfg(test)]
+mod with_hyper;
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_core::Stream;
 use http::Extensions;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
 use super::bursts::Bursts;
@@ -30,22 +35,14 @@ const MAX_COPY: usize = 1024;
 /// The length of a full queue. A frame has two slices.
 const MAX_SLICES: usize = 64;
 
-/// How long the first frames of a connection wait for a large response. The SETTINGS, their ACK and the headers of the response
-/// would each need a write of their own.
-const CORK: Duration = Duration::from_millis(2);
-
-/// The type of a server's first frame.
-const SETTINGS: u8 = 4;
-
-/// Accepts connections that gather their frames, and read [`Bursts`] in batches.
+/// Accepts connections that read [`Bursts`] in batches. With lenders, they also gather their frames.
 pub(super) struct Gathering<I> {
     incoming: I,
-    lenders: Lenders,
+    lenders: Option<Lenders>,
 }
 
 impl<I> Gathering<I> {
-    pub(super) fn new(incoming: I, lenders: &Lenders) -> Self {
-        let lenders = Arc::clone(lenders);
+    pub(super) fn new(incoming: I, lenders: Option<Lenders>) -> Self {
         Self { incoming, lenders }
     }
 }
@@ -55,7 +52,7 @@ impl<I: Stream<Item = Result<C, E>> + Unpin, C, E> Stream for Gathering<I> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let accepted = Pin::new(&mut self.incoming).poll_next(cx);
-        accepted.map_ok(|connection| Gathered::new(connection, &self.lenders))
+        accepted.map_ok(|connection| Gathered::new(connection, self.lenders.clone()))
     }
 }
 
@@ -63,48 +60,35 @@ pub(super) struct Gathered<C> {
     connection: C,
     bursts: Bursts,
     lender: Lender,
-    lenders: Lenders,
+    /// `None` if each write goes directly to the connection.
+    lenders: Option<Lenders>,
     /// The key of this connection in `lenders`.
     peer: OnceLock<SocketAddr>,
     queue: VecDeque<Bytes>,
     ignores_flush: bool,
     /// Whether a flush was ignored, and not made up for yet.
     needs_flush: bool,
-    is_new: bool,
-    /// The end of [`CORK`], until the first bytes are written.
-    cork: Option<Pin<Box<Sleep>>>,
 }
 
 impl<C> Gathered<C> {
-    fn new(connection: C, lenders: &Lenders) -> Self {
+    fn new(connection: C, lenders: Option<Lenders>) -> Self {
         Self {
             connection,
             bursts: Bursts::new(),
             lender: Lender::default(),
-            lenders: Arc::clone(lenders),
+            lenders,
             peer: OnceLock::new(),
             queue: VecDeque::new(),
             ignores_flush: false,
             needs_flush: false,
-            is_new: true,
-            cork: None,
         }
     }
 
-    /// Whether the queue still waits for the first response. If so, the task is woken at the end of the wait.
-    fn is_corked(&mut self, cx: &mut Context<'_>) -> bool {
-        self.cork
-            .as_mut()
-            .is_some_and(|cork| cork.as_mut().poll(cx).is_pending())
-    }
-
-    /// Queues the slices of a write, or none of them. After [`CORK`], a short write does not start a queue, since it is usually
-    /// a whole response.
+    /// Queues the slices of a write, or none of them. A short write does not start a queue, since it is usually a whole response.
     fn enqueue(&mut self, slices: &[IoSlice<'_>]) -> bool {
         let before = self.queue.len();
-        if slices.iter().any(|slice| slice.len() > MAX_COPY) {
-            self.cork = None;
-        } else if before == 0 && self.cork.is_none() {
+        let is_short = slices.iter().all(|slice| slice.len() <= MAX_COPY);
+        if self.lenders.is_none() || (before == 0 && is_short) {
             return false;
         }
         for slice in slices.iter().filter(|slice| !slice.is_empty()) {
@@ -124,7 +108,7 @@ impl<C> Gathered<C> {
 
 impl<C: AsyncWrite + Unpin> Gathered<C> {
     fn write_queue(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        (self.ignores_flush, self.cork) = (false, None);
+        self.ignores_flush = false;
         while !self.queue.is_empty() {
             let slices: Vec<_> = self.queue.iter().map(|bytes| IoSlice::new(bytes)).collect();
             let mut len = ready!(Pin::new(&mut self.connection).poll_write_vectored(cx, &slices))?;
@@ -166,12 +150,6 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        // If tonic encrypts the bytes, they start with a TLS record. An alert would be lost in the queue.
-        if std::mem::take(&mut this.is_new)
-            && let Some([0, 0, _, SETTINGS, ..]) = slices.first().map(|slice| &**slice)
-        {
-            this.cork = Some(Box::pin(sleep(CORK)));
-        }
         if this.queue.len() >= MAX_SLICES {
             ready!(this.write_queue(cx))?;
         }
@@ -188,10 +166,6 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.is_corked(cx) {
-            self.needs_flush = true;
-            return Poll::Ready(Ok(()));
-        }
         if !std::mem::take(&mut self.ignores_flush) {
             return self.flush_now(cx);
         }
@@ -213,7 +187,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathered<C> {
         cx: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.needs_flush && !self.is_corked(cx) {
+        if self.needs_flush {
             // A full socket wakes the task later, and must not delay requests.
             let _ = self.flush_now(cx)?;
         }
@@ -228,9 +202,11 @@ impl<C: Connected> Connected for Gathered<C> {
     fn connect_info(&self) -> C::ConnectInfo {
         let (info, mut extensions) = (self.connection.connect_info(), Extensions::new());
         extensions.insert(info.clone());
-        if let Some(peer) = connection_of(&extensions) {
+        if let Some(lenders) = &self.lenders
+            && let Some(peer) = connection_of(&extensions)
+        {
             let peer = *self.peer.get_or_init(|| peer);
-            self.lenders.insert(peer, self.lender.clone());
+            lenders.insert(peer, self.lender.clone());
         }
         info
     }
@@ -238,17 +214,20 @@ impl<C: Connected> Connected for Gathered<C> {
 
 impl<C> Drop for Gathered<C> {
     fn drop(&mut self) {
-        if let Some(peer) = self.peer.get() {
-            self.lenders.remove(peer);
+        if let Some((lenders, peer)) = self.lenders.as_ref().zip(self.peer.get()) {
+            lenders.remove(peer);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
     use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter, duplex};
     use tokio::net::{TcpListener, TcpStream};
-    use tokio::time::{Instant, timeout};
+    use tokio::time::timeout;
 
     use super::*;
 
@@ -264,7 +243,7 @@ mod tests {
 
     /// A connection, and an offered response of one part.
     fn offering<C>(connection: C, len: usize) -> (Gathered<C>, Arc<Vec<Bytes>>) {
-        let gathered = Gathered::new(connection, &Lenders::default());
+        let gathered = Gathered::new(connection, Some(Lenders::default()));
         let part = (0..len).map(|at| (at % 251) as u8).collect();
         let offered = gathered.lender.offer(&[part], len).unwrap();
         (gathered, offered)
@@ -284,42 +263,15 @@ mod tests {
         assert_eq!(gathered.connection.len(), 1 + CAPACITY + 2 * FRAME);
     }
 
-    const FIRST: [u8; 9] = [0, 0, 0, SETTINGS, 0, 0, 0, 0, 0];
-
-    #[tokio::test(start_paused = true)]
-    async fn the_first_frames_are_written_with_a_large_response() {
-        let (mut gathered, parts) = offering(Vec::new(), FRAME);
-        write_frames(&mut gathered, &FIRST).await;
-        gathered.flush().await.unwrap();
-        assert!(gathered.connection.is_empty());
-        write_frames(&mut gathered, &parts[0]).await;
-        gathered.flush().await.unwrap();
-        assert!(gathered.connection == [&FIRST, &parts[0][..]].concat());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_silent_client_receives_the_settings_after_the_cork_and_a_tls_alert_at_once() {
-        for (bytes, delay) in [
-            (&FIRST[..], CORK),
-            (&[21, 3, 3, 0, 2, 2, 40], Duration::ZERO),
-        ] {
-            let ((server, mut client), start) = (duplex(1000), Instant::now());
-            tokio::spawn(async move {
-                let mut gathered = Gathered::new(server, &Lenders::default());
-                write_frames(&mut gathered, bytes).await;
-                gathered.read_u8().await
-            });
-            timeout(2 * CORK, client.read_u8()).await.unwrap().unwrap();
-            assert_eq!(start.elapsed(), delay);
-        }
-    }
-
     #[tokio::test]
     async fn a_stream_finds_the_lender_by_its_peer_until_the_connection_ends() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = listener.local_addr().unwrap();
         let lenders = Lenders::default();
-        let mut gathered = Gathered::new(TcpStream::connect(peer).await.unwrap(), &lenders);
+        let mut gathered = Gathered::new(
+            TcpStream::connect(peer).await.unwrap(),
+            Some(Arc::clone(&lenders)),
+        );
         gathered.connect_info();
         let parts = [1, 2].map(|byte| Bytes::from(vec![byte; FRAME]));
         let _offered = lenders.get(&peer).unwrap().offer(&parts, 2 * FRAME);
