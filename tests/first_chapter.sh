@@ -11,6 +11,9 @@ set -euo pipefail
 page=$(realpath "$(dirname "$0")/../docs/guide/first-control-plane.md")
 origin=$1
 export PORTOLAN=$2
+# Another program on one of the ports could answer in place of ours.
+python3 -c 'import socket
+for port in 9001, 10000, 18000: socket.create_server(("", port)).close()'
 work=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
 cd "$work"

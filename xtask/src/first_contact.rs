@@ -38,6 +38,10 @@ pub(crate) fn install(workspace: &Workspace) -> Result<String> {
 fn first_chapter(workspace: &Workspace, origin: &str, place: &OsStr) -> Result<()> {
     let mut script = workspace.command("bash");
     script.args(["tests/first_chapter.sh", origin]).arg(place);
-    script.env("CARGO_TARGET_DIR", workspace.path("target/install"));
+    // The four builds share their dependencies. Debug information and incremental data would only cost time.
+    script
+        .env("CARGO_TARGET_DIR", workspace.path("target/install"))
+        .env("CARGO_PROFILE_DEV_DEBUG", "false")
+        .env("CARGO_INCREMENTAL", "0");
     succeed(script.env("ENVOY_BIN", interop::envoy(workspace)?))
 }
