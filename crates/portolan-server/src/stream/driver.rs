@@ -9,6 +9,9 @@
 //!
 //! Each iteration processes all inputs, regardless of which one ended the wait. A client that sends many requests
 //! therefore still receives responses, and cannot delay a shutdown.
+//!
+//! The task never sleeps while it has work. Each input is a state, not a message: it stays set until an iteration takes it, and
+//! setting it leaves a notification that ends the next wait. New code must keep this, or a stream can miss a publication.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -46,13 +49,17 @@ pub(super) struct Driver<'a> {
     call: Option<Box<Call>>,
     node: Arc<Node>,
     nodes: NodeWatch,
+    /// The request for the next iteration. The driver reads no other one before, so flow control slows down a client that
+    /// sends faster than the session can process.
     inbound: Option<Inbound>,
     /// The start of the session's clock.
     epoch: Instant,
     /// `None` after the transport has taken the first response.
     start: Option<Start>,
     ending: Option<Ending>,
+    /// Whether the client was sent a response. Otherwise a shutdown ends the stream with `UNAVAILABLE` instead of `OK`.
     answered: bool,
+    /// Whether the session has events that the last iteration did not report.
     events_left: bool,
     /// The largest request since the client had ACKed everything. Its names can cause work until then.
     largest_request: Size,
@@ -79,6 +86,8 @@ impl<'a> Driver<'a> {
         let session = config.transitions.session(session, node, &opened.call.peer);
         let mut session = Session::new(method.variant(), scope.clone(), session);
         session.set_features(config.features.node(node));
+        // A reconnecting client may have applied responses that it never ACKed, so its versions prove nothing for these
+        // resources. The session must know them before it reads the first request.
         session.restore_unacked(server.unacked.take(opened.node.id(), &scope));
         let view = WatchedView::new(opened.view, server.announcer.notices());
         let again = server.config.admission_per_request;
@@ -116,6 +125,7 @@ impl<'a> Driver<'a> {
             // The session and the view free each name.
             drop(self);
         };
+        // Many streams can end at once, as they can start at once. Neither may delay the streams that stay open.
         server
             .large_work
             .run(peer, Stage::Starting, size, end)
@@ -128,6 +138,8 @@ impl<'a> Driver<'a> {
             // On a stream with many names an iteration can take long, so then other streams do not wait for this thread.
             let (stage, size) = self.next_work();
             match large_work.run(peer, stage, size, || self.iterate()).await {
+                // Another response may follow, so the stream cannot end yet. The transport wakes the task when it has
+                // taken this one.
                 Ok(Iteration::Sent) => {}
                 Ok(Iteration::Idle) => {
                     self.end_start();
@@ -161,12 +173,14 @@ impl<'a> Driver<'a> {
         Size(self.session.subscribed_names()).max(self.largest_request)
     }
 
-    /// Steps 2 to 4.
+    /// Steps 2 to 4. The session gets all inputs before it builds a response, so the response is never older than one of them.
     fn iterate(&mut self) -> Result<Iteration, CloseReason> {
         let now = self.epoch.elapsed();
         if let Some(inbound) = self.inbound.take() {
             self.request(inbound)?;
         }
+        // The flag is reset before the session loads. A publication in between sets it again and costs an empty turn. In the
+        // opposite order, the stream would miss that publication.
         if let Some(moment) = self.stream.signal.take_changed() {
             self.view.notice(moment);
             self.stream.record.noticed();
@@ -178,8 +192,10 @@ impl<'a> Driver<'a> {
         if self.session.poll_timeout().is_some_and(|due| due <= now) {
             self.session.handle_timeout(now);
         }
+        // The source learns of new subscriptions before the load, so that it wakes the stream for later changes of these names.
         self.report_events();
         let sent = self.respond(now)?;
+        // A turn has events of its own, such as a settlement, and no further input may follow.
         self.report_events();
         Ok(sent)
     }
@@ -247,6 +263,8 @@ impl<'a> Driver<'a> {
         }
     }
 
+    /// Step 4. The session counts a response as sent when it returns it. So the driver asks only when the transport can take one,
+    /// and each error afterwards must end the stream.
     fn respond(&mut self, now: Duration) -> Result<Iteration, CloseReason> {
         if !self.stream.outlet.is_writable() || self.stream.signal.is_up(Flag::Muted) {
             return Ok(Iteration::Idle);
@@ -322,16 +340,19 @@ impl<'a> Driver<'a> {
 
     /// Step 1.
     async fn wait(&mut self) -> Result<(), CloseReason> {
+        // No notification follows for these events.
         if self.events_left {
             return Ok(());
         }
         let (goes_on, deadline) = (self.ending.is_none(), self.deadline());
+        // The branches that lose are dropped. That loses nothing: `next` keeps a partial request, and the flags stay set.
         let request = tokio::select! {
             biased;
             request = self.requests.next(), if goes_on => Some(request?),
             () = self.stream.signal.raised() => None,
             () = reached(deadline) => None,
         };
+        // These checks follow each wait. A client with continuous requests always wins the selection above.
         self.stream.signal.check_open()?;
         if self.stream.is_stalled() {
             return Err(CloseReason::Stalled);
@@ -361,7 +382,8 @@ impl<'a> Driver<'a> {
             .take_if(|start| can_send || start.until <= Instant::now());
     }
 
-    /// The next time at which the task must run without an input.
+    /// The next time at which the task must run without an input. An iteration has to clear each deadline that has passed, or the
+    /// loop would spin. So the maximum age and the shutdown no longer count when the stream is ending.
     fn deadline(&self) -> Option<Instant> {
         let session = self
             .session

@@ -92,8 +92,8 @@ fn infer_nack(
 ) -> bool {
     let host = stream.info.peer().address().map(|address| address.ip());
     let subscription = (host, node.id(), response.type_url.as_str(), &request.names);
-    let unapplied = &stream.server.ignored_fetches;
-    let is_nacked = unapplied.count(subscription, &request.version, response.version.as_str());
+    let ignored = &stream.server.ignored_fetches;
+    let is_nacked = ignored.count(subscription, &request.version, response.version.as_str());
     if is_nacked {
         let event = Event::Nacked {
             type_url: response.type_url.clone(),

@@ -27,6 +27,9 @@ pub(super) struct Opened {
 }
 
 /// Processes the first steps of a stream. No further request is read and no response is sent in the meantime.
+///
+/// The order protects the server: a denied client takes no place in the start queue, and a waiting one causes no translation.
+/// Each wait for a client, a check or the queue also ends if the stream is interrupted.
 pub(super) async fn open(
     stream: &mut OpenStream,
     mut call: Box<Call>,
@@ -69,6 +72,7 @@ pub(super) async fn open(
         .server
         .open_streams
         .update(&stream.info, &stream.signal);
+    // From here on, a new connection cannot replace this one.
     if let Some(connection) = connection_of(&call.head.extensions) {
         stream.server.listeners.admitted(connection);
     }

@@ -13,6 +13,8 @@ use crate::stages::{Judgement, Verdict};
 use crate::{Outcome, PublishReport, Stage, StageTimes, Withheld};
 
 impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
+    /// Publishes, reports, and only then updates the schedule. So when `flush` returns, the cache has the snapshot and the caller
+    /// finds the report.
     pub(super) fn conclude(&mut self, ended: Ended<G>) {
         let (job, progress) = (ended.job, ended.progress);
         let (stage, deadline) = (progress.stage(), self.parts.config.deadline);
@@ -102,6 +104,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let published = catch_panic(|| self.parts.stages.writer.set(&job.group, next))?;
         let generation = published.generation();
         let (value, outcome) = match published {
+            // The cache may have kept its equal snapshot or taken the new one. The next job has to recognize both as the loop's own.
             Published::Unchanged(_) => {
                 let held = before.unwrap_or(after);
                 ([held, after], Outcome::Unchanged { generation })
@@ -141,6 +144,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         if let Some(tracking) = &self.parts.stages.tracking {
             tracking.groups.forget(group);
         }
+        // The snapshot of a group for which the loop never published belongs to other code.
         if *published {
             self.call_cache(|cache| cache.clear(group));
         }

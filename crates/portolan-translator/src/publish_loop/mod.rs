@@ -1,4 +1,16 @@
 //! The loop: reads updates, lets the state machines decide, and starts and finishes translations.
+//!
+//! ```text
+//! Publisher ─▶ inbox ─────────▶ debounce ─▶ schedule ─────▶ jobs ────────────────▶ conclude ─▶ cache
+//!              newest model     when        which group     translator and gates
+//! ```
+//!
+//! The loop keeps three invariants:
+//!
+//! - Only this task writes to the cache. A thread that passed its deadline cannot be stopped, but it cannot publish either.
+//! - The publications of a group follow the order of the models. A group has one job at a time, and the result of an overdue
+//!   job only counts if no other job has followed.
+//! - Each call of `flush` returns. It waits for an attempt, not for a success, and each job ends at its deadline at the latest.
 
 mod builder;
 mod conclude;
@@ -127,12 +139,13 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         }
     }
 
-    /// Each iteration does everything that is possible now, so that no source of events starves another, and then
+    /// Each iteration does everything that is possible now, so that no kind of event starves another, and then
     /// waits.
     async fn run(mut self) {
         #[cfg(feature = "metrics")]
         crate::status::metrics::register();
         loop {
+            // Finished jobs come first, because they free their groups and threads for this iteration.
             self.finish_jobs();
             self.expire_groups();
             if !self.draining {
@@ -197,6 +210,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
 
     /// Reads the updates, and returns how often `flush` was called before.
     fn take_updates(&mut self) -> u64 {
+        // One lock covers the model, its changes and the flushes. Otherwise a job could translate a change from an older model,
+        // and the group would count as current without it.
         let inbox = self.parts.inbox_reader.borrow_and_update();
         let (revision, flushes) = (inbox.revision, inbox.flushes);
         let mut pending_changes = inbox.take_changes();
@@ -205,6 +220,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         if replaced.is_none() && self.model.is_some() {
             self.call_cache(|cache| cache.model_arrived());
         }
+        // The old model may be large, so it is dropped without the lock that publishers need.
         drop(replaced);
         self.track(revision, &mut pending_changes);
         let now = self.now();
@@ -267,6 +283,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                 self.conclude(ended);
             }
         }
+        // All threads hang in overdue jobs. The queued groups are reported as not tried, so that `flush` returns and the
+        // fleet page shows the cause.
         while self.jobs.is_stuck()
             && let Some((job, _)) = self.schedule.next(self.now())
         {
@@ -279,9 +297,12 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             return;
         };
         let late = ended.late;
+        // An overdue job was already reported as timed out. Its result is still published if nothing newer is on its way, so a
+        // slow translator only delays its group.
         if !late || self.schedule.takes_late(&ended.job) {
             self.conclude(ended);
         }
+        // A thread is free again. Without a new model, nothing else would queue the groups that had none.
         if late {
             self.schedule.retry_not_tried();
         }
