@@ -32,7 +32,7 @@
 //!
 //! # Limits
 //! Clients check more than this crate does: for instance, that a certificate matches its key. To find all errors of a
-//! snapshot, validate it with a real Envoy (`portolan_testkit::envoy_gate`).
+//! snapshot, validate it with a real Envoy (`portolan-envoy-gate`).
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

@@ -44,10 +44,10 @@ type Build<M> = dyn Fn(&Files) -> Result<M, BoxError> + Send + Sync;
 
 /// Builds a model from the files in a directory and its folders, and again after each change.
 ///
-/// The source lists the directory at an interval, which also works for network file systems and mounted `ConfigMap`s. It
+/// This model source lists the directory at an interval, which also works for network file systems and mounted `ConfigMap`s. It
 /// follows symbolic links, and ignores names that start with a dot.
 ///
-/// The source reads the files when none has changed for one interval. A writer that pauses for longer must replace a
+/// It reads the files when none has changed for one interval. A writer that pauses for longer must replace a
 /// file, or a link to the directory, by renaming. A missing or unreadable directory is unavailable, not empty.
 pub struct DirectorySource<M> {
     directory: Arc<Directory>,

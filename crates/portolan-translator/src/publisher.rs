@@ -294,7 +294,7 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         Reports::new(self.reports.all())
     }
 
-    /// A handle that reads which groups and sources have a problem, and since when.
+    /// A handle that reads which groups and model sources have a problem, and since when.
     #[must_use]
     pub fn status(&self) -> PublishStatus {
         PublishStatus(Arc::<Board<G>>::clone(&self.board))

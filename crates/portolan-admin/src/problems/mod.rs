@@ -23,7 +23,7 @@ const MAX_COMMANDS: usize = 3;
 const MAX_WITHHELD: usize = 5;
 
 impl Admin {
-    /// Adds the problems of a publish loop and of its sources to the headline, and the findings of its checks to the
+    /// Adds the problems of a publish loop and of its model sources to the headline, and the findings of its checks to the
     /// pages of the groups. Default: none, so the page knows only what was published.
     ///
     /// ```
@@ -49,7 +49,7 @@ pub(crate) struct Origins {
 }
 
 impl Origins {
-    /// One line for each cause and source, from the source to the nodes.
+    /// One line for each cause and model source, from the model to the nodes.
     pub(crate) fn lines(&self) -> Vec<Line> {
         let mut singles = self.singles(|_| true);
         singles.sort_by_key(|(_, line)| line.since);

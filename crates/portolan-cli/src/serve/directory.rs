@@ -225,7 +225,7 @@ struct Poller {
     change: Change<String>,
     flags: Arc<Flags>,
     settling: Settling,
-    /// The result that the status of the source has. `None` before the first read.
+    /// The result that the status of the model source has. `None` before the first read.
     result: Option<Result<(), String>>,
     /// The first error of the files, with its place.
     first_error: Option<String>,
@@ -273,7 +273,7 @@ impl Poller {
         Ok(Polled::Read { is_first, result })
     }
 
-    /// Why nodes do not have the current files. It becomes the status of the source, which the fleet page shows with its age.
+    /// Why nodes do not have the current files. It becomes the status of the model source, which the fleet page shows with its age.
     fn withheld(&self) -> Option<String> {
         let mut reasons = Vec::new();
         let groups = self.folders.groups();

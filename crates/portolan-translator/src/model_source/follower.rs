@@ -35,9 +35,9 @@ struct Followed {
 
 /// A source in the status of a loop. It does not keep the follower running.
 #[derive(Clone, Debug)]
-pub(crate) struct ShownSource(Weak<Followed>);
+pub(crate) struct ShownFollower(Weak<Followed>);
 
-impl ShownSource {
+impl ShownFollower {
     pub(crate) fn is_followed(&self) -> bool {
         self.0.strong_count() > 0
     }
@@ -77,7 +77,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Publisher<
     /// follower is dropped. [`follow`](Self::follow) does this itself.
     pub fn show_source(&self, follower: &Follower) {
         self.board
-            .add_source(ShownSource(Arc::downgrade(&follower.0)));
+            .add_source(ShownFollower(Arc::downgrade(&follower.0)));
     }
 }
 

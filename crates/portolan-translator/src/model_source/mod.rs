@@ -1,4 +1,4 @@
-//! Follows the place where the model is stored.
+//! Follows the place where the model is stored. In this module, "source" is short for model source.
 
 mod feed;
 mod follower;
@@ -12,7 +12,7 @@ use std::convert::Infallible;
 pub use self::feed::Feed;
 pub(crate) use self::feed::with_causes;
 pub use self::follower::Follower;
-pub(crate) use self::follower::ShownSource;
+pub(crate) use self::follower::ShownFollower;
 pub use self::polled::Polled;
 pub use self::status::{SourceState, SourceStatus};
 use crate::BoxError;

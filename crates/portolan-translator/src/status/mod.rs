@@ -13,11 +13,11 @@ use portolan_core::{GroupKey, Name, TypeUrl};
 
 pub use self::problem::{Cause, Problem};
 use crate::consistency::{self, Findings};
-use crate::model_source::ShownSource;
+use crate::model_source::ShownFollower;
 use crate::tracked::Groups;
 use crate::{Outcome, PublishReport};
 
-/// Reads the current problems of a publish loop and of its sources. Created by
+/// Reads the current problems of a publish loop and of its model sources. Created by
 /// [`Publisher::status`](crate::Publisher::status). Unlike a publisher, it does not keep the loop running.
 ///
 /// ```
@@ -33,7 +33,7 @@ use crate::{Outcome, PublishReport};
 pub struct PublishStatus(pub(crate) Arc<dyn AnyBoard>);
 
 impl PublishStatus {
-    /// The problems of the sources, and then at most one problem of each group.
+    /// The problems of the model sources, and then at most one problem of each group.
     ///
     /// A group that has had no nodes for the [linger time](crate::PublishLoopBuilder::with_linger) is left out, because
     /// its problem affects no proxy.
@@ -82,7 +82,7 @@ pub(crate) trait AnyBoard: Send + Sync + RefUnwindSafe {
 pub(crate) struct Board<G> {
     /// Only the groups with a problem or with findings.
     groups: Mutex<BTreeMap<G, Entry>>,
-    sources: Mutex<Vec<ShownSource>>,
+    sources: Mutex<Vec<ShownFollower>>,
     /// It is only read from here.
     tracked: AssertUnwindSafe<Weak<Groups<G>>>,
 }
@@ -116,7 +116,7 @@ impl<G: GroupKey> Board<G> {
         self.tracked.upgrade()
     }
 
-    pub(crate) fn add_source(&self, source: ShownSource) {
+    pub(crate) fn add_source(&self, source: ShownFollower) {
         let mut sources = lock(&self.sources);
         sources.retain(|other| other.is_followed() && !other.is(&source));
         sources.push(source);
@@ -177,7 +177,7 @@ impl<G: GroupKey> Board<G> {
 impl<G: GroupKey> AnyBoard for Board<G> {
     fn problems(&self) -> Vec<Problem> {
         let sources = lock(&self.sources).clone();
-        let of_sources = sources.iter().filter_map(ShownSource::problem);
+        let of_sources = sources.iter().filter_map(ShownFollower::problem);
         of_sources.chain(self.problems_of_groups()).collect()
     }
 

@@ -16,11 +16,11 @@ use crate::{
 pub struct Problem {
     /// The kind of the problem.
     pub cause: Cause,
-    /// The name of the group, or the name of the source if the cause [is in a source](Cause::is_in_source).
+    /// The name of the group, or the name of the model source if the cause [is in one](Cause::is_in_source).
     pub name: Arc<str>,
     /// The newest error, with at most 1,024 characters.
     pub reason: Arc<str>,
-    /// The time of the oldest change that the group lacks, or the time when the source last confirmed the model.
+    /// The time of the oldest change that the group lacks, or the time when the model source last confirmed the model.
     pub since: SystemTime,
     /// The deletion that waits for a [confirmation](crate::Publisher::confirm_deletion_with_id).
     pub deletion: Option<DeletionId>,
@@ -35,11 +35,11 @@ pub struct Problem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Cause {
-    /// The source cannot be read.
+    /// The model source cannot be read.
     SourceUnavailable,
-    /// The content of the source has an error.
+    /// The content of the model source has an error.
     SourceInvalid,
-    /// The source reports no error, but has not confirmed its model for a minute.
+    /// The model source reports no error, but has not confirmed its model for a minute.
     SourceSilent,
     /// The translator returned an error.
     TranslatorFailed,
@@ -190,7 +190,7 @@ impl Cause {
         }
     }
 
-    /// Whether the problem is that of a source, and so affects all groups.
+    /// Whether the problem is that of a model source, and so affects all groups.
     #[must_use]
     pub const fn is_in_source(self) -> bool {
         matches!(

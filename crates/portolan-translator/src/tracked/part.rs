@@ -37,7 +37,7 @@ pub struct Part<T = ()> {
 pub(super) type FunctionId = (&'static str, &'static Location<'static>, TypeId);
 
 impl<T: PartialEq + Send + Sync + 'static> Part<T> {
-    /// Declares a part. Its name and the place of this call in the source identify it.
+    /// Declares a part. Its name and the place of this call in the code identify it.
     #[must_use]
     #[track_caller]
     pub const fn new(

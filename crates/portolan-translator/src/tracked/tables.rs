@@ -89,7 +89,7 @@ impl Tables {
         self.0.entry(table.id()).or_default().remove(key.as_ref());
     }
 
-    /// Replaces all entries of a table, for a source that has only whole lists. Equal values are no change. Of several entries
+    /// Replaces all entries of a table, for a model source that has only whole lists. Equal values are no change. Of several entries
     /// with one key, the last counts.
     pub fn replace<V, K>(&mut self, table: Table<V>, entries: impl IntoIterator<Item = (K, V)>)
     where
@@ -106,7 +106,7 @@ impl Tables {
         removed.into_iter().for_each(|key| rows.remove(key));
     }
 
-    /// Replaces a table by that of another model, at a cost that does not depend on its size. Use it to combine sources that fill
+    /// Replaces a table by that of another model, at a cost that does not depend on its size. Use it to combine model sources that fill
     /// different tables.
     pub fn copy_table<V>(&mut self, table: Table<V>, from: &Self)
     where
