@@ -7,7 +7,7 @@
 //! | connects | the rate of new connections | `transport/accept.rs` |
 //! | | the number of connections | [`connections`] |
 //! | shakes hands | the time, and which connection a new one replaces | [`handshakes`] |
-//! | sends frames | the frames that the server reads at once | `transport/bursts.rs` |
+//! | sends frames | the frames that the server reads at once | [`frame_bursts`] |
 //! | opens a stream | readiness, and the number of streams | [`stream_count`] |
 //! | | the streams without a request | [`silent_streams`] |
 //! | sends a request | the memory and the time until it has arrived | [`request_memory`] |
@@ -25,6 +25,7 @@
 pub(crate) mod admission;
 pub(crate) mod connections;
 mod eviction;
+pub(crate) mod frame_bursts;
 pub(crate) mod handshakes;
 pub(crate) mod large_work;
 mod peer_semaphore;

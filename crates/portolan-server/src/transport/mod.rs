@@ -8,7 +8,6 @@
 //! - [`XdsServer::serve`](crate::XdsServer::serve) combines both, with a graceful shutdown.
 
 mod accept;
-mod bursts;
 mod connection;
 mod gather;
 mod incoming;

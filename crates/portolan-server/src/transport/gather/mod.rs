@@ -25,8 +25,8 @@ use http::Extensions;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-use super::bursts::Bursts;
 use super::{Lender, Lenders};
+use crate::limits::frame_bursts::Bursts;
 use crate::peer::connection_of;
 
 /// The longest slice that is copied into the queue. h2 has its own buffer for the heads of frames and for short frames.

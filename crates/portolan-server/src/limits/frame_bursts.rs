@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use crate::limits::handshakes::PREFACE;
+use super::handshakes::PREFACE;
 
 /// The length of the head of a frame. It starts with three bytes for the length of the payload.
 const HEAD: usize = 9;
@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// The position in the frames of a connection. If tonic decrypts the bytes, the lengths are random, and almost never short.
 #[derive(Debug)]
-pub(super) struct Bursts {
+pub(crate) struct Bursts {
     head: Vec<u8>,
     payload_left: usize,
     frames: usize,
@@ -33,7 +33,7 @@ pub(super) struct Bursts {
 }
 
 impl Bursts {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             head: Vec::with_capacity(HEAD),
             payload_left: PREFACE,
@@ -42,7 +42,7 @@ impl Bursts {
         }
     }
 
-    pub(super) fn poll_read(
+    pub(crate) fn poll_read(
         &mut self,
         connection: impl AsyncRead + Unpin,
         cx: &mut Context<'_>,
