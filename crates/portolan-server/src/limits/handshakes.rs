@@ -141,7 +141,8 @@ impl Handshake {
     /// Waits for the admission of a stream. After an error, the connection must be closed.
     pub(crate) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let is_late = self.received < PREFACE && self.timeout.as_mut().poll(cx).is_ready();
-        // The admission drops the sender.
+        // A value on the channel means that a new connection replaced this one, and a dropped sender means admission. After
+        // admission the handshake is dropped, so a terminated channel is an earlier replacement, and must not be polled again.
         let failed = is_late
             || self.cancelled.is_terminated()
             || ready!(Pin::new(&mut self.cancelled).poll(cx)).is_ok();

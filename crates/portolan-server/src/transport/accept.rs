@@ -18,7 +18,7 @@ const LONGEST: Duration = Duration::from_secs(1);
 /// wait behind the handshakes of a whole fleet.
 const BATCH_TIME: Duration = Duration::from_millis(2);
 
-/// A source of connections.
+/// A socket that provides connections.
 pub(super) trait Accept {
     type Io;
 

@@ -57,6 +57,7 @@ impl Connections {
     /// so use it as a last resort.
     pub fn close(&self) {
         self.0.closed.store(true, Ordering::Release);
+        // A closed connection removes itself from the map, so its task is woken without the lock.
         let all: Vec<_> = self.0.peers.iter().flat_map(|peer| peer.clone()).collect();
         all.iter().for_each(|closer| closer.close());
     }
@@ -79,6 +80,7 @@ impl Connections {
         layers: Layers,
     ) -> Option<Connection> {
         let shared = &self.0;
+        // The replaced connection counts until its task has noticed, so the number can briefly exceed `max`.
         if self.open() >= max && !shared.handshakes.cancel_one() {
             return None;
         }
@@ -161,6 +163,7 @@ impl Connection {
     /// Returns the TCP stream, unless the connection was closed. Closing it wakes the waiting task.
     fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         let closer = &self.open.closer;
+        // The waker is registered before the check, so a `close` in between is not missed.
         closer.task.register(cx.waker());
         if closer.closed.load(Ordering::Acquire) {
             return Err(io::ErrorKind::ConnectionAborted.into());

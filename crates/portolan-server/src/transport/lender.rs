@@ -15,7 +15,8 @@ const MIN_RESPONSE: usize = 16 * 1024;
 /// The lenders of a server's connections, by the address of the peer.
 pub(crate) type Lenders = Arc<DashMap<SocketAddr, Lender>>;
 
-/// The newest large response of a connection, until the transport drops it.
+/// The newest large response of a connection, until the transport drops it. The frames of an older response or of another stream
+/// are not found, and are written directly: a miss costs time, but never changes the bytes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lender(Arc<Mutex<Response>>);
 
@@ -37,6 +38,8 @@ impl Lender {
 
     /// The same bytes as `slice`, if it points into the offered response.
     pub(super) fn lend(&self, slice: &[u8]) -> Option<Bytes> {
+        // The parts are immutable, and alive while they are compared. So an address within a part means the same bytes, and not
+        // memory that was freed and used again.
         let mut response = self.response();
         let (parts, inner) = (response.parts.upgrade()?, slice.as_ptr_range());
         let mut rest = parts[response.at..].iter().map(|part| part.as_ptr_range());

@@ -7,6 +7,15 @@
 //!   services.
 //! - [`XdsServer::serve`](crate::XdsServer::serve) combines both, with a graceful shutdown.
 
+// The layers of a connection under `XdsServer::serve`, from the socket upwards:
+//
+// 1. `listener` and `accept` take connections from the kernel at a limited rate.
+// 2. `incoming` sets the options of the socket, and applies the limit on connections.
+// 3. `connection` can fail reads and writes. tonic has no handle for a connection, so this is the only way to close one.
+// 4. `tls` is optional. Its handshakes are tasks of their own, so that a slow one delays no other connection.
+// 5. `gather` sees the plain HTTP/2 frames. It batches reads and writes, with the bytes that `lender` provides.
+// 6. `serve` passes the result to tonic.
+
 mod accept;
 mod connection;
 mod gather;

@@ -138,6 +138,7 @@ impl Serve {
     /// # Errors
     /// Returns the error of tonic's transport.
     pub async fn until(mut self, signal: impl Future) -> Result<(), Error> {
+        // tonic spawns a task for each connection, which would outlive this future if it is dropped.
         let connections = CloseOnDrop(self.incoming.connections());
         let window = self.xds.drain_window();
         let grace = self.grace;
@@ -145,6 +146,7 @@ impl Serve {
         let xds = self.xds.clone();
         let signal = async move {
             let _ = signal.await;
+            // When this future ends, tonic waits for all calls. Discovery streams only end because of the drain.
             xds.drain_within(window);
             let _ = started.send(());
         };
@@ -159,6 +161,7 @@ impl Serve {
             served = &mut served => return served,
             () = too_late => {}
         }
+        // A client that does not read, or a call of another service, would delay the end without a limit.
         let open = connections.0.open();
         tracing::warn!(open, "closing connections with open calls");
         connections.0.close();

@@ -64,7 +64,10 @@ pub(super) struct Gathered<C> {
     lenders: Option<Lenders>,
     /// The key of this connection in `lenders`.
     peer: OnceLock<SocketAddr>,
+    /// Bytes that h2 counts as written. They must reach the connection before all later ones, so each direct write first empties
+    /// the queue.
     queue: VecDeque<Bytes>,
+    /// Whether the last write was queued, and no flush has followed.
     ignores_flush: bool,
     /// Whether a flush was ignored, and not made up for yet.
     needs_flush: bool,
@@ -150,6 +153,7 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        // A full queue must be written before it takes more. This is how h2 notices a client that reads slowly.
         if this.queue.len() >= MAX_SLICES {
             ready!(this.write_queue(cx))?;
         }
@@ -170,7 +174,7 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
             return self.flush_now(cx);
         }
         self.needs_flush = true;
-        // This may have been the last frame.
+        // This may have been the last frame. Without a wake-up, it would stay in the queue until the next event.
         cx.waker().wake_by_ref();
         Poll::Ready(Ok(()))
     }
@@ -199,6 +203,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathered<C> {
 impl<C: Connected> Connected for Gathered<C> {
     type ConnectInfo = C::ConnectInfo;
 
+    /// Registers the lender. tonic calls this before the first call of the connection, and a stream finds the lender by the address
+    /// in the same information.
     fn connect_info(&self) -> C::ConnectInfo {
         let (info, mut extensions) = (self.connection.connect_info(), Extensions::new());
         extensions.insert(info.clone());

@@ -70,6 +70,7 @@ impl Stream for TlsIncoming {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
+        // This loop ends, because the acceptor pauses after each batch.
         while let Poll::Ready(connection) = this.incoming.poll_accept(cx, Layers::TlsAndHttp) {
             let handshake = this.tls.acceptor(this.may_serve_http1).accept(connection);
             this.handshakes.spawn(handshake.into_fallible());
