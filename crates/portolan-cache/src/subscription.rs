@@ -47,10 +47,11 @@ impl Subscription {
     pub(crate) fn apply_within(&mut self, change: &SubscriptionChange<'_>, max: usize) -> Watch {
         let was_broad = self.is_broad();
         // The names are only copied if individual subscriptions may end.
-        let before = match change.wildcard || self.names.may_exceed(change.added.len(), max) {
-            true => self.watched(),
-            false => Vec::new(),
-        };
+        let before =
+            match !was_broad && (change.wildcard || self.may_exceed(change.added.len(), max)) {
+                true => self.watched(),
+                false => Vec::new(),
+            };
         self.wildcard = change.wildcard;
         let (added, removed) = self.names.apply(change, max);
         match (was_broad, self.is_broad()) {
@@ -66,9 +67,16 @@ impl Subscription {
     /// The names that wake the stream individually.
     pub(crate) fn watched(&self) -> Vec<Name> {
         match &self.names {
-            Names::Few(names) if !self.wildcard => names.iter().cloned().collect(),
+            Names::Few(names) if !self.wildcard && !names.is_empty() => {
+                names.iter().cloned().collect()
+            }
             _ => Vec::new(),
         }
+    }
+
+    /// Whether `more` names could raise the number of stored ones above `max`.
+    pub(crate) fn may_exceed(&self, more: usize, max: usize) -> bool {
+        matches!(&self.names, Names::Few(names) if names.len() + more > max)
     }
 
     pub(crate) fn is_wildcard(&self) -> bool {
@@ -88,10 +96,6 @@ impl Default for Names {
 }
 
 impl Names {
-    fn may_exceed(&self, more: usize, max: usize) -> bool {
-        matches!(self, Self::Few(names) if names.len() + more > max)
-    }
-
     /// Returns the added and removed names. They are only known while individual names are stored.
     fn apply(&mut self, change: &SubscriptionChange<'_>, max: usize) -> (Vec<Name>, Vec<Name>) {
         if let Self::Few(names) = self

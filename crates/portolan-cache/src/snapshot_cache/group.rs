@@ -205,16 +205,23 @@ impl<K: GroupKey> Group<K> {
         }
     }
 
-    /// Sets whether only its subscriptions wake a stream, and its settlement if it has one.
-    pub(super) fn end_turn(&self, place: &Place, is_narrow: bool, settlement: Option<Settlement>) {
+    /// Sets whether only its subscriptions wake a stream, and its settlement if it has one. Returns whether it is narrow now.
+    pub(super) fn end_turn(
+        &self,
+        place: &Place,
+        is_narrow: bool,
+        settlement: Option<Settlement>,
+    ) -> bool {
         let mut state = self.state();
         if let Some(settlement) = settlement {
             state.seats.settle(place.slot, settlement);
         }
         let last = state.head.last();
         let waker = state.seats.set_narrow(place.slot, is_narrow, last);
+        let is_narrow = state.seats.is_narrow(place.slot);
         drop(state);
         wake(waker);
+        is_narrow
     }
 
     pub(super) fn settle(&self, place: &Place, settlement: Settlement) {

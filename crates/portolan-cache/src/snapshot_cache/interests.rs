@@ -11,7 +11,7 @@ const FEW: usize = 32;
 pub(super) struct Interests {
     /// The session limits the types.
     types: Vec<(TypeUrl, Subscription)>,
-    /// Whether names were added while the group had no snapshot, so that their share of it is unknown.
+    /// Whether many names were added while the group had no snapshot, so that their share of it is unknown.
     is_provisional: bool,
 }
 
@@ -28,10 +28,15 @@ impl Interests {
             self.types.push((url.clone(), Subscription::default()));
             self.types.len() - 1
         });
-        let current = group.publication();
-        self.is_provisional |= current.is_none();
-        let max = current.map_or(MAX_WATCHED, |current| max_names(current.snapshot(), url));
-        let watch = self.types[at].1.apply_within(change, max);
+        let subscription = &mut self.types[at].1;
+        // Most changes cannot reach any limit, and need not take the group's lock for it.
+        let mut max = FEW;
+        if subscription.may_exceed(change.added.len(), FEW) {
+            let current = group.publication();
+            self.is_provisional |= current.is_none();
+            max = current.map_or(MAX_WATCHED, |current| max_names(current.snapshot(), url));
+        }
+        let watch = subscription.apply_within(change, max);
         follow(group, place, url, watch);
     }
 

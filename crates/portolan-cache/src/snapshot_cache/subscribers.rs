@@ -1,4 +1,4 @@
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ pub(super) type Slot = usize;
 /// and the others need nothing up to [that publication](Self::announced).
 #[derive(Debug, Default)]
 pub(super) struct Subscribers {
-    types: HashMap<TypeUrl, OfType>,
+    /// There are few types, so comparisons are cheaper than a hash of the long URL. The box keeps the nodes small.
+    types: BTreeMap<TypeUrl, Box<OfType>>,
     queue: VecDeque<Queued>,
     /// Whether the queue has an entry for all streams.
     has_everything: bool,

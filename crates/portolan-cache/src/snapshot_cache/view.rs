@@ -23,6 +23,8 @@ pub(super) struct GroupView<K: GroupKey> {
     loaded: Cell<Option<(Generation, ValueId)>>,
     /// Whether the last turn was steady, and the stream has loaded no other publication since.
     is_resting: Cell<bool>,
+    /// A copy of the kind of the seat, which only this view changes.
+    is_narrow: Cell<bool>,
     skipped: Cell<Option<Arc<Publication>>>,
     /// The last settlement that the sinks have, and the last publication after it that did not affect the stream.
     reported: Option<Generation>,
@@ -48,6 +50,7 @@ impl<K: GroupKey> GroupView<K> {
             interests: RefCell::default(),
             loaded: Cell::new(None),
             is_resting: Cell::new(false),
+            is_narrow: Cell::new(false),
             skipped: Cell::new(None),
             reported: None,
             unaffected: Cell::new(None),
@@ -120,7 +123,13 @@ impl<K: GroupKey> View for GroupView<K> {
         }
         self.is_resting.set(is_narrow);
         self.skipped.set(None);
-        self.group.end_turn(&self.place, is_narrow, settlement);
+        // All streams of a group share its lock, so a turn that changes nothing does not take it.
+        if is_narrow != self.is_narrow.get() {
+            let is_narrow = self.group.end_turn(&self.place, is_narrow, settlement);
+            self.is_narrow.set(is_narrow);
+        } else if let Some(settlement) = settlement {
+            self.group.settle(&self.place, settlement);
+        }
     }
 
     fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {

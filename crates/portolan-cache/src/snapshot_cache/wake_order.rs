@@ -123,6 +123,7 @@ impl Seats {
     }
 
     /// Marks a stream as up to date. Returns the newest publication up to which nothing affected it.
+    #[inline]
     pub(super) fn load(
         &mut self,
         slot: Slot,
@@ -138,6 +139,10 @@ impl Seats {
         let (skipped, is_narrow) = (seat.skipped.take(), seat.is_narrow);
         self.sleepers(is_narrow).insert((last, slot));
         skipped
+    }
+
+    pub(super) fn is_narrow(&self, slot: Slot) -> bool {
+        self.seats[slot].as_ref().is_some_and(|seat| seat.is_narrow)
     }
 
     /// Sets the kind of a stream. Returns its waker if it may have missed a publication.
@@ -168,6 +173,7 @@ impl Seats {
         is_behind.then(|| self.wake(slot, current))?
     }
 
+    #[inline]
     pub(super) fn settle(&mut self, slot: Slot, settlement: Settlement) {
         let (settled, generation) = (&mut self.seat(slot).settled, settlement.generation());
         let is_known = |(since, known): (Generation, Settlement)| {
@@ -266,6 +272,7 @@ impl Seats {
         }
     }
 
+    #[inline]
     fn seat(&mut self, slot: Slot) -> &mut Seat {
         let seat = self.seats[slot].as_mut();
         seat.expect("a stream ends its subscriptions before it leaves")
