@@ -35,10 +35,17 @@ pub(super) struct Chunk {
 impl Chunk {
     pub(super) fn new(resources: Vec<Resource>) -> Self {
         debug_assert!(!resources.is_empty() && resources.len() <= MAX_CHUNK);
+        let (mut on_demand, mut has_pending) = (0, false);
+        // One pass, since each resource is a cache miss. Pending entries are on demand.
+        let lens = EncodedLen::of(resources.iter().filter(|r| {
+            on_demand += usize::from(r.on_demand());
+            has_pending |= r.on_demand() && r.is_pending();
+            !r.on_demand()
+        }));
         Self {
-            on_demand: resources.iter().filter(|r| r.on_demand()).count(),
-            has_pending: resources.iter().any(Resource::is_pending),
-            lens: EncodedLen::of(resources.iter().filter(|r| !r.on_demand())),
+            on_demand,
+            has_pending,
+            lens,
             resources: resources.into_boxed_slice(),
             stored: Mutex::default(),
             referenced: OnceLock::new(),
