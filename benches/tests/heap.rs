@@ -1,5 +1,8 @@
 //! The memory of a stream must not depend on the number of resources. The tests measure the memory that the end of a
 //! stream frees. This includes old sets that only this stream uses.
+//!
+//! The names and delivered resources of a stream are a reference to a shared set, plus exceptions. The session moves this reference
+//! with each publication; otherwise a stream would keep all resources of its first set in memory.
 
 use portolan_benches::{Client, Collection, Stream, Wants};
 use portolan_core::TypeUrl;

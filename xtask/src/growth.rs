@@ -119,8 +119,7 @@ impl Growth {
     /// Maximum number of instructions for all sizes.
     fn max_total(self) -> u64 {
         match self {
-            // With 13,000 instructions, a core of the machine in docs/guide/validation.md validates 415,000 clusters per
-            // second. The documentation promises 300,000.
+            // Sufficient for one pass over a cluster with TLS and a health check, but not for a second one.
             Self::Validation => 16_000,
             _ => u64::MAX,
         }

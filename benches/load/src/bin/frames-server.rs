@@ -1,4 +1,11 @@
 //! The limit for any xDS server: writes prepared HTTP/2 frames to each connection, and discards the bytes of the requests.
+//!
+//! Raw TCP spares the clients all frames and ACKs, so this program shows better what an HTTP/2 implementation of our own could save.
+//! It replaces the column of Portolan:
+//!
+//! ```text
+//! cargo xtask compare --only full,eds --server target/lto/frames-server
+//! ```
 
 use std::cell::RefCell;
 use std::io::ErrorKind;

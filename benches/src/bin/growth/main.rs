@@ -2,6 +2,11 @@
 //!
 //! Each step runs in [`counted`], so that callgrind can identify it by name. The output lists the steps in order, with
 //! the allowed growth of their costs and their reference steps.
+//!
+//! A snapshot of size *n* has *n* clusters, *n* assignments with the same names, and *n* endpoints in one glob collection, each
+//! of 200 bytes. The counts cover the cache, the sessions and the references, but not gRPC, HTTP/2, sockets and the stream's task.
+//!
+//! The kinds of [`Growth`] name the steps that may grow, and why.
 
 mod consistency;
 mod reconnect;
@@ -39,17 +44,20 @@ fn main() -> ExitCode {
 /// The allowed growth of a cost with the number of resources.
 #[derive(Clone, Copy, Debug)]
 enum Growth {
-    /// No growth.
+    /// No growth. A publication counts as flat, although it copies the array of chunks: up to 100,000 resources, that is
+    /// little beside the encoding and hashing of the changed resource.
     Flat,
-    /// A few instructions for each chunk of resources, for steps that copy or search the array of chunks.
+    /// A few instructions for each chunk of resources. A SotW response of a full-state type references every chunk, and the
+    /// last stream that releases a set frees its array of chunks.
     Chunks,
-    /// Some instructions for each name in the request.
+    /// Some instructions for each name in the request. A SotW client repeats all names with every ACK. The session hashes
+    /// them, and sorts them only if the hash differs.
     Names,
-    /// Some instructions for each entry of `initial_resource_versions`.
+    /// Some instructions for each entry of `initial_resource_versions`, which the session copies and sorts.
     Versions,
     /// The cost of sorting the names, and of reading the references of each resource.
     Connection,
-    /// The cost of processing each resource once.
+    /// The cost of processing each resource once. The next check reads only the changed resources and their referrers.
     Resources,
     /// No growth, and within the promised cost of validation.
     Validation,

@@ -1,4 +1,11 @@
 //! The kinds of streams, and the measured steps for each.
+//!
+//! One resource changes, and three streams with all resources receive it. A *push* is all the work of a stream's task after a
+//! wake-up: the comparison, the response with its encoded parts, and the check for further changes. The first stream encodes the
+//! changed resource and reads its references for the others. One stream then ACKs, and changes its subscription by one name.
+//!
+//! Streams "in order" have `Transitions::Ordered`, and are the reference for the cost of safe transitions. An "ACK with skipped
+//! names" is what remains for the session if the gRPC server recognises the encoded names of the previous request.
 
 use bytes::Bytes;
 use portolan_benches::{Client, Collection, Linear, Mux, Sparse, Stream, Wants};
