@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::task::{JoinSet, yield_now};
 
+use super::intake::Intake;
 use super::member::{BATCH, Member};
 use crate::config::ConfigId;
 use crate::fleet::{Cohort, CohortReport, Fleet, FleetChange, FleetState};
@@ -17,9 +18,6 @@ use crate::settings::Sharing;
 /// New configurations join when no further one has arrived for the first time, but at the latest after the second.
 const QUIET: Duration = Duration::from_millis(200);
 const MAX_GATHERING: Duration = Duration::from_secs(2);
-/// A cohort takes further configurations for the first time after the last ones, but at most for the second.
-const OPEN: Duration = Duration::from_secs(5);
-const MAX_OPEN: Duration = Duration::from_secs(30);
 /// A cohort that no replica judges stays for this time, because its nodes may be about to reconnect.
 const ABANDONED: Duration = Duration::from_secs(600);
 /// The configurations that a report names.
@@ -35,6 +33,7 @@ pub(crate) enum Joining {
 #[derive(Debug, Default)]
 pub(super) struct Cohorts {
     running: BTreeMap<ConfigId, Running>,
+    intake: Intake,
     /// The number of groups without a cohort, the time of the first one, and the time of the last change.
     gathering: Option<(usize, Duration, Duration)>,
 }
@@ -42,9 +41,9 @@ pub(super) struct Cohorts {
 /// A cohort as this replica has seen it. All times are on its own clock.
 #[derive(Debug, Default)]
 struct Running {
-    first_seen: Duration,
-    /// The target of the rollout, and when it last changed.
-    to: Option<(ConfigId, Duration)>,
+    /// Whether configurations that arrive now would join, and whether some wait to do so.
+    is_open: bool,
+    may_grow: bool,
     last_judged: Duration,
     had_members: bool,
     judge: Option<Judge>,
@@ -68,8 +67,11 @@ impl Cohorts {
         let Some(plan) = &fleet.settings.plan else {
             return (reports, judged);
         };
+        let is_read = lock(&fleet.exchange).is_read;
         let (state, now) = (fleet.state(), fleet.settings.clock.elapsed());
-        self.follow(&state, now);
+        self.intake.follow(&state, is_read, now);
+        self.running
+            .retain(|id, _| state.running().any(|cohort| cohort.id == *id));
         let (mut members, mut new) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for member @ (_, group) in groups {
             let Some(config) = group.config else { continue };
@@ -88,14 +90,15 @@ impl Cohorts {
             .filter_map(|(_, group)| group.first_step)
             .min();
         for cohort in state.running() {
-            let running = self.running.entry(cohort.id).or_default();
+            let running = self.running.entry(cohort.id).or_insert_with(|| Running {
+                last_judged: now,
+                ..Running::default()
+            });
             if let Some(members) = members.get(&cohort.id) {
-                let may_grow = !new.is_empty() && running.is_open(cohort, now);
-                reports.push(
-                    running
-                        .judge(fleet, plan, cohort, members, own_step, may_grow)
-                        .await,
-                );
+                let is_open = |age| self.intake.is_open(cohort, age, now);
+                running.is_open = is_open(Duration::ZERO);
+                running.may_grow = oldest(&new).is_some_and(is_open);
+                reports.push(running.judge(fleet, plan, cohort, members, own_step).await);
                 (running.had_members, running.last_judged) = (true, now);
                 judged.insert(cohort.id);
                 continue;
@@ -118,21 +121,6 @@ impl Cohorts {
         (reports, judged)
     }
 
-    fn follow(&mut self, state: &FleetState, now: Duration) {
-        self.running
-            .retain(|id, _| state.running().any(|cohort| cohort.id == *id));
-        for cohort in state.running() {
-            let running = self.running.entry(cohort.id).or_insert_with(|| Running {
-                first_seen: now,
-                last_judged: now,
-                ..Running::default()
-            });
-            if running.to.is_none_or(|(to, _)| to != cohort.rollout.to) {
-                running.to = Some((cohort.rollout.to, now));
-            }
-        }
-    }
-
     /// Proposes the configurations that have no cohort. One model changes its groups one after the other.
     fn gather(
         &mut self,
@@ -142,10 +130,10 @@ impl Cohorts {
         joining: Joining,
         now: Duration,
     ) {
-        if new.is_empty() {
+        let Some(age) = oldest(new) else {
             self.gathering = None;
             return;
-        }
+        };
         let (count, first, last) = self.gathering.get_or_insert((new.len(), now, now));
         if std::mem::replace(count, new.len()) != new.len() {
             *last = now;
@@ -158,8 +146,9 @@ impl Cohorts {
         (*first, *last) = (now, now);
         // The verdict of a cohort would also apply to the overtaken configurations in it, which no canary has any longer.
         let overtaken: BTreeSet<_> = new.iter().filter_map(|(_, group)| group.left).collect();
-        let closed = state.running().filter(|cohort| {
-            overtaken.contains(&cohort.id) || !self.running[&cohort.id].is_open(cohort, now)
+        overtaken.iter().for_each(|id| self.intake.outdate(*id));
+        let (open, closed): (Vec<_>, Vec<_>) = state.cohorts.iter().partition(|cohort| {
+            !overtaken.contains(&cohort.id) && self.intake.is_open(cohort, age, now)
         });
         let change = FleetChange::Join {
             id: ConfigId(RandomState::new().hash_one(())),
@@ -167,7 +156,8 @@ impl Cohorts {
                 .iter()
                 .filter_map(|(_, group)| Some(group.config?.0))
                 .collect(),
-            closed: closed.map(|cohort| cohort.id).collect(),
+            open: open.iter().map(|cohort| cohort.id).collect(),
+            closed: closed.iter().map(|cohort| cohort.id).collect(),
         };
         if state.changes_by(&change) {
             fleet.decide(change, None);
@@ -176,12 +166,6 @@ impl Cohorts {
 }
 
 impl Running {
-    fn is_open(&self, cohort: &Cohort, now: Duration) -> bool {
-        cohort.is_in_first_step()
-            && now < self.first_seen + MAX_OPEN
-            && self.to.is_some_and(|(_, grew)| now < grew + OPEN)
-    }
-
     async fn judge(
         &mut self,
         fleet: &Fleet,
@@ -189,7 +173,6 @@ impl Running {
         cohort: &Cohort,
         members: &[&Member],
         own_step: Option<usize>,
-        may_grow: bool,
     ) -> CohortReport {
         let settings = &fleet.settings;
         let (tally, nodes) = self.observe(fleet, cohort, members).await;
@@ -238,7 +221,7 @@ impl Running {
             nacked: tally.nacked.iter().take(MAX_TESTED).copied().collect(),
         };
         let all = || others.iter().map(|(_, other)| other).chain([&report]);
-        let may_advance = is_current && !is_isolated && !may_grow;
+        let may_advance = is_current && !is_isolated && !self.may_grow;
         let change = match change {
             // Only a failure is certain without the newest state.
             Some(RolloutChange::Fail(reason)) => {
@@ -272,9 +255,7 @@ impl Running {
         self.find_common(members).await;
         let room = fleet.state().room_for_nodes();
         // New nodes must not delay the first step for long.
-        let counts = settings.is_shared
-            && settings.sharing == Sharing::SmallGroups
-            && self.is_open(cohort, settings.clock.elapsed());
+        let counts = settings.is_shared && settings.sharing == Sharing::SmallGroups && self.is_open;
         let (mut tally, mut nodes) = (Tally::default(), Vec::new());
         for batch in members.chunks(BATCH) {
             for (driver, standing) in batch {
@@ -314,6 +295,11 @@ impl Running {
         let names: HashSet<_> = counts.into_keys().collect();
         self.common = Common { key, names };
     }
+}
+
+/// The age of the oldest configuration of these groups.
+fn oldest(groups: &[&Member]) -> Option<Duration> {
+    groups.iter().map(|(_, group)| group.age).max()
 }
 
 /// The configurations that canaries NACKed, or else all that they tested.

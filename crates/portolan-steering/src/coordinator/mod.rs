@@ -2,6 +2,7 @@
 //! Each group then derives its own decisions from this view, see `group/following.rs`.
 
 mod cohorts;
+mod intake;
 mod member;
 mod passes;
 mod withheld;

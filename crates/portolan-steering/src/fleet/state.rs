@@ -72,10 +72,15 @@ pub(crate) enum Verdict {
 
 #[derive(Clone, Debug)]
 pub(crate) enum FleetChange {
-    /// The configurations join the newest cohort in its first step that is not `closed`, or else start the cohort `id`.
+    /// The configurations join the newest cohort that takes them, or else start the cohort `id`.
+    ///
+    /// The lists have the cohorts that the replica knew. A cohort in neither list is from another replica, most likely for the same
+    /// model, so it takes the configurations while it runs. A failed one must be `open`, because this change can wait long for
+    /// the store.
     Join {
         id: ConfigId,
         configs: Ids,
+        open: Vec<ConfigId>,
         closed: Vec<ConfigId>,
     },
     Count(ConfigId, Ids),
@@ -142,8 +147,9 @@ impl FleetState {
             FleetChange::Join {
                 id,
                 configs,
+                open,
                 closed,
-            } => self.join(*id, configs, closed, at),
+            } => self.join(*id, configs, [open, closed], at),
             FleetChange::Rollback(order) => (order.id > self.last_order()).then(|| {
                 self.rollback = Some(order.clone());
                 let text = format!("all groups were rolled back to {}", order.revision());
@@ -177,7 +183,7 @@ impl FleetState {
         &mut self,
         id: ConfigId,
         configs: &Ids,
-        closed: &[ConfigId],
+        [open, closed]: [&[ConfigId]; 2],
         at: SystemTime,
     ) -> Option<(EventKind, String)> {
         let is_new = |config: &u64| {
@@ -185,12 +191,20 @@ impl FleetState {
             cohort.is_none_or(|cohort| cohort.verdict == Some(Verdict::Passed))
         };
         let mut new: Vec<_> = configs.iter().copied().filter(is_new).collect();
-        let in_use: usize = self.running().map(|cohort| cohort.configs.len()).sum();
-        new.truncate(MAX_CONFIGS.saturating_sub(in_use));
         let is_full = self.running().count() >= MAX_RUNNING;
         let open = self.cohorts.iter().rposition(|cohort| {
-            cohort.is_in_first_step() && (is_full || !closed.contains(&cohort.id))
+            cohort.can_grow()
+                && match cohort.verdict {
+                    None => is_full || !closed.contains(&cohort.id),
+                    Some(_) => open.contains(&cohort.id),
+                }
         });
+        // `trim` can forget all other cohorts with a verdict.
+        let failed = open.map(|at| &self.cohorts[at]);
+        let kept = self
+            .running()
+            .chain(failed.filter(|it| it.verdict.is_some()));
+        new.truncate(MAX_CONFIGS.saturating_sub(kept.map(Cohort::size).sum()));
         if new.is_empty() || (is_full && open.is_none()) {
             return None;
         }
@@ -268,11 +282,10 @@ impl FleetState {
     /// Forgets old verdicts, failures last, until `room` more configurations fit. The groups have their verdicts too.
     fn trim(&mut self, room: usize) {
         loop {
-            let size = |cohort: &Cohort| cohort.configs.len();
             let is_passed = |cohort: &&Cohort| cohort.verdict == Some(Verdict::Passed);
             let passed = self.cohorts.iter().rev().filter(is_passed).skip(1);
-            let is_too_large = passed.map(size).sum::<usize>() > MAX_PASSED
-                || self.cohorts.iter().map(size).sum::<usize>() + room > MAX_CONFIGS
+            let is_too_large = passed.map(Cohort::size).sum::<usize>() > MAX_PASSED
+                || self.cohorts.iter().map(Cohort::size).sum::<usize>() + room > MAX_CONFIGS
                 || self.cohorts.len() - self.running().count() > MAX_ENDED;
             let ended = self.cohorts.iter().enumerate();
             let ended = ended.filter(|(_, cohort)| cohort.verdict.is_some());
@@ -301,8 +314,14 @@ impl Cohort {
         self.configs.contains(&config.0)
     }
 
-    pub(crate) fn is_in_first_step(&self) -> bool {
-        self.verdict.is_none() && self.rollout.step == 0
+    /// The number of configurations.
+    pub(crate) fn size(&self) -> usize {
+        self.configs.len()
+    }
+
+    /// Whether the cohort is in its first step, or failed in it. A configuration that joined later would skip the canaries.
+    pub(crate) fn can_grow(&self) -> bool {
+        self.rollout.step == 0 && matches!(self.verdict, None | Some(Verdict::Failed { .. }))
     }
 
     pub(crate) fn failure(&self) -> Option<&str> {
@@ -340,6 +359,7 @@ mod tests {
         let change = FleetChange::Join {
             id: ConfigId(id),
             configs: configs.collect(),
+            open: Vec::new(),
             closed: state.cohorts.iter().map(|cohort| cohort.id).collect(),
         };
         state.apply(&change, None, UNIX_EPOCH);
@@ -369,6 +389,7 @@ mod tests {
             let change = FleetChange::Join {
                 id: ConfigId(id),
                 configs: (id..=id).collect(),
+                open: Vec::new(),
                 closed: Vec::new(),
             };
             state.apply(&change, None, UNIX_EPOCH);

@@ -89,6 +89,8 @@ impl Group {
 
     fn follow_failure(&mut self, view: &View) -> Option<()> {
         let (id, target) = (self.decisions().failed_in()?, self.target()?);
+        // A late group has never seen the cohort running. Its next model must close the cohort too.
+        self.membership.joined = Some((self.decisions().model.unwrap_or(target.id), id));
         match &view.state.cohort(id)?.verdict {
             // This replica may have seen a failure while another one stored the opposite.
             Some(Verdict::Released | Verdict::Passed) => self.decide(Change::Retry(id, target)),

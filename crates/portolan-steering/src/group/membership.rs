@@ -7,7 +7,7 @@ use crate::config::ConfigId;
 pub(super) struct Membership {
     /// The target of the rollout that this replica judges for the group alone. Nodes that leave do not change that.
     pub(super) own: Option<ConfigId>,
-    /// The last configuration that was in a running cohort, and this cohort.
+    /// The last configuration that was in a running or failed cohort, and this cohort.
     pub(super) joined: Option<(ConfigId, ConfigId)>,
     /// The failed cohort in which canaries had the model, and this model.
     pub(super) tested: Option<(ConfigId, ConfigId)>,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use portolan_core::Resource;
 
@@ -20,6 +21,8 @@ const FEW: usize = 4;
 pub(crate) struct Standing {
     /// The configuration that needs the verdict of a cohort.
     pub(crate) config: Option<ConfigId>,
+    /// The time since this configuration arrived or was released.
+    pub(crate) age: Duration,
     /// The cohort that this configuration was in, or else the one of an earlier configuration.
     pub(crate) joined: Option<ConfigId>,
     pub(crate) left: Option<ConfigId>,
@@ -140,8 +143,15 @@ impl Group {
             .0
             .iter()
             .filter(|_| self.settings.sharing != Sharing::Never);
+        let since = self
+            .archive
+            .model()
+            .map(|it| it.since)
+            .max(decisions.since());
+        let age = since.and_then(|since| self.settings.clock.time().duration_since(since).ok());
         Standing {
             config,
+            age: age.unwrap_or_default(),
             joined: joined
                 .filter(|(to, _)| Some(*to) == config)
                 .map(|(_, cohort)| cohort),

@@ -336,3 +336,33 @@ async fn a_node_that_returns_during_a_rollback_gets_the_earlier_configuration_an
     mesh.run(5).await;
     assert!(mesh.nodes[12].envoy.client.clusters().is_empty());
 }
+
+/// Each group gets its model a second after the one before, and the canaries are first.
+async fn publish_slowly(mesh: &mut Mesh, revision: u32) {
+    for node in 0..mesh.nodes.len() {
+        let (group, replica) = (mesh.nodes[node].group.clone(), mesh.nodes[node].replica);
+        let _ = mesh.replicas[replica].set(&group, own(&group, revision));
+        mesh.run(1).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_that_get_a_model_after_its_canaries_have_nacked_take_the_same_verdict() {
+    let mut mesh = Mesh::start(in_steps, 16).await;
+    publish_slowly(&mut mesh, BAD).await;
+    mesh.run(30).await;
+    assert_eq!(mesh.nacking(), [0, 1, 2]);
+    for node in 0..16 {
+        let reason = mesh.status(node).rollback.unwrap().reason;
+        assert!(reason.contains("step 1: 3 nodes NACKed"), "{reason}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_correction_right_after_a_failure_does_not_inherit_it() {
+    let mut mesh = Mesh::start(in_steps, 12).await;
+    publish_slowly(&mut mesh, BAD).await;
+    mesh.publish(|group| own(group, 2));
+    mesh.run(14).await;
+    assert_eq!(mesh.revisions(), "2".repeat(12));
+}
