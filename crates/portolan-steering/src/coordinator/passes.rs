@@ -134,12 +134,26 @@ impl Fleet {
             quorums,
         };
         if view != *before {
-            self.view.send_replace(Arc::new(view));
-            drivers.iter().for_each(|driver| driver.wake());
+            self.publish(view, &before, &drivers).await;
         }
         is_busy
             .then_some(TICK)
             .or_else(|| is_waiting.then_some(IDLE_TICK))
+    }
+
+    /// Wakes the groups that the new view concerns. A large change joins its cohort in many portions, so waking all groups for
+    /// each of them would take quadratic time.
+    async fn publish(&self, view: View, before: &View, drivers: &[Arc<Driver>]) {
+        let view = Arc::new(view);
+        // The view comes first. A group that changes during the loop has then either read it, or is woken.
+        self.view.send_replace(Arc::clone(&view));
+        for batch in drivers.chunks(BATCH) {
+            let concerned = batch.iter();
+            concerned
+                .filter(|driver| driver.group().is_concerned(before, &view))
+                .for_each(|driver| driver.wake());
+            yield_now().await;
+        }
     }
 
     /// A group can know a rollback of the fleet that the store has lost, never got, or cannot return now.

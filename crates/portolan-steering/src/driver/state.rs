@@ -93,8 +93,8 @@ impl Driver {
             self.needs_save.notify_one();
         }
         if let Some(outlet) = self.outlet.get() {
-            let snapshot = group.snapshot().filter(|_| !group.is_parked());
-            let wakes_all = group.note_cached(snapshot.as_ref());
+            let (snapshot, content) = group.snapshot().filter(|_| !group.is_parked()).unzip();
+            let wakes_all = group.note_cached(snapshot.as_ref(), content);
             group.generation = outlet(snapshot, wakes_all).generation();
         }
     }

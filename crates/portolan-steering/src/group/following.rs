@@ -30,6 +30,37 @@ impl Group {
         self.announce(&view);
     }
 
+    /// Whether the views differ in anything that [`follow_fleet`](Self::follow_fleet) or [`roll_out`](Self::roll_out) reads.
+    pub(crate) fn is_concerned(&self, before: &View, after: &View) -> bool {
+        let decisions = self.decisions();
+        let [before, after] = [before, after].map(|view| {
+            let state = &view.state;
+            let cohort = match decisions.rollout() {
+                Some(rollout) => state.cohort_of(rollout.to),
+                None => decisions.failed_in().and_then(|id| state.cohort(id)),
+            };
+            let own = cohort.map(|it| {
+                // Each node is listed once, but only a quorum of them has an effect.
+                let is_large = self
+                    .archive
+                    .key
+                    .map(|key| it.voters(key) >= self.settings.quorum);
+                let steps = (it.rollout.step, it.rollout.drafted.len());
+                (
+                    it.id,
+                    steps,
+                    &it.verdict,
+                    is_large,
+                    view.judged.contains(&it.id),
+                )
+            });
+            let orders = (state.last_order(), state.released, state.pardons);
+            (own, orders, &view.read, &view.quorums)
+        });
+        // A group without a timeline has yet to compare its first model with the withheld changes.
+        before != after || self.archive.timeline.is_empty()
+    }
+
     /// The configuration of the group at a revision, or the reason why the group cannot return to it.
     pub(crate) fn resolve(&mut self, resolver: &Resolver) -> Result<ConfigId, String> {
         let (model, timeline) = (self.archive.model(), &self.archive.timeline);

@@ -39,27 +39,33 @@ impl Offer {
 }
 
 impl Group {
-    /// The snapshot for the cache.
-    pub(crate) fn snapshot(&mut self) -> Option<Snapshot> {
+    /// The snapshot for the cache, and the id of its configuration.
+    pub(crate) fn snapshot(&mut self) -> Option<(Snapshot, ConfigId)> {
         let variant = self.variant_of(self.served()?, "");
         let lack = variant
             .as_ref()
             .and_then(|variant| Some(variant.lack.as_ref()?.to_string()));
         notice(&mut self.notices.lack, lack, self.settings.clock.time());
-        let snapshot = variant
-            .map(|variant| variant.snapshot)
-            .or_else(|| self.variants.passing(&self.archive))?;
-        Some(snapshot.with_urgency_of(&self.archive.model()?.snapshot))
+        let (snapshot, content) = match variant {
+            Some(variant) => (variant.snapshot, variant.content),
+            None => (self.variants.passing(&self.archive)?, ConfigId::UNKNOWN),
+        };
+        let model = &self.archive.model()?.snapshot;
+        Some((snapshot.with_urgency_of(model), content))
     }
 
     /// Notes the next snapshot of the cache. Returns whether the next publication must wake all streams.
-    pub(crate) fn note_cached(&mut self, snapshot: Option<&Snapshot>) -> bool {
+    pub(crate) fn note_cached(
+        &mut self,
+        snapshot: Option<&Snapshot>,
+        content: Option<ConfigId>,
+    ) -> bool {
         let (model, served) = (self.newest_model().map(|model| model.id), self.served());
         let is_plain = !self.settings.counts_nodes()
             && self.decisions().is_idle()
             && self.is_live()
             && model == served;
-        let configs = (!is_plain).then(|| [model, served, snapshot.map(ConfigId::of)]);
+        let configs = (!is_plain).then_some([model, served, content]);
         self.waking.note(configs, snapshot)
     }
 
