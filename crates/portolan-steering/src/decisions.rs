@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::{ConfigId, Target};
 use crate::event::{Event, EventKind, StoredEvent};
 use crate::order::Order;
-use crate::quarantine::{Quarantine, QuarantineChange};
+use crate::quarantine::{Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, Suspect};
 use crate::rollout::{Rollout, RolloutChange};
 
 const MAX_DENIED: usize = 64;
@@ -58,6 +58,10 @@ pub(crate) struct Decisions {
     /// Configurations that were rolled back, oldest first.
     pub(crate) denied: Vec<ConfigId>,
     pub(crate) quarantine: Quarantine,
+    /// The quarantines that ended because the model of one replica changed, oldest first. Only these can be restored. An earlier
+    /// release drops the list when it writes, so its operator's release holds too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) retired: Vec<Finding>,
     /// Oldest first. Their times increase, even if the clocks of the replicas differ.
     pub(crate) events: Vec<StoredEvent>,
     /// The start of the phase. An overtaken rollout passes it on.
@@ -101,6 +105,10 @@ pub(crate) enum Change {
     /// Has no effect unless this configuration is being rolled out.
     Rollout(ConfigId, RolloutChange),
     Quarantine(QuarantineChange),
+    /// The model of a replica no longer has the invalid part.
+    Retire(Finding),
+    /// The model of a replica still has the part of a retired suspect.
+    Restore(Box<Suspect>),
     /// The first model of the group is in a cohort, so the nodes may have a configuration that this replica never had.
     Enter(ConfigId),
     /// This failed cohort was released.
@@ -236,7 +244,9 @@ impl Decisions {
             }
             Change::Release(target) => self.release(*target),
             Change::Rollout(to, change) => self.change_rollout(*to, change),
-            Change::Quarantine(change) => self.quarantine.apply(change, at),
+            Change::Quarantine(change) => self.change_quarantine(change, at),
+            Change::Retire(finding) => self.retire(finding, at),
+            Change::Restore(suspect) => self.restore(suspect),
             Change::Enter(to) => self.enter(*to),
             Change::FleetRollback { order, from, to } => self.follow_order(order, *from, *to, at),
             Change::Retry(cohort, target) if self.failed_in == Some(*cohort) => {
@@ -260,6 +270,38 @@ impl Decisions {
         self.events
             .drain(..self.events.len().saturating_sub(MAX_EVENTS));
         events
+    }
+
+    fn change_quarantine(
+        &mut self,
+        change: &QuarantineChange,
+        at: SystemTime,
+    ) -> Vec<(EventKind, String)> {
+        if let QuarantineChange::Release(finding) = change {
+            self.retired.retain(|it| it != finding);
+        }
+        self.quarantine.apply(change, at)
+    }
+
+    fn retire(&mut self, finding: &Finding, at: SystemTime) -> Vec<(EventKind, String)> {
+        let release = QuarantineChange::Release(finding.clone());
+        // Without an event, the suspect had no quorum, or another replica or an operator was faster.
+        let events = self.quarantine.apply(&release, at);
+        if !events.is_empty() {
+            self.retired.retain(|it| it != finding);
+            self.retired.push(finding.clone());
+            self.retired
+                .drain(..self.retired.len().saturating_sub(MAX_SUSPECTS));
+        }
+        events
+    }
+
+    fn restore(&mut self, suspect: &Suspect) -> Vec<(EventKind, String)> {
+        let Some(at) = self.retired.iter().position(|it| *it == suspect.finding) else {
+            return Vec::new();
+        };
+        self.retired.remove(at);
+        Vec::from_iter(self.quarantine.restore(suspect))
     }
 
     fn return_to(&mut self, from: ConfigId, to: ConfigId, at: SystemTime) {

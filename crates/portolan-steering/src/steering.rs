@@ -239,16 +239,20 @@ impl Steering {
         let mut has_effect = false;
         self.command(group, |state, _| {
             let mut holds = state.holds(group).into_iter();
-            has_effect =
-                holds.any(|it| matches!(it.cause, HoldCause::Quarantine | HoldCause::Probing));
-            state.end_searches();
-            let findings = state
+            has_effect = state
                 .decisions()
                 .quarantine
                 .0
                 .iter()
-                .map(|suspect| suspect.finding.clone());
+                .any(|it| it.is_restored)
+                || holds.any(|it| matches!(it.cause, HoldCause::Quarantine | HoldCause::Probing));
+            state.end_searches();
+            // Another replica may be about to restore a retired suspect.
+            let decisions = state.decisions();
+            let findings = decisions.quarantine.0.iter().map(|it| &it.finding);
             Ok(findings
+                .chain(&decisions.retired)
+                .cloned()
                 .map(QuarantineChange::Release)
                 .map(Change::Quarantine)
                 .collect())

@@ -87,9 +87,9 @@ impl Group {
     /// The client versions of the voters from which a suspect is withheld.
     pub(super) fn protected_clients(&self, suspect: &Suspect) -> BTreeSet<String> {
         let applies = |client: &&String| {
-            self.decisions()
-                .quarantine
-                .applies_to(suspect, client, self.settings.quorum)
+            let quarantine = &self.decisions().quarantine;
+            quarantine.applies_to(suspect, client, self.settings.quorum)
+                && !self.corrected.contains(&suspect.finding)
         };
         suspect.voters.values().filter(applies).cloned().collect()
     }

@@ -2,6 +2,7 @@
 //! and the streams.
 
 mod canaries;
+mod corrections;
 mod following;
 mod holds;
 mod isolation;

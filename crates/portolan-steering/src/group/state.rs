@@ -17,7 +17,7 @@ use crate::config::{Config, ConfigId, Target};
 use crate::decisions::{Change, Decisions};
 use crate::fleet::Fleet;
 use crate::ledger::{Ledger, Proposal};
-use crate::quarantine::{Finding, QuarantineChange, Units};
+use crate::quarantine::Finding;
 use crate::rollout::{Judge, RolloutChange};
 use crate::settings::Settings;
 
@@ -52,6 +52,8 @@ pub(crate) struct Group {
     pub(crate) judge: Option<Judge>,
     /// The configurations before and after the rollout, and the changed resources.
     pub(super) change: Option<([ConfigId; 2], Vec<Resource>)>,
+    /// The suspects that only other replicas still need, see [`corrections`](super::corrections).
+    pub(super) corrected: Vec<Finding>,
     pub(super) notices: Notices,
 }
 
@@ -107,6 +109,7 @@ impl Group {
             waking: Waking::default(),
             judge: None,
             change: None,
+            corrected: Vec::new(),
             notices: Notices {
                 write_wait,
                 ..Notices::default()
@@ -293,13 +296,24 @@ impl Group {
         copies: Vec<Config>,
     ) -> bool {
         let now = self.settings.clock.time();
+        let needed = self.retired_too_early(stored);
         self.revision = Some(revision);
         if !copies.is_empty() {
             self.archive.copies.extend(copies);
             self.variants = Variants::default();
         }
         let (was_local, previous) = (self.archive.ledger.is_local(), self.decisions().base());
-        let is_lost = self.change_ledger(|ledger| ledger.read(stored, written, now));
+        // One change of the ledger does both, so that the archive keeps the replacements.
+        let is_lost = self.change_ledger(|ledger| {
+            let is_lost = ledger.read(stored, written, now);
+            for suspect in needed {
+                if ledger.decisions().retired.contains(&suspect.finding) {
+                    ledger.push(Change::Restore(Box::new(suspect)), now);
+                }
+            }
+            is_lost
+        });
+        self.note_corrected();
         // Another replica has created the record, and has never seen the models of this one.
         let is_adopted = was_local && stored.is_some() && !self.archive.ledger.is_local();
         let known = [self.decisions().model, self.decisions().base()];
@@ -319,7 +333,7 @@ impl Group {
         self.change_ledger(|ledger| ledger.accepted(proposal, written));
         // The end of a rollout can replace the last configuration with a suspect.
         if has_events && self.is_live() && self.decisions().rollout().is_none() {
-            self.release_changed_parts();
+            self.retire_changed_parts();
         }
     }
 
@@ -388,7 +402,7 @@ impl Group {
             }
             None => {
                 self.variants = Variants::default();
-                self.release_changed_parts();
+                self.retire_changed_parts();
             }
         }
         if model.snapshot.is_urgent()
@@ -399,37 +413,6 @@ impl Group {
         {
             self.decide(Change::Rollout(model.id, RolloutChange::Complete));
         }
-    }
-
-    /// Releases the suspects whose unit neither the model nor the served configuration has.
-    fn release_changed_parts(&mut self) {
-        for suspect in self.decisions().quarantine.0.clone() {
-            if !self.is_in_use(&suspect.finding, suspect.fallback) {
-                self.decide(Change::Quarantine(QuarantineChange::Release(
-                    suspect.finding,
-                )));
-            }
-        }
-    }
-
-    fn is_in_use(&self, finding: &Finding, fallback: Option<ConfigId>) -> bool {
-        let fallback = fallback.and_then(|id| self.archive.filled(id));
-        let ids = self
-            .archive
-            .model()
-            .map(|model| model.id)
-            .into_iter()
-            .chain(self.served());
-        ids.filter_map(|id| self.archive.filled(id)).any(|config| {
-            let unit = || {
-                Units::new(&config, fallback.as_ref()?, &*self.settings.references)
-                    .fingerprint(&finding.part)
-            };
-            finding.part.version(&config) == Some(finding.version)
-                && finding
-                    .unit
-                    .is_none_or(|voted| unit().is_none_or(|unit| unit == voted))
-        })
     }
 }
 

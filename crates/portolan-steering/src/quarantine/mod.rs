@@ -16,7 +16,7 @@ pub(crate) use self::part::Part;
 pub(crate) use self::probe::Probe;
 pub(crate) use self::search::Progress;
 pub(crate) use self::suspects::{
-    Finding, Quarantine, QuarantineChange, SharedQuorum, Suspect, Vote,
+    Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, SharedQuorum, Suspect, Vote,
 };
 pub(crate) use self::units::Units;
 pub(crate) use self::withhold::withhold;

@@ -9,7 +9,7 @@ use super::part::Part;
 use crate::config::ConfigId;
 use crate::event::EventKind;
 
-const MAX_SUSPECTS: usize = 64;
+pub(crate) const MAX_SUSPECTS: usize = 64;
 /// The voters of a suspect in addition to the quorum, and the client versions that ACKed it.
 const MAX_NAMES: usize = 16;
 /// The invalid parts that one search finds, and the suspects that only one voter supports.
@@ -50,6 +50,9 @@ pub(crate) struct Suspect {
     /// Set if the quorum includes the nodes of other groups.
     #[serde(default)]
     pub(crate) shared: Option<SharedQuorum>,
+    /// Whether some replica has a corrected model, and another one has restored the suspect.
+    #[serde(default)]
+    pub(crate) is_restored: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -146,6 +149,23 @@ impl Quarantine {
         event.into_iter().collect()
     }
 
+    /// Adds a retired suspect again, unless the quarantine is full or has a newer quorum for it.
+    pub(crate) fn restore(&mut self, suspect: &Suspect) -> Option<(EventKind, String)> {
+        let finding = &suspect.finding;
+        self.0
+            .retain(|it| it.finding != *finding || it.fallback.is_some());
+        if self.0.len() >= MAX_SUSPECTS || self.position(finding).is_some() {
+            return None;
+        }
+        self.0.push(Suspect {
+            is_restored: true,
+            ..suspect.clone()
+        });
+        let part = &finding.part;
+        let text = format!("{part} stays quarantined until all replicas have the correction");
+        Some((EventKind::Quarantined, text))
+    }
+
     fn vote(&mut self, vote: &Vote, time: SystemTime) -> Option<(EventKind, String)> {
         let at = self.position(&vote.finding).or_else(|| self.add(vote))?;
         let suspect = &mut self.0[at];
@@ -190,6 +210,7 @@ impl Quarantine {
             since: None,
             proposed: Some(vote.fallback),
             shared: None,
+            is_restored: false,
         });
         Some(self.0.len() - 1)
     }

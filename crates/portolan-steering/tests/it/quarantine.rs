@@ -1,6 +1,6 @@
 use portolan_core::{Node, Snapshot};
 use portolan_steering::EventKind::{QuarantineEnded, Quarantined};
-use portolan_steering::{MemoryStore, Steering, SteeringBuilder};
+use portolan_steering::{HoldCause, MemoryStore, Steering, SteeringBuilder};
 use portolan_testkit::{EnvoyMux, fixture};
 
 use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run, with};
@@ -254,4 +254,84 @@ async fn a_later_change_that_joins_a_quarantined_unit_reverts_nothing_that_nodes
         run(&mut fleet, 1).await;
         assert_eq!(routes(&fleet), "bbb");
     }
+}
+
+/// Both replicas have quarantined `x`, and only the first one has the correction. The last three nodes are on the second one.
+async fn half_corrected() -> ([Replica; 2], Vec<Envoy>) {
+    let store = MemoryStore::default();
+    let replicas = [(); 2].map(|()| Replica::start(quarantining().with_decisions(store.clone())));
+    let mut fleet =
+        Vec::from_iter((replicas[0].envoys(0..3).into_iter()).chain(replicas[1].envoys(3..6)));
+    for next in [with_x(1), with_bad("a")] {
+        replicas.iter().for_each(|it| _ = it.publish(&next));
+        run(&mut fleet, 5).await;
+    }
+    assert_eq!(replicas[1].events(), [Quarantined]);
+    fleet.iter_mut().for_each(Envoy::skip);
+    replicas[0].publish(&with_x(2));
+    run(&mut fleet, 30).await;
+    assert_eq!(revisions_of_x(&fleet), "222111");
+    (replicas, fleet)
+}
+
+fn with_x(revision: u32) -> Snapshot {
+    with(
+        &model("a"),
+        [fixture::static_cluster("x").revision(revision)],
+    )
+}
+
+fn revisions_of_x(fleet: &[Envoy]) -> String {
+    let revision = |envoy: &Envoy| envoy.client.clusters()["x"].replace("rev=", "");
+    fleet.iter().map(revision).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_withholds_an_invalid_resource_until_it_has_the_correction_itself() {
+    let (replicas, mut fleet) = half_corrected().await;
+    fleet[3..].iter_mut().for_each(Envoy::expect_quiet);
+    assert_eq!(replicas[0].holds(), []);
+    assert_eq!(replicas[1].holds(), [HoldCause::Quarantine]);
+    replicas[1].publish(&with_x(2));
+    run(&mut fleet, 1).await;
+    assert_eq!(revisions_of_x(&fleet), "222222");
+    assert_eq!(replicas[0].events().last(), Some(&QuarantineEnded));
+    assert_eq!(replicas[1].holds(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_on_any_replica_ends_the_quarantine_of_a_replica_without_the_correction() {
+    for commanded in 0..2 {
+        let (replicas, mut fleet) = half_corrected().await;
+        fleet
+            .iter_mut()
+            .for_each(|envoy| envoy.client.reject_when(|_| false));
+        let steering = replicas[commanded].0.steering();
+        assert!(steering.try_release_quarantine(GROUP).await.unwrap());
+        run(&mut fleet, 5).await;
+        assert!(
+            fleet[3..]
+                .iter()
+                .all(|it| it.client.clusters()["x"] != "rev=1")
+        );
+        assert_eq!(replicas[1].holds(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resource_that_returns_is_sent_although_a_stopped_replica_kept_its_quarantine() {
+    let ([first, second], mut fleet) = half_corrected().await;
+    fleet.truncate(3);
+    drop(second);
+    fleet
+        .iter_mut()
+        .for_each(|envoy| envoy.client.reject_when(|_| false));
+    first.publish(&with_bad("a"));
+    run(&mut fleet, 5).await;
+    assert!(
+        fleet
+            .iter()
+            .all(|it| !it.client.clusters()["x"].starts_with("rev="))
+    );
+    assert_eq!(first.holds(), []);
 }
