@@ -130,8 +130,8 @@ impl Group {
                     .iter()
                     .all(|part| subscribes(other, part, &nacked.snapshot))
         };
-        // A resumed client may use a valid version that this process never had. Leaving the part out would delete it.
-        (!stream.is_resumed && !self.streams.values().any(acks))
+        // Leaving a part out would delete a valid version that the client uses.
+        (!stream.may_use_unknown() && !self.streams.values().any(acks))
             .then(|| (Snapshot::empty(), Arc::default()))
     }
 
@@ -187,16 +187,10 @@ impl Group {
         let units = Units::new(&config, &fallback.snapshot, &*self.settings.references);
         let vote = |(part, error): &(Part, String)| {
             let replacement = part.version(&fallback.snapshot);
-            let is_safe = match part
-                .resource(&fallback.snapshot)
-                .filter(|_| replacement.is_some())
-            {
-                Some(old) => probing.received.includes(old),
-                None => !self
-                    .streams
-                    .values()
-                    .any(|other| may_use_older(other, part, &config)),
-            };
+            let mut streams = self.streams.values();
+            // The client has not got the probes of an unreceived resource, so their result says nothing about its parts.
+            let is_safe = !probing.is_unreceived(&part.url(), &part.name)
+                && (replacement.is_some() || !streams.any(|it| may_use_older(it, part, &config)));
             let (version, unit) = (
                 part.version(&config).filter(|_| is_safe)?,
                 Some(units.fingerprint(part)?),
@@ -279,9 +273,12 @@ fn may_use_older(stream: &Stream, part: &Part, config: &Snapshot) -> bool {
                 == part.resource(config).map(|it| it.version())
     });
     let has_older = || {
-        stream.acked.as_ref().map_or(stream.is_resumed, |acked| {
-            part.version(&acked.snapshot).is_some()
-        })
+        stream
+            .acked
+            .as_ref()
+            .map_or(stream.may_use_unknown(), |acked| {
+                part.version(&acked.snapshot).is_some()
+            })
     };
     subscribes(stream, part, config) && !acks && has_older()
 }

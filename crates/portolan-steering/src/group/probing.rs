@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use portolan_core::{Resource, Snapshot};
+use portolan_core::{Resource, Snapshot, TypeUrl};
 
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
@@ -14,7 +14,7 @@ use crate::settings::Settings;
 pub(super) struct Probing {
     pub(super) probe: Probe,
     /// The resources of the fallback that the client received.
-    pub(super) received: Arc<Subscriptions>,
+    received: Arc<Subscriptions>,
     /// The variant that the stream gets after the search.
     assigned: Variant,
     /// The current probe.
@@ -64,7 +64,16 @@ impl Probing {
         self.variant = None;
     }
 
+    /// Whether the fallback has a version of this resource that the client never got.
+    pub(super) fn is_unreceived(&self, url: &TypeUrl, name: &str) -> bool {
+        let old = self.probe.fallback.lookup(url, name).present();
+        old.is_some_and(|old| !self.received.includes(old))
+    }
+
     /// A client must not obtain a replaced version by subscribing to it and NACKing. It gets no response for such a name.
+    ///
+    /// A route configuration that the fallback lacks only has current virtual hosts. The client must get it, because a hidden probe
+    /// looks like an ACKed one, and the search would blame the last virtual host.
     fn hide_unreceived(&self, config: &Snapshot) -> Snapshot {
         config.with_sets(STEERED.iter().filter_map(|url| {
             let set = config.set(url)?;
@@ -72,7 +81,7 @@ impl Probing {
             let mut unreceived = reverted
                 .upserts()
                 .iter()
-                .filter(|old| !self.received.includes(old))
+                .filter(|old| self.is_unreceived(url, old.name()))
                 .peekable();
             unreceived.peek()?;
             let mut edit = set.edit();

@@ -48,6 +48,8 @@ pub(crate) struct Stream {
     /// The last configuration that the client ACKed, and the one before.
     pub(super) acked: Option<Acked>,
     acked_before: Option<Acked>,
+    /// Whether a configuration was replaced before the client had answered it.
+    was_overtaken: bool,
     pub(super) probing: Option<Box<Probing>>,
     /// Whether the stream is one request of a polling client, and when it ended.
     pub(super) is_poll: bool,
@@ -101,6 +103,7 @@ impl Stream {
             answer: None,
             acked: None,
             acked_before: None,
+            was_overtaken: false,
             probing: None,
             is_poll: false,
             ended: None,
@@ -145,7 +148,15 @@ impl Stream {
         STEERED.iter().any(|url| self.types.contains_key(url))
     }
 
+    /// Whether the client may use resources although it has not ACKed a whole configuration on this stream.
+    pub(super) fn may_use_unknown(&self) -> bool {
+        self.is_resumed || self.was_overtaken
+    }
+
     pub(super) fn load(&mut self, variant: Variant) {
+        let loaded = self.loaded.as_ref();
+        self.was_overtaken |=
+            self.answer.is_none() && loaded.is_some_and(|it| it.content != variant.content);
         if self.answer_to(&variant).is_none() {
             self.keep_acked_types();
             self.answer = None;

@@ -21,4 +21,5 @@ mod shared_quarantine;
 mod shared_rollout;
 mod stores;
 mod subscriptions;
+mod virtual_hosts;
 mod waking;

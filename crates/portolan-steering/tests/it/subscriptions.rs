@@ -39,7 +39,7 @@ fn clients(replica: &Replica, routes: &str) -> Vec<Pair<PlainClient>> {
     routes.chars().enumerate().map(connect).collect()
 }
 
-async fn pass(clients: &mut [Pair<PlainClient>], seconds: u32) {
+pub(crate) async fn pass(clients: &mut [Pair<PlainClient>], seconds: u32) {
     const STEP: Duration = Duration::from_millis(100);
     for _ in 0..seconds * 10 {
         tokio::time::sleep(STEP).await;
