@@ -9,9 +9,10 @@
 //! | another model | *start* | *start*, overtaking | *start* | only `model` changes |
 //! | `Rollback` | `Rollback` | `Rollback` | `Rollback` | `Rollback` |
 //! | `Release` | as a model | as a model | *start* | *start* |
-//! | `Pass`, `Draft`, `Report` | nothing | stays, with more canaries | nothing | nothing |
+//! | `Pass`, `Draft`, `Report`, `Answer` | nothing | stays, with more canaries | nothing | nothing |
 //! | `Complete` | nothing | `Follow` | nothing | nothing |
 //! | `Fail` | nothing | `Rollback` until the model changes | nothing | nothing |
+//! | `Conclude` | nothing | as `Complete` or `Fail`, by the answers | nothing | nothing |
 //! | `Replace` | nothing | *start*, overtaking | nothing | nothing |
 //!
 //! *Start* leads to `Rollback` if the model is denied, to `Rollout` if there is a plan and the model differs from `base`, and
@@ -444,6 +445,15 @@ impl Decisions {
                     EventKind::StepPassed,
                     format!("rollout of {to} passed step {}", step + 1),
                 )];
+            }
+            RolloutChange::Answer(replica, error) => rollout.answer(*replica, error.clone()),
+            RolloutChange::Conclude => {
+                let end = rollout
+                    .unanimous_nack()
+                    .map_or(RolloutChange::Complete, |error| {
+                        RolloutChange::Fail(format!("all nodes of the group NACKed: {error}"))
+                    });
+                return self.change_rollout(to, &end);
             }
             RolloutChange::Complete => {
                 (self.phase, self.base) = (Phase::Follow, Some(to));

@@ -205,6 +205,8 @@ impl Ledger {
                     | Change::Rollout(
                         _,
                         RolloutChange::Complete
+                            | RolloutChange::Answer(..)
+                            | RolloutChange::Conclude
                             | RolloutChange::Fail(_)
                             | RolloutChange::FailShared(..)
                     )

@@ -78,18 +78,11 @@ impl Group {
         }
     }
 
-    /// The error of one node, if all nodes for which this replica decides NACK a configuration.
-    pub(super) fn unanimous_nack(&self, config: ConfigId) -> Option<String> {
-        let decides_alone = self.archive.ledger.is_local() || !self.settings.is_shared;
-        let streams = self
-            .streams
-            .values()
-            .filter(|it| decides_alone && it.is_steered());
-        let errors = streams.map(|stream| match outcome(stream, config) {
-            Outcome::Nacked(error) => Some(error),
-            Outcome::Acked | Outcome::Waiting => None,
-        });
-        errors.collect::<Option<Vec<_>>>()?.pop()
+    /// The answer of this replica's nodes to a configuration: `Acked` if one ACKs, and `Nacked` if all NACK.
+    pub(super) fn answer(&self, config: ConfigId) -> Outcome {
+        let streams = self.streams.values().filter(|it| it.is_steered());
+        let outcomes = streams.map(|stream| outcome(stream, config));
+        outcomes.min().unwrap_or(Outcome::Waiting)
     }
 
     /// The [names](Common::name) of the resources that the rollout changes.

@@ -6,9 +6,9 @@
 use super::state::Group;
 use crate::config::ConfigId;
 use crate::decisions::Change;
-use crate::fleet::{Ballot, Resolver, Verdict, View};
+use crate::fleet::{Ballot, Cohort, Resolver, Verdict, View};
 use crate::quarantine::{QuarantineChange, SharedQuorum, Suspect};
-use crate::rollout::{Rollout, RolloutChange};
+use crate::rollout::{Outcome, Rollout, RolloutChange};
 use crate::settings::Sharing;
 
 impl Group {
@@ -151,6 +151,7 @@ impl Group {
         }
         if cohort.verdict.is_none() {
             self.membership.joined = Some((to, cohort.id));
+            self.note_answer(cohort);
             return self.take_steps(&cohort.rollout);
         }
         // The replica may have been late or stopped, and its nodes may have the change from another one. A record would show that.
@@ -159,11 +160,34 @@ impl Group {
             && self.archive.timeline.iter().all(|it| it.config != to);
         if has_missed || self.membership.joined == Some((to, cohort.id)) {
             // The ACKs of other groups do not cover a resource that only this group has.
-            let error = self.unanimous_nack(to).filter(|_| !cohort.is_skipped);
-            let reason = error.map(|error| format!("all nodes of the group NACKed: {error}"));
+            self.note_answer(cohort);
+            let end = match cohort.is_skipped {
+                true => RolloutChange::Complete,
+                false => RolloutChange::Conclude,
+            };
+            self.decide(Change::Rollout(to, end));
+        }
+        Some(())
+    }
+
+    /// Any replica can be the first to conclude the rollout, even one without nodes, so the answers must be in the record by then.
+    fn note_answer(&mut self, cohort: &Cohort) -> Option<()> {
+        let (rollout, replica) = (self.decisions().rollout()?, self.settings.replica);
+        let error = match self.answer(rollout.to) {
+            Outcome::Acked => None,
+            Outcome::Nacked(error) => Some(error),
+            Outcome::Waiting => return None,
+        };
+        let is_news = rollout.is_nacked_on(replica) != Some(error.is_some());
+        // The record may have a NACK that this replica has not read, so an ACK always goes with the conclusion. Before that, a node
+        // that keeps changing its answer must not fill the ledger.
+        let is_due = cohort.verdict.is_some()
+            || ((error.is_some() || rollout.has_answers())
+                && self.archive.ledger.pending().is_empty());
+        if is_news && is_due {
             self.decide(Change::Rollout(
-                to,
-                reason.map_or(RolloutChange::Complete, RolloutChange::Fail),
+                rollout.to,
+                RolloutChange::Answer(replica, error),
             ));
         }
         Some(())

@@ -95,7 +95,9 @@ impl Group {
             && is_nacking
             && stream.searched != content
             && !stream.is_poll;
-        has_new_sets || needs_search || stream.probing.is_some()
+        let rollout = self.archive.ledger.decisions().rollout();
+        let is_answer = rollout.is_some_and(|it| is_nacking || it.has_answers());
+        has_new_sets || needs_search || is_answer || stream.probing.is_some()
     }
 
     /// Forgets polling clients that have stopped, and checks the size of the group. Returns a warning once.

@@ -32,6 +32,10 @@ pub(crate) struct Rollout {
     /// The number of nodes that overtaken rollouts drafted.
     #[serde(default)]
     inherited: usize,
+    /// In a shared rollout, by replica: the error if all its nodes of this group NACK, or `None` if one of them ACKs. The list
+    /// stays empty until the first NACK, so a valid change costs no write for it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    answers: Vec<(u64, Option<String>)>,
 }
 
 /// The canaries of a replica.
@@ -107,6 +111,10 @@ pub(crate) enum RolloutChange {
     Pass(usize),
     Complete,
     Fail(String),
+    /// The entry of a replica in [`Rollout::answers`].
+    Answer(u64, Option<String>),
+    /// The cohort has passed. Acts as `Fail` if all nodes of the group NACK, and otherwise as `Complete`.
+    Conclude,
     /// The cohort with this id has failed.
     FailShared(ConfigId, String),
     /// The replicas that had the configuration have stopped.
@@ -123,6 +131,7 @@ impl Rollout {
             order: None,
             overtaken: Vec::new(),
             inherited: 0,
+            answers: Vec::new(),
         }
     }
 
@@ -174,6 +183,29 @@ impl Rollout {
         self.reports.push((replica, report.clone()));
         self.reports
             .drain(..self.reports.len().saturating_sub(MAX_REPORTS));
+    }
+
+    pub(crate) fn has_answers(&self) -> bool {
+        !self.answers.is_empty()
+    }
+
+    /// Whether the entry of a replica is a NACK, if it has one.
+    pub(crate) fn is_nacked_on(&self, replica: u64) -> Option<bool> {
+        let (_, error) = self.answers.iter().find(|(other, _)| *other == replica)?;
+        Some(error.is_some())
+    }
+
+    pub(crate) fn answer(&mut self, replica: u64, error: Option<String>) {
+        self.answers.retain(|(other, _)| *other != replica);
+        self.answers.push((replica, error));
+        self.answers
+            .drain(..self.answers.len().saturating_sub(MAX_REPORTS));
+    }
+
+    /// The error of one node, if some nodes of the group NACK and none on any replica ACKs.
+    pub(crate) fn unanimous_nack(&self) -> Option<&str> {
+        let errors = self.answers.iter().map(|(_, error)| error.as_deref());
+        errors.collect::<Option<Vec<_>>>()?.pop()
     }
 
     /// Whether a node is a canary. See [`RolloutPlan::chosen_in`].

@@ -366,3 +366,25 @@ async fn a_correction_right_after_a_failure_does_not_inherit_it() {
     mesh.run(14).await;
     assert_eq!(mesh.revisions(), "2".repeat(12));
 }
+
+/// With at most four small groups on a replica, each has a record. The group `both` has a node on each replica.
+#[tokio::test(start_paused = true)]
+async fn a_group_with_a_record_is_rolled_back_alone_unless_its_node_on_another_replica_acks() {
+    for (second_acks, expected) in [(false, "222211"), (true, "222210")] {
+        let mut mesh = Mesh::start(in_steps, 4).await;
+        (0..2).for_each(|replica| mesh.add("both", replica));
+        if second_acks {
+            mesh.nodes[5].envoy.client.reject_when(|_| false);
+        }
+        mesh.run(2).await;
+        mesh.publish(|group| own(group, if group == "both" { BAD } else { 2 }));
+        mesh.run(30).await;
+        assert_eq!(mesh.revisions(), expected);
+        for node in 4..6 {
+            assert_eq!(
+                mesh.holds(node).contains(&HoldCause::Rollback),
+                !second_acks
+            );
+        }
+    }
+}
