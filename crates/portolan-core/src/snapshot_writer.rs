@@ -40,6 +40,12 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
     fn withheld(&self, _group: &K) -> Option<Withheld> {
         None
     }
+
+    /// If a rollback or a rollout withholds the last snapshot that was set, the first generation that can contain it again.
+    #[doc(hidden)]
+    fn withheld_until(&self, _group: &K) -> Option<crate::Generation> {
+        None
+    }
 }
 
 /// See [`SnapshotWriter::withheld`].

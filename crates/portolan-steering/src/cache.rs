@@ -113,6 +113,13 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
         self.steering.groups.find(&name, group)?.group().withheld()
     }
 
+    fn withheld_until(&self, group: &H::Key) -> Option<Generation> {
+        let name = self.writer.group_name(group);
+        let driver = self.steering.groups.find(&name, group)?;
+        let group = driver.group();
+        (group.served()? != group.target()?.id).then(|| group.generation.next())
+    }
+
     fn publication_denied(&self, group: &H::Key) {
         if let Some(driver) = self
             .steering
