@@ -100,7 +100,7 @@ impl SteeringBuilder {
 
     /// Writes each snapshot to the disk before any node gets it. Default: nothing is written.
     ///
-    /// After a restart, new clients get the stored snapshot until the source provides a model. Reconnecting clients may have
+    /// After a restart, new clients get the stored snapshot until the model source provides a model. Reconnecting clients may have
     /// newer resources, and get no responses until then, except after a rollback. If a write is slow, see
     /// [`DiskStore::with_write_wait`](crate::DiskStore::with_write_wait). If it fails, the snapshot is published nevertheless, and the
     /// [status](crate::GroupStatus::errors) has the error until a retry succeeds.

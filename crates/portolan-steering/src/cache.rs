@@ -102,7 +102,7 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
         }
     }
 
-    /// The source no longer has the group, for example after the removal of a tenant, so the stored snapshot must not be served.
+    /// The model source no longer has the group, for example after the removal of a tenant, so the stored snapshot must not be served.
     fn translation_failed(&self, group: &H::Key) {
         self.lease(group)
             .clear_if(Removal::Revoked, |group| group.is_restored());

@@ -51,7 +51,7 @@ pub enum Until {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Decisions {
-    /// The newest configuration that a replica got from its source. `None` until a decision depends on it.
+    /// The newest configuration that a replica got from its model source. `None` until a decision depends on it.
     pub(crate) model: Option<ConfigId>,
     /// The configuration of the nodes that do not get the model.
     base: Option<ConfigId>,

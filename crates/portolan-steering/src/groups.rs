@@ -229,7 +229,7 @@ impl Groups {
         );
     }
 
-    /// Deletes restored groups that no node uses, unless the source is still unreachable.
+    /// Deletes restored groups that no node uses, unless the model source is still unreachable.
     fn expire_restored(&self) {
         let (live, restored): (Vec<_>, Vec<_>) = self
             .all()

@@ -24,7 +24,7 @@ pub enum HoldCause {
     StoreSlow,
     /// The check at the start set damaged parts of the file aside. This is a warning.
     StoreDamaged,
-    /// The model is from the disk, because the source has not provided one since the start.
+    /// The model is from the disk, because the model source has not provided one since the start.
     Restored,
     /// The group is rolled back.
     Rollback,

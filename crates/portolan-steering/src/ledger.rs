@@ -19,7 +19,7 @@ const MAX_AGE: Duration = Duration::from_secs(23 * 3600);
 ///
 /// The replica obeys its own changes before they are stored, so an outage of the store delays no rollback.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Ledger {
+pub(crate) struct GroupLedger {
     /// The stored decisions after the pending changes.
     decisions: Decisions,
     #[serde(deserialize_with = "known_changes")]
@@ -52,7 +52,7 @@ pub(crate) struct Proposal {
     count: usize,
 }
 
-impl Ledger {
+impl GroupLedger {
     pub(crate) fn decisions(&self) -> &Decisions {
         &self.decisions
     }

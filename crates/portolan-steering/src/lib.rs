@@ -7,7 +7,7 @@
 //! | return all groups to an earlier label or time | [`Steering::rollback_fleet`] |
 //! | send each change to some nodes first | [`RolloutPlan`] |
 //! | publish all changes except the NACKed ones | [`SteeringBuilder::with_quarantine`] |
-//! | restart while the source of the model is unreachable | `DiskStore`, with the feature `disk` |
+//! | restart while the model source is unreachable | `DiskStore`, with the feature `disk` |
 //! | let all replicas obey the same decisions | [`DecisionStore`] |
 //!
 //! A *configuration* consists of the clusters, listeners, filter chains, scoped routes, route configurations, virtual hosts and extension

@@ -17,7 +17,7 @@ pub struct GroupStatus {
     pub model: ConfigId,
     /// The configuration of all nodes except canaries. All its digits are 0 if this replica never had it.
     pub served: ConfigId,
-    /// Whether the model is from the disk, because the source has not provided one since the start.
+    /// Whether the model is from the disk, because the model source has not provided one since the start.
     pub is_restored: bool,
     /// The rollback in effect.
     pub rollback: Option<RollbackStatus>,

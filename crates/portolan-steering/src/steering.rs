@@ -186,7 +186,7 @@ impl Steering {
 
     /// Ends a rollback. The nodes get the model of this replica **even if it was rolled back**, in steps if there is a plan.
     ///
-    /// It also ends the wait of reconnected nodes on a replica that cannot read the decisions, or has no model from its source.
+    /// It also ends the wait of reconnected nodes on a replica that cannot read the decisions, or has no model from its model source.
     ///
     /// # Errors
     /// The group is unknown, or the store failed.

@@ -7,7 +7,7 @@ use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 use super::timeline::Period;
 use crate::config::{Config, ConfigId, STEERED};
 use crate::decisions::Change;
-use crate::ledger::Ledger;
+use crate::ledger::GroupLedger;
 use crate::settings::Settings;
 
 /// The number of sent sets of each type.
@@ -24,7 +24,7 @@ pub(crate) struct Archive {
     pub(crate) sent: Vec<(TypeUrl, ResourceSet)>,
     /// Oldest first.
     pub(crate) timeline: Vec<Period>,
-    pub(crate) ledger: Ledger,
+    pub(crate) ledger: GroupLedger,
     /// The [fingerprint](crate::key) of the group key. Earlier releases stored none.
     pub(crate) key: Option<u64>,
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::{Notify, watch};
 
-use super::ledger::Ledger;
+use super::ledger::FleetLedger;
 use super::reports::{Ballot, CohortReport, Progress, ReplicaReport};
 use super::resolver::{Labels, Past, Resolver};
 use super::state::{FleetChange, FleetState};
@@ -40,7 +40,7 @@ pub(crate) struct Fleet {
 /// The data that passes and the store exchange.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
-    pub(crate) ledger: Ledger,
+    pub(crate) ledger: FleetLedger,
     pub(crate) own: ReplicaReport,
     /// The reports of the other replicas, each with the time of its last change.
     pub(crate) others: BTreeMap<u64, (Arc<ReplicaReport>, Duration)>,

@@ -9,7 +9,7 @@ const BACKLOG: usize = 64;
 
 /// The state of the fleet on one replica: the stored one, and the changes that wait for the store.
 #[derive(Debug, Default)]
-pub(crate) struct Ledger {
+pub(crate) struct FleetLedger {
     stored: FleetState,
     pending: Vec<(FleetChange, Option<Arc<str>>, SystemTime)>,
     /// The state after the pending changes that the replica obeys at once.
@@ -27,7 +27,7 @@ pub(crate) enum Link {
     Alone,
 }
 
-impl Ledger {
+impl FleetLedger {
     pub(crate) fn state(&self) -> &Arc<FleetState> {
         &self.state
     }

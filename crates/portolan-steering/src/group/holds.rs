@@ -29,7 +29,7 @@ impl Group {
             );
             (text, clock.time_at(since))
         });
-        // The source has a model, which the group gets with its first node.
+        // The model source has a model, which the group gets with its first node.
         let is_unused = self.origin == Origin::DiskUntilTranslated && self.streams.is_empty();
         let restored = (self.is_restored() && !is_unused).then(|| {
             let text =

@@ -96,7 +96,7 @@ impl Group {
         Some(())
     }
 
-    /// The source of the parts that replace withheld ones: the configuration that this client ACKed, or nothing for a new client.
+    /// The origin of the parts that replace withheld ones: the configuration that this client ACKed, or nothing for a new client.
     /// The configurations of other nodes and of the history may lack a protection that the nodes have had for long.
     fn fallback(
         &self,

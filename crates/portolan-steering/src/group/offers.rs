@@ -161,7 +161,9 @@ impl Group {
             }
             let (variant, model) = (self.chosen(id)?, &self.archive.model()?.snapshot);
             return Some(match is_resumed {
-                true => Offer::Partial(variant.without_source(model, &*self.settings.references)),
+                true => {
+                    Offer::Partial(variant.without_model_source(model, &*self.settings.references))
+                }
                 false => Offer::Provisional(variant.snapshot),
             });
         }

@@ -73,7 +73,7 @@ impl Staging {
         self.newest().and(self.waits_since)?.checked_add(wait)
     }
 
-    /// `current` is the model that the nodes have from the source.
+    /// `current` is the model that the nodes have from the model source.
     pub(super) fn hurry(
         &mut self,
         current: Option<&Config>,

@@ -16,7 +16,7 @@ use crate::compose::compose;
 use crate::config::{Config, ConfigId, Target};
 use crate::decisions::{Change, Decisions};
 use crate::fleet::Fleet;
-use crate::ledger::{Ledger, Proposal};
+use crate::ledger::{GroupLedger, Proposal};
 use crate::quarantine::Finding;
 use crate::rollout::{Judge, RolloutChange};
 use crate::settings::Settings;
@@ -62,9 +62,9 @@ pub(crate) struct Group {
 pub(super) enum Origin {
     /// The disk, unless there is no model.
     Disk,
-    /// The disk. The source has a model, and its translation decides whether the group still exists.
+    /// The disk. The model source has a model, and its translation decides whether the group still exists.
     DiskUntilTranslated,
-    Source,
+    ModelSource,
 }
 
 /// The holds that do not follow from the decisions.
@@ -140,7 +140,7 @@ impl Group {
     }
 
     pub(crate) fn is_live(&self) -> bool {
-        self.origin == Origin::Source
+        self.origin == Origin::ModelSource
     }
 
     pub(crate) fn is_restored(&self) -> bool {
@@ -278,7 +278,7 @@ impl Group {
         self.archive.ledger.push(change, self.settings.clock.time());
     }
 
-    /// The number of changes for the store. A model from the disk may be outdated, so it waits for the source.
+    /// The number of changes for the store. A model from the disk may be outdated, so it waits for the model source.
     pub(crate) fn changes(&self) -> usize {
         let pending = self.archive.ledger.pending();
         let is_due = pending
@@ -349,9 +349,9 @@ impl Group {
         notice(&mut self.disk_error, error, self.settings.clock.time())
     }
 
-    fn change_ledger<T>(&mut self, change: impl FnOnce(&mut Ledger) -> T) -> T {
+    fn change_ledger<T>(&mut self, change: impl FnOnce(&mut GroupLedger) -> T) -> T {
         // Reports of a rollout change all the time, and are of no use after a restart.
-        let essence = |ledger: &Ledger| {
+        let essence = |ledger: &GroupLedger| {
             let hour = ledger
                 .written()
                 .and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
@@ -390,7 +390,7 @@ impl Group {
         }
         self.archive
             .add_model(model.clone(), !self.is_live(), &self.settings);
-        self.origin = Origin::Source;
+        self.origin = Origin::ModelSource;
         match previous {
             Some(previous) => {
                 self.variants.model_changed(

@@ -21,7 +21,7 @@ pub(super) struct Variant {
     pub(super) lack: Option<Arc<str>>,
     /// The snapshot without the types in which a store left out resources, because a response would delete these.
     without_gaps: Option<Snapshot>,
-    without_source: Arc<OnceLock<Snapshot>>,
+    without_model_source: Arc<OnceLock<Snapshot>>,
 }
 
 impl Variant {
@@ -51,7 +51,7 @@ impl Variant {
             snapshot,
             lack,
             without_gaps: None,
-            without_source: Arc::default(),
+            without_model_source: Arc::default(),
         }
     }
 
@@ -68,7 +68,11 @@ impl Variant {
 
     /// The snapshot for a node that may have newer endpoints than the stored model. It only has the endpoints of the clusters
     /// that differ from that model, because the node waits for them.
-    pub(super) fn without_source(&self, model: &Snapshot, references: &dyn References) -> Snapshot {
+    pub(super) fn without_model_source(
+        &self,
+        model: &Snapshot,
+        references: &dyn References,
+    ) -> Snapshot {
         let build = || {
             let (clusters, stored) = (
                 set_of(&self.snapshot, &CLUSTER),
@@ -96,7 +100,7 @@ impl Variant {
             }
             with_types(&self.snapshot, &STEERED).with_sets([(ENDPOINT, endpoints.finish())])
         };
-        self.without_source.get_or_init(build).clone()
+        self.without_model_source.get_or_init(build).clone()
     }
 
     /// Handles the names that stand for resources which a store left out. New nodes start without these resources.

@@ -50,7 +50,7 @@ pub(crate) struct Save {
 pub(crate) enum Removal {
     /// This process has no nodes for the group. Another process may have some.
     Unused,
-    /// The source no longer has the group.
+    /// The model source no longer has the group.
     Revoked,
 }
 

@@ -1,7 +1,7 @@
 //! The layout of the decisions in a store.
 //!
 //! `decisions/GROUP` has the record of a group as JSON. `content/HASH/NONCE/N` are the parts of the configurations that the
-//! record refers to, because a new replica cannot get them from its source. The parts are written before the record.
+//! record refers to, because a new replica cannot get them from its model source. The parts are written before the record.
 //!
 //! A record has the [fingerprint](crate::key) of its group key. Another key with the same name uses `decisions/GROUP#FINGERPRINT`.
 
@@ -244,7 +244,7 @@ impl Records {
             bytes.extend(in_time(self.store.get(key)).await?.unwrap_or_default().1);
         }
         let checksum = record.content.checksum;
-        let _turn = self.encoding.lock().await;
+        let _encoding = self.encoding.lock().await;
         let decoding = spawn_blocking(move || match digest([&bytes]) == checksum {
             true => decode(&bytes).map(|archive| Some(archive.copies)),
             false => Ok(None),
@@ -256,7 +256,7 @@ impl Records {
         let configs = copies.iter().map(|config| config.id).collect();
         let mut encoder = Encoder::new(self.secrets);
         // One group at a time, because a model can change thousands of them.
-        let _turn = self.encoding.lock().await;
+        let _encoding = self.encoding.lock().await;
         let encoding = spawn_blocking(move || {
             let bytes = encoder
                 .encode(&Archive {
