@@ -21,6 +21,16 @@
 //!
 //! The changes that come from the fleet name their cause. `FleetRollback` acts as `Rollback` once for each order. `FleetRelease` and
 //! `Retry` act as `Release`, but only on the rollback that their cause started.
+//!
+//! Each change keeps these invariants:
+//!
+//! - **The result only depends on the state, the change and its time.** A replica replays its pending changes after each read, and
+//!   must arrive where the store will.
+//! - **A repeated or late change of a rollout has no effect.** All replicas judge, so each of them may propose the same change. It
+//!   names its target, and its step or place.
+//! - **`base` only moves forward to a configuration that completed its steps**, if there is a plan. It is what a failure returns to.
+//! - **No model starts a rollout of a denied configuration.** A replica that lags behind reports the bad model late.
+//! - **The times of the events increase.** They show which of two states is newer after a store has lost data.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -310,6 +320,7 @@ impl Decisions {
         let model = *self.model.get_or_insert(from);
         (self.base, self.since) = (Some(to), Some(at));
         self.deny(model);
+        // The target can be the model itself, which freezes the group, or a configuration that was rolled back before.
         self.denied.retain(|id| *id != to);
     }
 
@@ -325,6 +336,7 @@ impl Decisions {
         let is_better = self.is_held_by_fleet()
             && self.base == Some(ConfigId::UNKNOWN)
             && to != ConfigId::UNKNOWN;
+        // An order applies once, so that the release of one group lasts although the fleet stays rolled back.
         if order.id < known || (order.id == known && !is_better) {
             return Vec::new();
         }
@@ -348,6 +360,7 @@ impl Decisions {
     }
 
     fn enter(&mut self, to: ConfigId) -> Vec<(EventKind, String)> {
+        // Any decision is from a replica that knows the group better than one that has just met it.
         if self.decided().is_some() || self.model.is_some_and(|model| model != to) {
             return Vec::new();
         }
@@ -364,6 +377,8 @@ impl Decisions {
     }
 
     fn model_changed(&mut self, target: Target) -> Vec<(EventKind, String)> {
+        // Each replica reports the same model, and only the first report starts anything. Without a recorded model, the replica's
+        // previous one shows whether this is a change or a first configuration, which has nothing to return to.
         let is_news = match self.model {
             Some(model) => model != target.id,
             None => target.in_steps && target.previous.is_some_and(|id| id != target.id),

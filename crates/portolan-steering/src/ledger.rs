@@ -18,6 +18,9 @@ const MAX_AGE: Duration = Duration::from_secs(23 * 3600);
 /// The decisions of a group on one replica.
 ///
 /// The replica obeys its own changes before they are stored, so an outage of the store delays no rollback.
+///
+/// Invariant: `decisions` is the stored state after the [anticipated](Self::anticipates) pending changes, in their order. A change
+/// leaves `pending` when the store has taken it, and not before, so a conflict only repeats it on a newer state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct GroupLedger {
     /// The stored decisions after the pending changes.
@@ -112,9 +115,11 @@ impl GroupLedger {
     ) -> bool {
         let is_recent = |at: SystemTime| now.duration_since(at).unwrap_or_default() < MAX_AGE;
         let known = self.base();
+        // A record replaces local decisions, because all replicas must obey the same ones. A record that knows less does not.
         let stays_local = self.is_local && stored.is_none_or(|stored| known.outrank(stored));
         let none = Decisions::default();
         let stored = stored.unwrap_or(&none);
+        // An emptied or restored store must not end a rollback, so the replica keeps its newer decisions.
         let is_lost = !self.is_local
             && known.outdates(stored)
             && self

@@ -8,6 +8,8 @@ use crate::event::Event;
 const BACKLOG: usize = 64;
 
 /// The state of the fleet on one replica: the stored one, and the changes that wait for the store.
+///
+/// Invariant: `state` is `stored` after the [anticipated](Self::anticipates) pending changes, and `stored` never gets older.
 #[derive(Debug, Default)]
 pub(crate) struct FleetLedger {
     stored: FleetState,
@@ -61,6 +63,7 @@ impl FleetLedger {
     /// The next state for the store, its new events, and the number of changes in it. Only one proposal may exist at a time.
     pub(crate) fn propose(&mut self) -> (FleetState, Vec<Event>, usize) {
         if self.pending.len() > BACKLOG && self.link == Link::Alone {
+            // No other replica writes, so the result can replace the changes.
             (self.stored, self.pending) = ((*self.state).clone(), Vec::new());
         } else if self.pending.len() > BACKLOG {
             // The next pass repeats those that are still needed, and the groups keep their verdicts.

@@ -2,6 +2,15 @@
 //! sense in a state that its replica has not seen.
 //!
 //! A cohort starts without a verdict. It then passes, or it fails and can be released. Its configurations join a new cohort after that.
+//!
+//! Each change keeps these invariants:
+//!
+//! - **The first verdict in the store holds.** Only `Retry` changes it, from failed to released.
+//! - **A configuration is in at most one running or failed cohort**, and that is the newest cohort with it. All replicas therefore
+//!   find the same verdict for a group.
+//! - **No configuration passes a step that began before it joined.** Joining changes the target that `Pass` and `Complete` name.
+//! - **The ids of orders, `released` and `pardons` only increase**, so a late replica cannot repeat a command that has ended.
+//! - **The state fits into one value of the store.** Only cohorts with a verdict are forgotten for that.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -90,6 +90,10 @@ impl Judge {
     }
 
     /// The next change of the rollout.
+    ///
+    /// A step passes when it is *answered* (all live replicas have reported, and fewer than a quorum of canaries NACK or are silent),
+    /// *tested* (canaries have ACKed the changed resources that other nodes subscribe to), and has soaked on each replica. The checks
+    /// for a failure come first and need no complete reports, because further reports cannot undo a quorum of NACKs.
     pub(crate) fn judge(
         &mut self,
         rollout: &Rollout,
