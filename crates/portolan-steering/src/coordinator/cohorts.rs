@@ -95,9 +95,9 @@ impl Cohorts {
                 ..Running::default()
             });
             if let Some(members) = members.get(&cohort.id) {
-                let is_open = |age| self.intake.is_open(cohort, age, now);
-                running.is_open = is_open(Duration::ZERO);
-                running.may_grow = oldest(&new).is_some_and(is_open);
+                running.is_open = self.intake.is_open(cohort, Duration::ZERO, now);
+                running.may_grow =
+                    oldest(&new).is_some_and(|age| self.intake.is_open(cohort, age, now));
                 reports.push(running.judge(fleet, plan, cohort, members, own_step).await);
                 (running.had_members, running.last_judged) = (true, now);
                 judged.insert(cohort.id);

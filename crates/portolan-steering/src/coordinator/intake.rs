@@ -39,7 +39,7 @@ impl Intake {
     pub(super) fn follow(&mut self, state: &FleetState, is_read: bool, now: Duration) {
         let mut before = std::mem::take(&mut self.cohorts);
         for cohort in state.cohorts.iter().filter(|it| it.can_grow()) {
-            let mut seen = before.remove(&cohort.id).unwrap_or(Seen {
+            let mut seen = before.remove(&cohort.id).unwrap_or_else(|| Seen {
                 first: now,
                 grew: (cohort.rollout.to, now),
                 // A failure from before the start of this process can have any age.

@@ -273,12 +273,10 @@ fn may_use_older(stream: &Stream, part: &Part, config: &Snapshot) -> bool {
                 == part.resource(config).map(|it| it.version())
     });
     let has_older = || {
-        stream
-            .acked
-            .as_ref()
-            .map_or(stream.may_use_unknown(), |acked| {
-                part.version(&acked.snapshot).is_some()
-            })
+        stream.acked.as_ref().map_or_else(
+            || stream.may_use_unknown(),
+            |acked| part.version(&acked.snapshot).is_some(),
+        )
     };
     subscribes(stream, part, config) && !acks && has_older()
 }
