@@ -20,6 +20,8 @@ mod delivery;
 mod digest;
 mod error;
 mod group_observer;
+#[doc(hidden)]
+pub mod internal;
 mod log_limit;
 mod lookup;
 mod name;

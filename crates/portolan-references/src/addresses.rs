@@ -1,7 +1,9 @@
 //! Reads the addresses of listeners and endpoints.
 
+use portolan_core::internal::protobuf::{self, Value};
+
 use super::schema::LOCALITIES;
-use super::wire::{self, Malformed, Value};
+use super::wire::{self, Malformed};
 
 /// The ports and pipes of `address` and `additional_addresses`. Port 0 collides with no other.
 pub(super) fn of_listener(listener: &[u8]) -> Result<Vec<String>, Malformed> {
@@ -36,20 +38,17 @@ fn read(address: &[u8]) -> Result<(&str, Option<u64>), Malformed> {
         let other = wire::get_bytes(address, 2)?.or(wire::get_bytes(address, 3)?);
         return Ok((text(other.unwrap_or_default(), 1)?, None));
     };
-    let port = match wire::get(socket, 3)? {
-        Some(Value::Varint(port)) => port,
-        _ => 0,
-    };
+    let port = wire::get_varint(socket, 3)?.unwrap_or(0);
     Ok((text(socket, 2)?, Some(port)))
 }
 
 /// All messages at the end of a path of field numbers. Each field may be repeated.
-fn at<'a>(message: &'a [u8], path: &[u64]) -> Result<Vec<&'a [u8]>, Malformed> {
+fn at<'a>(message: &'a [u8], path: &[u32]) -> Result<Vec<&'a [u8]>, Malformed> {
     let mut found = vec![message];
     for step in path {
         for field in std::mem::take(&mut found)
             .into_iter()
-            .flat_map(wire::fields)
+            .flat_map(protobuf::fields)
         {
             if let (number, Value::Bytes(inner)) = field?
                 && number == *step

@@ -13,6 +13,7 @@ mod walk;
 mod wire;
 
 use bytes::Bytes;
+use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 
@@ -110,11 +111,11 @@ impl References for EnvoyReferences {
 
 /// Whether the assignment contains endpoints or a source for them.
 fn has_endpoints(assignment: &[u8]) -> Result<bool, wire::Malformed> {
-    for field in wire::fields(assignment) {
-        let (schema::LOCALITIES, wire::Value::Bytes(locality)) = field? else {
+    for field in protobuf::fields(assignment) {
+        let (schema::LOCALITIES, Value::Bytes(locality)) = field? else {
             continue;
         };
-        for field in wire::fields(locality) {
+        for field in protobuf::fields(locality) {
             if schema::LOCALITY_MEMBERS.contains(&field?.0) {
                 return Ok(true);
             }
@@ -131,7 +132,7 @@ fn ready_when(type_url: &TypeUrl, body: &[u8], references: &[Reference]) -> Read
     let awaits_more = references.iter().any(|r| {
         r.strength() == Strength::Hard && *r.target() != ENDPOINT && *r.target() != CLUSTER
     });
-    let checks_health = matches!(wire::get(body, schema::HEALTH_CHECKS.1), Ok(Some(_)));
+    let checks_health = matches!(wire::get_bytes(body, schema::HEALTH_CHECKS.1), Ok(Some(_)));
     match (
         references.iter().any(awaits_endpoints),
         awaits_more || checks_health,
@@ -146,10 +147,10 @@ fn ready_when(type_url: &TypeUrl, body: &[u8], references: &[Reference]) -> Read
 /// Whether the cluster contains the addresses of its endpoints.
 fn is_static(cluster: &[u8]) -> bool {
     let is_default = matches!(
-        wire::get(cluster, schema::DISCOVERY_TYPE.1),
-        Ok(None | Some(wire::Value::Varint(0)))
+        wire::get_varint(cluster, schema::DISCOVERY_TYPE.1),
+        Ok(None | Some(0))
     );
-    is_default && matches!(wire::get(cluster, schema::CLUSTER_TYPE.1), Ok(None))
+    is_default && matches!(wire::get_bytes(cluster, schema::CLUSTER_TYPE.1), Ok(None))
 }
 
 #[cfg(test)]

@@ -3,11 +3,12 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::{FILTER_CHAIN, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Reference, SourceId, Strength, TypeUrl};
 
 use super::schema::{self, At, Discovers, Field, Holds, Message, Needed, Supplier, Unnamed};
-use super::wire::{self, Malformed, Value};
+use super::wire::{self, Malformed};
 
 /// Maximum depth of nested messages. Realistic configurations have about a third of it.
 const MAX_DEPTH: usize = 64;
@@ -82,13 +83,12 @@ impl<'a> Walk<'a> {
             self.discover(discovers, body)?;
         }
         let mut seen = vec![0; message.fields.len()];
-        for field in wire::fields(body) {
-            let (number, value) = field?;
-            let Some(at) = message.fields.iter().position(|f| f.number == number) else {
+        for field in protobuf::fields(body) {
+            let (number, Value::Bytes(value)) = field? else {
                 continue;
             };
-            let Value::Bytes(value) = value else {
-                return Err(Malformed);
+            let Some(at) = message.fields.iter().position(|f| f.number == number) else {
+                continue;
             };
             let field = &message.fields[at];
             let outside = self.needed;
@@ -200,7 +200,7 @@ impl<'a> Walk<'a> {
             return Ok(());
         };
         let mut inline = BTreeSet::new();
-        for field in wire::fields(listener) {
+        for field in protobuf::fields(listener) {
             if let (number, Value::Bytes(chain)) = field?
                 && number == schema::INLINE_CHAINS.1
             {
@@ -228,7 +228,7 @@ impl<'a> Walk<'a> {
 
     fn discover(&mut self, discovers: &'static Discovers, body: &'a [u8]) -> Result<(), Malformed> {
         if let Some((field, value)) = discovers.only_if
-            && wire::get(body, field.1)? != Some(Value::Varint(value))
+            && wire::get_varint(body, field.1)? != Some(value)
         {
             return Ok(());
         }
@@ -312,19 +312,17 @@ fn is_needed(needed: Needed, message: &[u8]) -> Result<bool, Malformed> {
 }
 
 /// Whether a `bool` or `BoolValue` is true.
-fn is_on(message: &[u8], number: u64) -> Result<bool, Malformed> {
-    Ok(match wire::get(message, number)? {
-        Some(Value::Varint(on)) => on != 0,
-        Some(Value::Bytes(wrapped)) => {
-            matches!(wire::get(wrapped, 1)?, Some(Value::Varint(on)) if on != 0)
-        }
-        Some(Value::Fixed) | None => false,
-    })
+fn is_on(message: &[u8], number: u32) -> Result<bool, Malformed> {
+    let on = match wire::get_bytes(message, number)? {
+        Some(wrapped) => wire::get_varint(wrapped, 1)?,
+        None => wire::get_varint(message, number)?,
+    };
+    Ok(on.is_some_and(|on| on != 0))
 }
 
 fn supplier(config_source: &[u8]) -> Result<Supplier, Malformed> {
     let mut supplier = Supplier::Elsewhere;
-    for field in wire::fields(config_source) {
+    for field in protobuf::fields(config_source) {
         let (number, _) = field?;
         let mut specifiers = schema::CONFIG_SOURCE.iter();
         if let Some((_, specified)) = specifiers.find(|(at, _)| at.1 == number) {

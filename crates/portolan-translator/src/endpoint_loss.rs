@@ -1,22 +1,23 @@
 //! Counts the endpoints that a snapshot loses.
 
+use portolan_core::internal::protobuf;
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_core::{Name, Resource, TypeUrl};
 
-use crate::{Proposal, wire};
+use crate::Proposal;
 
 /// A list collection of endpoints (LEDS). The members of a glob collection have the type `LOCALITY_ENDPOINT`.
 pub(crate) const ENDPOINT_LIST: TypeUrl =
     TypeUrl::from_static("type.googleapis.com/envoy.config.endpoint.v3.LbEndpointCollection");
 
 /// `ClusterLoadAssignment.endpoints`.
-const LOCALITIES: u64 = 2;
+const LOCALITIES: u32 = 2;
 /// `LocalityLbEndpoints.lb_endpoints`.
-const LB_ENDPOINTS: u64 = 2;
+const LB_ENDPOINTS: u32 = 2;
 /// `LocalityLbEndpoints.load_balancer_endpoints`.
-const NESTED_LIST: u64 = 7;
+const NESTED_LIST: u32 = 7;
 /// `LbEndpointList.lb_endpoints` and `LbEndpointCollection.entries`.
-const ENTRIES: u64 = 1;
+const ENTRIES: u32 = 1;
 
 /// The loss of endpoints that a [`MassDeletionGuard`](crate::MassDeletionGuard::with_max_endpoint_percent) denied: the
 /// [reason](crate::GateError::reason) why the snapshot was not published.
@@ -92,14 +93,14 @@ pub(crate) fn changes<'a, G>(
 
 /// The number of endpoints in an assignment, in a list collection, or in a member of a glob collection.
 pub(crate) fn count(resource: &Resource) -> usize {
-    let entries = |list: &[u8]| wire::messages(list, ENTRIES).count();
+    let entries = |list: &[u8]| protobuf::repeated(list, ENTRIES).count();
     let of_locality = |locality: &[u8]| {
-        let nested: usize = wire::messages(locality, NESTED_LIST).map(entries).sum();
-        nested + wire::messages(locality, LB_ENDPOINTS).count()
+        let nested: usize = protobuf::repeated(locality, NESTED_LIST).map(entries).sum();
+        nested + protobuf::repeated(locality, LB_ENDPOINTS).count()
     };
     let body = resource.body();
     match resource.type_url() {
-        url if *url == ENDPOINT => wire::messages(&body, LOCALITIES).map(of_locality).sum(),
+        url if *url == ENDPOINT => protobuf::repeated(&body, LOCALITIES).map(of_locality).sum(),
         url if *url == ENDPOINT_LIST => entries(&body),
         _ => 1,
     }

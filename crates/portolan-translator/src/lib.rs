@@ -258,7 +258,6 @@ pub mod tracked;
 mod translator;
 mod validate;
 mod wait_result;
-mod wire;
 
 pub use change::Change;
 pub use confirm_deletion::{ConfirmError, DeletionId};

@@ -1,7 +1,8 @@
 use std::fmt::{self, Write as _};
 
+use portolan_core::internal::protobuf::Value;
+
 use super::plan::Message;
-use super::wire::Value;
 
 /// The current position of the walk: a linked list from the innermost field to the root.
 #[derive(Clone, Copy)]
@@ -117,6 +118,7 @@ fn write_entry(path: &mut String, name: &str, key: Value<'_>) -> fmt::Result {
         }
         Value::Varint(key) | Value::Fixed64(key) => write!(path, "{name}[{key}]"),
         Value::Fixed32(key) => write!(path, "{name}[{key}]"),
+        Value::Group => write!(path, "{name}[?]"),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::OnceLock;
 
+pub(super) use portolan_core::internal::protobuf::Wire;
 use regex::Regex;
 
 use super::structure::Slot;
@@ -72,15 +73,6 @@ pub(super) enum Holds {
     Duration(&'static Range<i128>),
     Message(&'static Message),
     Any,
-}
-
-/// The wire type of a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wire {
-    Varint,
-    Fixed64,
-    Bytes,
-    Fixed32,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -1,12 +1,14 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use portolan_core::internal::protobuf::{self, Malformed, Value};
+
 use super::location::{Location, Step};
 use super::messages::message_of;
 use super::plan::{Field, Holds, Items, Members, Message, Real, Times};
 use super::requirements::Seconds;
 use super::structure::{Body, Problem, Reporter, check_of};
-use super::wire::{self, Malformed, Order, Value};
+use super::wire::{self, Order};
 use super::{Rule, Validator, Violation};
 
 /// The maximum nesting depth. Protobuf decoders have the same default.
@@ -103,13 +105,13 @@ impl Walk<'_> {
     ) -> Result<(), Malformed> {
         let mut order = Order::default();
         let (mut near, mut count) = (None, 0);
-        for field in wire::fields(bytes) {
+        for field in protobuf::fields(bytes) {
             let (number, value) = field?;
             let Some(at) = plan.find(number, near.unwrap_or(0)) else {
                 continue;
             };
             let field = &plan.fields[at];
-            if !value.fits(field) {
+            if !wire::fits(value, field) {
                 continue;
             }
             if self.is_done() {
@@ -148,9 +150,9 @@ impl Walk<'_> {
                 let location = location.at(plan, field.name, Step::Field(field.name));
                 self.value(&field.holds, value, &location);
             }
-            (holds, Value::Bytes(values)) if value.is_packed(field) => {
+            (holds, Value::Bytes(values)) if wire::is_packed(value, field) => {
                 let mut count = count;
-                for value in wire::packed(values, field.wire) {
+                for value in protobuf::packed(values, field.wire) {
                     self.value(holds, value?, &element(count));
                     count += 1;
                 }
@@ -205,9 +207,9 @@ impl Walk<'_> {
             Times::Required => self.report(&to, Rule::Required, format_args!("must be set")),
             Times::Always if plan.entry => {
                 let to = location.at_part(field.name);
-                self.value(&field.holds, Value::default(field.wire), &to);
+                self.value(&field.holds, Value::absent(field.wire), &to);
             }
-            Times::Always => self.value(&field.holds, Value::default(field.wire), &to),
+            Times::Always => self.value(&field.holds, Value::absent(field.wire), &to),
             Times::Many(_) => self.check_count(plan, field, (0, b""), location)?,
         }
         Ok(())
@@ -300,10 +302,10 @@ impl Walk<'_> {
             }
             (Holds::Enum(rules), Value::Varint(value)) => rules.check(value as i32, &mut report),
             (Holds::Wrapped(holds), Value::Bytes(bytes)) => {
-                let value = wire::last(bytes, 1, holds.wire())?;
+                let value = protobuf::last(bytes, 1, holds.wire())?;
                 self.value(
                     holds,
-                    value.unwrap_or_else(|| Value::default(holds.wire())),
+                    value.unwrap_or_else(|| Value::absent(holds.wire())),
                     location,
                 );
             }
@@ -322,7 +324,7 @@ impl Walk<'_> {
 
     fn any(&mut self, bytes: &[u8], location: &Location<'_>) -> Result<(), Malformed> {
         let (mut url, mut value) = (&b""[..], &b""[..]);
-        for field in wire::fields(bytes) {
+        for field in protobuf::fields(bytes) {
             match field? {
                 (1, Value::Bytes(bytes)) => url = bytes,
                 (2, Value::Bytes(bytes)) => value = bytes,
@@ -365,7 +367,7 @@ impl Walk<'_> {
     }
 
     #[cold]
-    fn report_malformed(&mut self, location: &Location<'_>, Malformed(why): Malformed) {
+    fn report_malformed(&mut self, location: &Location<'_>, why: Malformed) {
         self.report(
             location,
             Rule::Encoding,
@@ -424,7 +426,7 @@ fn read_real(real: Real, value: Value<'_>) -> f64 {
 /// Decodes a duration. Returns nanoseconds.
 fn read_duration(bytes: &[u8]) -> Result<i128, Malformed> {
     let (mut seconds, mut nanos) = (0, 0);
-    for field in wire::fields(bytes) {
+    for field in protobuf::fields(bytes) {
         match field? {
             (1, Value::Varint(value)) => seconds = i128::from(value as i64),
             (2, Value::Varint(value)) => nanos = i128::from(value as i32),
@@ -453,17 +455,18 @@ fn first_duplicate(field: &Field, message: &[u8]) -> Result<Option<usize>, Malfo
                 seen.insert((i128::from(bits), Vec::new()))
             }
             (_, Value::Fixed32(bits)) => seen.insert((i128::from(bits), Vec::new())),
+            (_, Value::Group) => true,
         }
     };
-    for found in wire::fields(message) {
+    for found in protobuf::fields(message) {
         let (number, value) = found?;
-        if number != field.number || !value.fits(field) {
+        if number != field.number || !wire::fits(value, field) {
             continue;
         }
         let all_new = match value {
-            Value::Bytes(values) if value.is_packed(field) => {
+            Value::Bytes(values) if wire::is_packed(value, field) => {
                 let mut all_new = true;
-                for value in wire::packed(values, field.wire) {
+                for value in protobuf::packed(values, field.wire) {
                     all_new = is_new(value?);
                     if !all_new {
                         break;

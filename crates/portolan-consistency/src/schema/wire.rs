@@ -1,191 +1,22 @@
-//! Reads encoded messages without copying them, and normalizes messages whose fields are not in order.
+//! Applies the plan of a message to its encoded fields, and normalizes messages whose fields are not in order.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::plan::{Field, Members, Message, Oneof, Wire};
+use portolan_core::internal::protobuf::{Malformed, Value, Wire, fields, last};
 
-/// The value of a field.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Value<'a> {
-    Varint(u64),
-    Fixed64(u64),
-    Bytes(&'a [u8]),
-    Fixed32(u32),
+use super::plan::{Field, Members, Message, Oneof};
+
+/// Whether the wire type of a value matches the field. A decoder skips values that do not match, as it skips unknown fields.
+#[inline]
+pub(super) fn fits(value: Value<'_>, field: &Field) -> bool {
+    value.wire() == Some(field.wire) || is_packed(value, field)
 }
 
-/// Bytes that are not a protobuf message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Malformed(pub(super) &'static str);
-
-/// Iterates over the fields of a message with their numbers. Ends after the first error.
-#[derive(Clone, Debug)]
-pub(super) struct Fields<'a>(&'a [u8]);
-
-pub(super) fn fields(message: &[u8]) -> Fields<'_> {
-    Fields(message)
-}
-
-impl<'a> Iterator for Fields<'a> {
-    type Item = Result<(u32, Value<'a>), Malformed>;
-
-    #[inline(always)]
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.0.is_empty() {
-            return None;
-        }
-        let field = self.field();
-        if field.is_err() {
-            self.0 = &[];
-        }
-        Some(field)
-    }
-}
-
-impl<'a> Fields<'a> {
-    #[inline(always)]
-    fn field(&mut self) -> Result<(u32, Value<'a>), Malformed> {
-        let key = self.varint()?;
-        let number = u32::try_from(key >> 3).unwrap_or_default();
-        if number == 0 || number >= 1 << 29 {
-            return Err(Malformed("it has an invalid field number"));
-        }
-        Ok((number, self.value(key & 7)?))
-    }
-
-    #[inline(always)]
-    fn value(&mut self, wire: u64) -> Result<Value<'a>, Malformed> {
-        match wire {
-            0 => self.varint().map(Value::Varint),
-            1 => self.array().map(u64::from_le_bytes).map(Value::Fixed64),
-            2 => {
-                let len = usize::try_from(self.varint()?).map_err(|_| TOO_SHORT)?;
-                self.take(len).map(Value::Bytes)
-            }
-            5 => self.array().map(u32::from_le_bytes).map(Value::Fixed32),
-            3 | 4 => Err(Malformed("it has a group, which xDS messages do not use")),
-            _ => Err(Malformed("it has a field with an unknown wire type")),
-        }
-    }
-
-    #[inline(always)]
-    fn varint(&mut self) -> Result<u64, Malformed> {
-        if let [byte @ ..0x80, rest @ ..] = self.0 {
-            self.0 = rest;
-            return Ok(u64::from(*byte));
-        }
-        let (value, rest) = long_varint(self.0)?;
-        self.0 = rest;
-        Ok(value)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(TOO_SHORT)?;
-        self.0 = rest;
-        Ok(*taken)
-    }
-
-    fn take(&mut self, len: usize) -> Result<&'a [u8], Malformed> {
-        let (taken, rest) = self.0.split_at_checked(len).ok_or(TOO_SHORT)?;
-        self.0 = rest;
-        Ok(taken)
-    }
-}
-
-/// Reads a varint of any length. Returns the value and the remaining bytes.
-#[inline(never)]
-fn long_varint(mut bytes: &[u8]) -> Result<(u64, &[u8]), Malformed> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let (byte, rest) = bytes.split_first().ok_or(TOO_SHORT)?;
-        bytes = rest;
-        value |= u64::from(byte & 0x7f) << shift;
-        if *byte < 0x80 && (shift < 63 || *byte < 2) {
-            return Ok((value, bytes));
-        }
-    }
-    Err(Malformed("it has a varint of more than 64 bits"))
-}
-
-const TOO_SHORT: Malformed = Malformed("it is truncated");
-
-/// Iterates over the numbers of a packed field.
-pub(super) fn packed(
-    values: &[u8],
-    wire: Wire,
-) -> impl Iterator<Item = Result<Value<'_>, Malformed>> {
-    let mut rest = Fields(values);
-    std::iter::from_fn(move || {
-        if rest.0.is_empty() {
-            return None;
-        }
-        let value = rest.value(match wire {
-            Wire::Varint => 0,
-            Wire::Fixed64 => 1,
-            Wire::Bytes => 2,
-            Wire::Fixed32 => 5,
-        });
-        if value.is_err() {
-            rest.0 = &[];
-        }
-        Some(value)
-    })
-}
-
-impl<'a> Value<'a> {
-    /// The value of an absent field.
-    pub(super) fn default(wire: Wire) -> Self {
-        match wire {
-            Wire::Varint => Self::Varint(0),
-            Wire::Fixed64 => Self::Fixed64(0),
-            Wire::Bytes => Self::Bytes(b""),
-            Wire::Fixed32 => Self::Fixed32(0),
-        }
-    }
-
-    fn wire(&self) -> Wire {
-        match self {
-            Self::Varint(_) => Wire::Varint,
-            Self::Fixed64(_) => Wire::Fixed64,
-            Self::Bytes(_) => Wire::Bytes,
-            Self::Fixed32(_) => Wire::Fixed32,
-        }
-    }
-
-    /// Whether the wire type matches the field. A decoder skips values that do not match, as it skips unknown fields.
-    #[inline]
-    pub(super) fn fits(&self, field: &Field) -> bool {
-        self.wire() == field.wire || self.is_packed(field)
-    }
-
-    /// Whether the value is a packed list of numbers.
-    #[inline]
-    pub(super) fn is_packed(&self, field: &Field) -> bool {
-        field.wire != Wire::Bytes && self.wire() == Wire::Bytes && field.is_repeated()
-    }
-
-    pub(super) fn bytes(&self) -> Option<&'a [u8]> {
-        match self {
-            Self::Bytes(bytes) => Some(bytes),
-            _ => None,
-        }
-    }
-}
-
-/// The last occurrence of a field. For fields that are not messages, decoders use only this one.
-pub(super) fn last(
-    message: &[u8],
-    number: u32,
-    wire: Wire,
-) -> Result<Option<Value<'_>>, Malformed> {
-    let mut found = None;
-    for field in fields(message) {
-        let (at, value) = field?;
-        if at == number && value.wire() == wire {
-            found = Some(value);
-        }
-    }
-    Ok(found)
+/// Whether the value is a packed list of numbers.
+#[inline]
+pub(super) fn is_packed(value: Value<'_>, field: &Field) -> bool {
+    field.wire != Wire::Bytes && value.bytes().is_some() && field.is_repeated()
 }
 
 /// The key of a map entry. `None` if the entry is malformed.
@@ -194,7 +25,7 @@ pub(super) fn key<'a>(entry: &Message, bytes: &'a [u8]) -> Option<Value<'a>> {
     let key = entry.fields.first().filter(|field| field.number == 1);
     let wire = key.map_or(Wire::Varint, |key| key.holds.wire());
     let key = last(bytes, 1, wire).ok()?;
-    Some(key.unwrap_or_else(|| Value::default(wire)))
+    Some(key.unwrap_or_else(|| Value::absent(wire)))
 }
 
 /// Tracks whether the fields of a message are in the order that encoders write: no duplicates of singular fields, at
@@ -250,7 +81,7 @@ pub(super) fn normalized<'a>(plan: &Message, bytes: &'a [u8]) -> Result<Cow<'a, 
     for field in fields(bytes) {
         let (number, value) = field?;
         if let Some(at) = plan.find(number, order.near)
-            && value.fits(&plan.fields[at])
+            && fits(value, &plan.fields[at])
         {
             order.see(plan, at, value);
         }
@@ -271,7 +102,7 @@ fn merged(plan: &Message, bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
             continue;
         };
         let field = &plan.fields[at];
-        if !value.fits(field) {
+        if !fits(value, field) {
             continue;
         }
         for oneof in plan.oneofs.iter().filter(|o| o.members & (1 << at) != 0) {
@@ -300,7 +131,7 @@ fn merged(plan: &Message, bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
     for (field, values) in plan.fields.iter().zip(&found) {
         match &values[..] {
             [Value::Bytes(_), _, ..] if !field.is_repeated() => {
-                let parts: Vec<_> = values.iter().filter_map(Value::bytes).collect();
+                let parts: Vec<_> = values.iter().filter_map(|value| value.bytes()).collect();
                 put(&mut out, field.number, Value::Bytes(&parts.concat()));
             }
             values => values
@@ -331,6 +162,8 @@ fn put(out: &mut Vec<u8>, number: u32, value: Value<'_>) {
             put_varint(out, key(5));
             out.extend(value.to_le_bytes());
         }
+        // A group fits no field of a plan.
+        Value::Group => {}
     }
 }
 

@@ -318,19 +318,13 @@ mod bytes {
 
     #[test]
     fn malformed_messages_are_violations() {
-        let broken: [(&[u8], &str); 6] = [
-            (b"\x0a\x05n", "it is truncated"),
+        let broken: [(&[u8], &str); 3] = [
             (
-                b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\x7fn",
-                "it is truncated",
+                b"\x0a\x05n",
+                "a field that is longer than the message at byte 2",
             ),
-            (
-                b"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02",
-                "it has a varint of more than 64 bits",
-            ),
-            (b"\x0b\x0c", "it has a group, which xDS messages do not use"),
-            (b"\x0f", "it has a field with an unknown wire type"),
-            (b"\x02\x00", "it has an invalid field number"),
+            (b"\x0a\x01n\x0b", "a group without an end at byte 3"),
+            (b"\x0f", "a field of unknown wire type at byte 0"),
         ];
         for (bytes, why) in broken {
             assert_eq!(
@@ -339,9 +333,17 @@ mod bytes {
             );
         }
         let inner = [NAME, b"\x22\x02\x08\x80"].concat();
-        let expected = "connect_timeout: is not a protobuf message: it is truncated";
+        let expected =
+            "connect_timeout: is not a protobuf message: a number that is cut off at byte 1";
         assert_eq!(cluster(&inner), [expected]);
         assert_eq!(cluster(b"\x0a\x01\xff"), ["name: must be UTF-8"]);
+    }
+
+    #[test]
+    fn a_group_is_skipped_like_other_unknown_fields() {
+        let group = b"\x0b\x0a\x00\x0c";
+        assert_eq!(cluster(&[NAME, group].concat()), [""; 0]);
+        assert_eq!(cluster(group), cluster(b""));
     }
 
     #[test]

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
+use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::{Name, Resource, TypeUrl};
 use portolan_types::Any;
 use prost::Message as _;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::layout::Layout;
@@ -27,15 +27,6 @@ pub(super) struct Rewriter<'a> {
     layout: &'a Layout,
     /// The resources whose files the rewritten ones name.
     pub(super) referred: BTreeSet<(TypeUrl, Name)>,
-}
-
-/// An encoded field.
-struct Field<'b> {
-    number: u32,
-    /// With its key.
-    whole: &'b [u8],
-    /// The content of a message or string.
-    value: Option<&'b [u8]>,
 }
 
 impl<'a> Rewriter<'a> {
@@ -82,19 +73,24 @@ impl<'a> Rewriter<'a> {
             out.extend(self.any(any, name, depth)?.encode_to_vec());
             return Ok(());
         }
-        let fields = fields(bytes).ok_or(MALFORMED)?;
+        let fields: Result<Vec<_>, _> = protobuf::fields(bytes).encoded().collect();
+        let fields = fields.map_err(|_| MALFORMED)?;
         let text = |name: &str| {
             let field = message.get_field_by_name(name)?;
-            let field = fields.iter().rfind(|own| own.number == field.number())?;
-            str::from_utf8(field.value?).ok().filter(|t| !t.is_empty())
+            let (_, value, _) = fields
+                .iter()
+                .rfind(|(number, ..)| *number == field.number())?;
+            str::from_utf8(value.bytes()?)
+                .ok()
+                .filter(|t| !t.is_empty())
         };
         let name = text("name").unwrap_or(name);
-        for field in &fields {
-            let known = message.get_field(field.number);
-            let (Some(value), Some((Kind::Message(inner), known))) =
-                (field.value, known.map(|known| (known.kind(), known)))
+        for &(number, value, encoded) in &fields {
+            let known = message.get_field(number);
+            let (Value::Bytes(value), Some((Kind::Message(inner), known))) =
+                (value, known.map(|known| (known.kind(), known)))
             else {
-                out.extend_from_slice(field.whole);
+                out.extend_from_slice(encoded);
                 continue;
             };
             let start = out.len();
@@ -108,7 +104,7 @@ impl<'a> Rewriter<'a> {
             } else {
                 self.message(&inner, value, name, depth + 1, out)?;
             }
-            delimit(field.number, start, out);
+            delimit(number, start, out);
         }
         Ok(())
     }
@@ -120,28 +116,6 @@ fn unsupported(field: &FieldDescriptor) -> String {
 }
 
 fn is_from_sender(source: &[u8]) -> bool {
-    let mut fields = fields(source).into_iter().flatten();
-    fields.any(|field| FROM_SENDER.contains(&field.number))
-}
-
-fn fields(mut bytes: &[u8]) -> Option<Vec<Field<'_>>> {
-    let mut fields = Vec::new();
-    while !bytes.is_empty() {
-        let before = bytes;
-        let (number, wire_type) = decode_key(&mut bytes).ok()?;
-        let mut value = None;
-        if wire_type == WireType::LengthDelimited {
-            let len = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
-            let (content, rest) = bytes.split_at_checked(len)?;
-            (value, bytes) = (Some(content), rest);
-        } else {
-            skip_field(wire_type, number, &mut bytes, DecodeContext::default()).ok()?;
-        }
-        fields.push(Field {
-            number,
-            whole: &before[..before.len() - bytes.len()],
-            value,
-        });
-    }
-    Some(fields)
+    let mut fields = protobuf::fields(source).map_while(Result::ok);
+    fields.any(|(number, _)| FROM_SENDER.contains(&number))
 }

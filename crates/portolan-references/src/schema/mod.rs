@@ -34,7 +34,7 @@ pub(super) struct Message {
 /// A field that contains the name of a resource, or a message with such a field.
 pub(super) struct Field {
     pub(super) name: &'static str,
-    pub(super) number: u64,
+    pub(super) number: u32,
     pub(super) repeated: bool,
     pub(super) holds: Holds,
     pub(super) needed: Needed,
@@ -82,7 +82,7 @@ pub(super) enum Holds {
 
 /// A field in a path.
 #[derive(Clone, Copy)]
-pub(super) struct At(pub(super) &'static str, pub(super) u64);
+pub(super) struct At(pub(super) &'static str, pub(super) u32);
 
 /// A resource that the message requests by name through a `ConfigSource`.
 pub(super) struct Discovers {
@@ -205,8 +205,8 @@ pub(super) const CLUSTER_TYPE: At = At("cluster_type", 38);
 
 /// The localities of a cluster load assignment, and their fields with endpoints or the source of endpoints:
 /// `lb_endpoints`, `load_balancer_endpoints` and `leds_cluster_locality_config`.
-pub(super) const LOCALITIES: u64 = 2;
-pub(super) const LOCALITY_MEMBERS: [u64; 3] = [2, 7, 8];
+pub(super) const LOCALITIES: u32 = 2;
+pub(super) const LOCALITY_MEMBERS: [u32; 3] = [2, 7, 8];
 
 /// The messages of resource types with references.
 const ROOTS: &[(TypeUrl, &Message)] = &[
@@ -248,7 +248,7 @@ pub(super) fn in_any(name: &str) -> Option<&'static Message> {
     BY_NAME.get(name).copied()
 }
 
-const fn field(name: &'static str, number: u64, holds: Holds) -> Field {
+const fn field(name: &'static str, number: u32, holds: Holds) -> Field {
     Field {
         name,
         number,
@@ -259,29 +259,29 @@ const fn field(name: &'static str, number: u64, holds: Holds) -> Field {
 }
 
 /// The name of a cluster that the message needs to work.
-const fn needs_cluster(name: &'static str, number: u64) -> Field {
+const fn needs_cluster(name: &'static str, number: u32) -> Field {
     field(name, number, Holds::Name(CLUSTER, Strength::Hard))
 }
 
 /// The name of a cluster that the message can work without.
-const fn uses_cluster(name: &'static str, number: u64) -> Field {
+const fn uses_cluster(name: &'static str, number: u32) -> Field {
     field(name, number, Holds::Name(CLUSTER, Strength::Soft))
 }
 
-const fn one(name: &'static str, number: u64, message: &'static Message) -> Field {
+const fn one(name: &'static str, number: u32, message: &'static Message) -> Field {
     field(name, number, Holds::Message(message))
 }
 
-const fn any(name: &'static str, number: u64) -> Field {
+const fn any(name: &'static str, number: u32) -> Field {
     field(name, number, Holds::Any)
 }
 
-const fn many(name: &'static str, number: u64, message: &'static Message) -> Field {
+const fn many(name: &'static str, number: u32, message: &'static Message) -> Field {
     repeated(field(name, number, Holds::Message(message)))
 }
 
 /// A map with string keys and messages in an `Any`.
-const fn any_by_key(name: &'static str, number: u64) -> Field {
+const fn any_by_key(name: &'static str, number: u32) -> Field {
     repeated(field(name, number, Holds::Entry(&Holds::Any)))
 }
 

@@ -46,8 +46,8 @@ fn described(name: &str) -> MessageDescriptor {
 }
 
 /// The field with this number, if it has the same name in the schema.
-fn field_at(message: &MessageDescriptor, name: &str, number: u64) -> FieldDescriptor {
-    let field = message.get_field(u32::try_from(number).unwrap());
+fn field_at(message: &MessageDescriptor, name: &str, number: u32) -> FieldDescriptor {
+    let field = message.get_field(number);
     let field = field.unwrap_or_else(|| panic!("{}.{name}", message.full_name()));
     assert_eq!(field.name(), name, "{}", message.full_name());
     field
@@ -145,9 +145,7 @@ fn all_specifiers_of_a_config_source_are_known() {
         .oneofs()
         .find(|o| o.name() == "config_source_specifier");
     for field in specifier.expect("there is one").fields() {
-        let known = CONFIG_SOURCE
-            .iter()
-            .find(|(at, _)| at.1 == u64::from(field.number()));
+        let known = CONFIG_SOURCE.iter().find(|(at, _)| at.1 == field.number());
         assert_eq!(known.expect("it is known").0.0, field.name());
     }
     let cluster = described("envoy.config.cluster.v3.Cluster");
@@ -187,10 +185,7 @@ fn no_field_with_a_known_message_is_missing() {
     let mut forgotten = Vec::new();
     for (name, message) in &table {
         for theirs in described(name).fields() {
-            let known = message
-                .fields
-                .iter()
-                .any(|f| f.number == u64::from(theirs.number()));
+            let known = message.fields.iter().any(|f| f.number == theirs.number());
             let kind = theirs.kind();
             let leads = kind.as_message().is_some_and(|m| {
                 table.contains_key(m.full_name())
@@ -472,9 +467,7 @@ fn sources(table: &BTreeMap<&'static str, &'static Message>) -> BTreeSet<String>
             .flat_map(|discovers| discovers.source);
         let mut described = described(name);
         for At(_, number) in way {
-            let field = described
-                .get_field(u32::try_from(*number).unwrap())
-                .unwrap();
+            let field = described.get_field(*number).unwrap();
             sources.insert(field.full_name().to_owned());
             described = field.kind().as_message().unwrap().clone();
         }
@@ -489,7 +482,7 @@ fn each_field_with_a_cluster_or_secret_is_in_the_table_or_ignored_with_a_reason(
     let is_followed = |message: &str, field: &FieldDescriptor| {
         let fields = table.get(message).map_or(&[][..], |message| message.fields);
         let mut fields = fields.iter();
-        fields.any(|f| f.number == u64::from(field.number())) || sources.contains(field.full_name())
+        fields.any(|f| f.number == field.number()) || sources.contains(field.full_name())
     };
     let mut used = vec![false; EXCUSED.len()];
     let mut forgotten = Vec::new();

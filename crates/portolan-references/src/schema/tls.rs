@@ -91,7 +91,7 @@ static STARTTLS_DOWNSTREAM: Message = Message {
     discovers: None,
 };
 
-const fn around(number: u64) -> Field {
+const fn around(number: u32) -> Field {
     one("transport_socket", number, &TRANSPORT_SOCKET)
 }
 

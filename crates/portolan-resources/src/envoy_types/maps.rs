@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::LazyLock;
 
+use portolan_core::internal::protobuf;
 use portolan_types::FILE_DESCRIPTOR_SET;
 use portolan_types::prost_types::field_descriptor_proto::Type;
 use portolan_types::prost_types::{DescriptorProto, FileDescriptorSet};
 use prost::Message;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 const ANY: &str = "google.protobuf.Any";
 
@@ -71,19 +71,22 @@ impl Schema {
         let mut maps: BTreeMap<u32, Vec<Range<usize>>> = BTreeMap::new();
         let mut at = 0;
         while at < bytes.len() {
-            let field = Field::read(bytes, at)?;
-            let value = bytes.get_mut(field.value.clone())?;
-            if message == ANY && field.number == 1 {
+            let (number, value, encoded) = protobuf::fields(&bytes[at..]).encoded().next()?.ok()?;
+            let field = at..at + encoded.len();
+            at = field.end;
+            let Some(len) = value.bytes().map(<[u8]>::len) else {
+                continue;
+            };
+            let value = &mut bytes[at - len..at];
+            if message == ANY && number == 1 {
                 let url = std::str::from_utf8(value).ok()?;
                 content = url.rsplit('/').next().map(str::to_owned);
-            } else if let Some(inner) = fields.get(&field.number).or(content.as_ref()) {
+            } else if let Some(inner) = fields.get(&number).or(content.as_ref()) {
                 self.sort(inner, value, depth);
                 if self.entries.contains(inner) {
-                    let entries = maps.entry(field.number).or_default();
-                    entries.push(at..field.value.end);
+                    maps.entry(number).or_default().push(field);
                 }
             }
-            at = field.value.end;
         }
         for entries in maps.values().filter(|entries| entries.len() > 1) {
             sort_entries(bytes, entries);
@@ -109,42 +112,11 @@ fn sort_entries(bytes: &mut [u8], places: &[Range<usize>]) {
 }
 
 /// The key of a map entry. An entry without this field has the default key, which is the first one.
-fn key(entry: &[u8]) -> Option<&[u8]> {
-    let entry = entry.get(Field::read(entry, 0)?.value)?;
-    let key = Field::read(entry, 0).filter(|field| field.number == 1)?;
-    entry.get(key.value)
-}
-
-/// A field of an encoded message.
-#[derive(Debug)]
-struct Field {
-    number: u32,
-    /// The place of its value, without the length.
-    value: Range<usize>,
-}
-
-impl Field {
-    fn read(message: &[u8], at: usize) -> Option<Self> {
-        let mut rest = message.get(at..)?;
-        let (number, wire_type) = decode_key(&mut rest).ok()?;
-        let length = match wire_type {
-            WireType::LengthDelimited => usize::try_from(decode_varint(&mut rest).ok()?).ok()?,
-            _ => {
-                let before = rest.len();
-                skip_field(wire_type, number, &mut rest, DecodeContext::default()).ok()?;
-                return Some(Self {
-                    number,
-                    value: message.len() - before..message.len() - rest.len(),
-                });
-            }
-        };
-        let start = message.len() - rest.len();
-        let end = start.checked_add(length)?;
-        (end <= message.len()).then_some(Self {
-            number,
-            value: start..end,
-        })
-    }
+fn key(field: &[u8]) -> Option<&[u8]> {
+    let (_, entry) = protobuf::fields(field).next()?.ok()?;
+    let (number, key, encoded) = protobuf::fields(entry.bytes()?).encoded().next()?.ok()?;
+    // Numbers are sorted by their encoding. Another order would change the versions of resources.
+    (number == 1).then(|| key.bytes().unwrap_or(encoded))
 }
 
 #[cfg(test)]

@@ -1,27 +1,27 @@
 //! Decodes `envoy.service.load_stats.v3.LoadStatsRequest`.
 
 use bytes::Bytes;
+use portolan_core::internal::protobuf::{self, Value};
 use portolan_types::envoy::config::endpoint::v3::ClusterStats;
 use prost::Message;
 
 use super::RequestError;
-use super::fields::{Fields, Value};
 
 /// An entry can have two bytes in the message, and some hundred in memory.
 const MAX_ENTRIES: usize = 20_000;
 
 /// Returns the encoded node. Nothing else is decoded before admission.
 pub(crate) fn node(message: Bytes) -> Result<Option<Bytes>, RequestError> {
-    for field in Fields::of(message) {
+    for field in protobuf::fields(&message) {
         if let (1, Value::Bytes(node)) = field.map_err(malformed)? {
-            return Ok(Some(node));
+            return Ok(Some(message.slice_ref(node)));
         }
     }
     Ok(None)
 }
 
 pub(crate) fn clusters(message: Bytes) -> Result<Vec<ClusterStats>, RequestError> {
-    count_entries(message.clone())?;
+    count_entries(&message)?;
     Ok(WithoutNode::decode(message)
         .map_err(malformed)?
         .cluster_stats)
@@ -41,10 +41,10 @@ enum Part {
     Endpoint,
 }
 
-fn count_entries(report: Bytes) -> Result<(), RequestError> {
+fn count_entries(report: &[u8]) -> Result<(), RequestError> {
     let (mut entries, mut left) = (0, vec![(Part::Report, report)]);
     while let Some((part, message)) = left.pop() {
-        for field in Fields::of(message) {
+        for field in protobuf::fields(message) {
             let (number, Value::Bytes(value)) = field.map_err(malformed)? else {
                 continue;
             };

@@ -1,7 +1,6 @@
 //! Converts between encoded messages and the types of the session and the source.
 
 mod error;
-mod fields;
 #[cfg(feature = "load-reports")]
 pub(crate) mod load_report;
 mod node;

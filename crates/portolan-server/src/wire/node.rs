@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use portolan_core::internal::protobuf::{self, Value as Field};
 use portolan_core::{Locality, MetadataValue, Node};
 use prost::Message;
 use prost_types::value::Kind;
@@ -11,7 +12,6 @@ use prost_types::{Struct, Value};
 use std::hash::BuildHasher;
 
 use super::RequestError;
-use super::fields::{Fields, Value as Field};
 
 /// The maximum length of a node id in bytes. The id of a SPIFFE workload has at most 2048 bytes.
 const MAX_ID: usize = 2048;
@@ -95,11 +95,11 @@ fn malformed(error: &dyn std::error::Error) -> RequestError {
 }
 
 /// Counts the values of an encoded node before it is decoded.
-fn check_values(raw: &Bytes) -> Result<(), RequestError> {
+fn check_values(raw: &[u8]) -> Result<(), RequestError> {
     let mut count = 0;
-    let mut left = vec![(Part::Node, raw.clone())];
+    let mut left = vec![(Part::Node, raw)];
     while let Some((part, message)) = left.pop() {
-        for field in Fields::of(message) {
+        for field in protobuf::fields(message) {
             let (number, Field::Bytes(value)) = field.map_err(|error| malformed(&error))? else {
                 continue;
             };
@@ -131,7 +131,7 @@ enum Part {
 
 impl Part {
     /// The part that a field contains.
-    fn field(self, number: u64) -> Option<Self> {
+    fn field(self, number: u32) -> Option<Self> {
         match (self, number) {
             (Self::Node, 3) | (Self::Value, 5) => Some(Self::Struct),
             (Self::Node, 10) => Some(Self::Text),

@@ -4,15 +4,14 @@ use std::hash::BuildHasher;
 
 use bytes::Bytes;
 use foldhash::quality::FixedState;
+use portolan_core::internal::protobuf::{self, Value};
 use portolan_engine::{Request, SotwRequest, Variant};
 
 use super::RequestError;
-use super::fields::Fields;
 use super::request::{Bounds, Inbound, read};
 
-/// The field `resource_names`, and its key.
-const NAMES: u64 = 3;
-const NAMES_KEY: u8 = 3 << 3 | 2;
+/// The field `resource_names`.
+const NAMES: u32 = 3;
 
 /// Fewer names are cheap to decode.
 const MIN_NAMES: usize = 32;
@@ -61,13 +60,13 @@ impl RepeatedNames {
 impl List {
     fn of(request: &SotwRequest, message: &Bytes) -> Option<Self> {
         let list = &message[start_of_names(message)?..];
-        let mut rest = list;
+        let mut fields = protobuf::fields(list);
         for _ in &request.names {
-            rest = rest.strip_prefix(&[NAMES_KEY])?;
-            let len = prost::decode_length_delimiter(&mut rest).ok()?;
-            rest = rest.get(len..)?;
+            let (NAMES, Value::Bytes(_)) = fields.next()?.ok()? else {
+                return None;
+            };
         }
-        let len = list.len() - rest.len();
+        let len = fields.offset();
         Some(Self {
             type_url: request.type_url.clone(),
             names: request.names.len(),
@@ -97,10 +96,10 @@ impl List {
 }
 
 /// A request has five other fields that occur once, so the search ends after them.
-fn start_of_names(message: &Bytes) -> Option<usize> {
-    let mut fields = Fields::of(message.clone());
+fn start_of_names(message: &[u8]) -> Option<usize> {
+    let mut fields = protobuf::fields(message);
     (0..=5).find_map(|_| {
-        let start = fields.position();
+        let start = fields.offset();
         matches!(fields.next(), Some(Ok((NAMES, _)))).then_some(start)
     })
 }

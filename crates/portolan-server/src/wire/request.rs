@@ -1,10 +1,14 @@
 //! Decodes SotW and delta requests.
+//!
+//! A generated decoder is not safe for invalid or malicious requests: two bytes in the message can become a list entry of 32
+//! bytes or more in memory, so a request within the size limit could use hundreds of megabytes. This decoder counts the names
+//! while it reads them. It also skips the node, which has about 60 kB and which Envoy may repeat in each request.
 
 use bytes::Bytes;
+use portolan_core::internal::protobuf::{self, Malformed, Value};
 use portolan_engine::{DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
 
 use super::RequestError;
-use super::fields::{Fields, NotProtobuf, Value};
 use crate::limits::large_work::Size;
 use crate::limits::request_memory::Reservation;
 
@@ -74,17 +78,15 @@ fn read_sotw(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
     let len = message.len();
     let mut node = None;
     let mut request = SotwRequest::default();
-    for field in Fields::of(message) {
+    for field in shared_fields(&message) {
         match field.map_err(|e| of.malformed(e))? {
-            (1, Value::Bytes(text)) => request.version = of.text("version_info", &text)?,
-            (2, Value::Bytes(message)) => node = Some(message),
-            (3, Value::Bytes(name)) => request.names.push(name),
-            (4, Value::Bytes(text)) => request.type_url = of.text("type_url", &text)?,
-            (5, Value::Bytes(text)) => request.nonce = of.text("response_nonce", &text)?,
-            (6, Value::Bytes(message)) => {
-                read_status(message, request.error.get_or_insert_default())?
-            }
-            (7, Value::Bytes(locator)) => request.names.push(read_locator(locator)?),
+            (1, Some(text)) => request.version = of.text("version_info", &text)?,
+            (2, Some(encoded)) => node = Some(encoded),
+            (3, Some(name)) => request.names.push(name),
+            (4, Some(text)) => request.type_url = of.text("type_url", &text)?,
+            (5, Some(text)) => request.nonce = of.text("response_nonce", &text)?,
+            (6, Some(status)) => read_status(&status, request.error.get_or_insert_default())?,
+            (7, Some(locator)) => request.names.push(read_locator(&locator)?),
             _ => {}
         }
         bounds.check_names(request.names.len())?;
@@ -103,19 +105,17 @@ fn read_delta(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
     let len = message.len();
     let mut node = None;
     let mut request = DeltaRequest::default();
-    for field in Fields::of(message) {
+    for field in shared_fields(&message) {
         match field.map_err(|e| of.malformed(e))? {
-            (1, Value::Bytes(message)) => node = Some(message),
-            (2, Value::Bytes(text)) => request.type_url = of.text("type_url", &text)?,
-            (3, Value::Bytes(name)) => request.subscribe.push(name),
-            (4, Value::Bytes(name)) => request.unsubscribe.push(name),
-            (5, Value::Bytes(entry)) => request.initial_versions.push(read_version(entry)?),
-            (6, Value::Bytes(text)) => request.nonce = of.text("response_nonce", &text)?,
-            (7, Value::Bytes(message)) => {
-                read_status(message, request.error.get_or_insert_default())?
-            }
-            (8, Value::Bytes(locator)) => request.subscribe.push(read_locator(locator)?),
-            (9, Value::Bytes(locator)) => request.unsubscribe.push(read_locator(locator)?),
+            (1, Some(encoded)) => node = Some(encoded),
+            (2, Some(text)) => request.type_url = of.text("type_url", &text)?,
+            (3, Some(name)) => request.subscribe.push(name),
+            (4, Some(name)) => request.unsubscribe.push(name),
+            (5, Some(entry)) => request.initial_versions.push(read_version(&entry)?),
+            (6, Some(text)) => request.nonce = of.text("response_nonce", &text)?,
+            (7, Some(status)) => read_status(&status, request.error.get_or_insert_default())?,
+            (8, Some(locator)) => request.subscribe.push(read_locator(&locator)?),
+            (9, Some(locator)) => request.unsubscribe.push(read_locator(&locator)?),
             _ => {}
         }
         let names = request.subscribe.len() + request.unsubscribe.len();
@@ -130,13 +130,13 @@ fn read_delta(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
 }
 
 /// An entry of `initial_resource_versions`: name and version.
-fn read_version(entry: Bytes) -> Result<(Bytes, Bytes), RequestError> {
+fn read_version(entry: &Bytes) -> Result<(Bytes, Bytes), RequestError> {
     let of = MessageName("DeltaDiscoveryRequest.initial_resource_versions");
     let (mut name, mut version) = (Bytes::new(), Bytes::new());
-    for field in Fields::of(entry) {
+    for field in shared_fields(entry) {
         match field.map_err(|e| of.malformed(e))? {
-            (1, Value::Bytes(text)) => name = text,
-            (2, Value::Bytes(text)) => version = text,
+            (1, Some(text)) => name = text,
+            (2, Some(text)) => version = text,
             _ => {}
         }
     }
@@ -145,28 +145,37 @@ fn read_version(entry: Bytes) -> Result<(Bytes, Bytes), RequestError> {
 
 /// The name in an `envoy.service.discovery.v3.ResourceLocator`. Its dynamic parameters are ignored, but not the name: a
 /// request that has only locators would be a wildcard without them.
-fn read_locator(locator: Bytes) -> Result<Bytes, RequestError> {
+fn read_locator(locator: &Bytes) -> Result<Bytes, RequestError> {
     let mut name = Bytes::new();
-    for field in Fields::of(locator) {
-        if let (1, Value::Bytes(text)) =
-            field.map_err(|e| MessageName("ResourceLocator").malformed(e))?
-        {
+    for field in shared_fields(locator) {
+        if let (1, Some(text)) = field.map_err(|e| MessageName("ResourceLocator").malformed(e))? {
             name = text;
         }
     }
     Ok(name)
 }
 
+/// The fields with their content, if they are strings or messages. The content shares the memory of the message.
+fn shared_fields(message: &Bytes) -> impl Iterator<Item = Result<(u32, Option<Bytes>), Malformed>> {
+    // Unlike `slice_ref`, `slice` can be inlined, which is faster for a long list of names.
+    let share = |part: &[u8]| {
+        let start = part.as_ptr().addr() - message.as_ptr().addr();
+        message.slice(start..start + part.len())
+    };
+    let fields = protobuf::fields(message);
+    fields.map(move |field| field.map(|(number, value)| (number, value.bytes().map(share))))
+}
+
 /// `google.rpc.Status`. Invalid UTF-8 at the end of the message is ignored, because Envoy truncates it at a fixed
 /// number of bytes. Otherwise, a NACK would close the stream. Envoy quotes invalid messages with their keys, and this text
 /// reaches the log and the fleet page.
-fn read_status(message: Bytes, error: &mut ErrorDetail) -> Result<(), RequestError> {
+fn read_status(message: &[u8], error: &mut ErrorDetail) -> Result<(), RequestError> {
     let of = MessageName("google.rpc.Status");
-    for field in Fields::of(message) {
+    for field in protobuf::fields(message) {
         match field.map_err(|e| of.malformed(e))? {
             // Negative codes are encoded with 64 bits. The lower half is the code.
             (1, Value::Varint(code)) => error.code = code as u32 as i32,
-            (2, Value::Bytes(text)) => error.message = portolan_core::text_without_secrets(&text),
+            (2, Value::Bytes(text)) => error.message = portolan_core::text_without_secrets(text),
             _ => {}
         }
     }
@@ -187,7 +196,7 @@ impl Bounds {
 struct MessageName(&'static str);
 
 impl MessageName {
-    fn malformed(self, error: NotProtobuf) -> RequestError {
+    fn malformed(self, error: Malformed) -> RequestError {
         RequestError::Malformed {
             message: self.0,
             reason: error.to_string(),
@@ -312,6 +321,12 @@ mod tests {
     }
 
     #[test]
+    fn c010_the_fields_of_an_unknown_group_are_ignored() {
+        let inbound = read(Variant::Sotw, &b"\x22\x01t\x7b\x22\x01u\x7c"[..]).unwrap();
+        assert!(matches!(inbound.request, Request::Sotw(r) if r.type_url == "t"));
+    }
+
+    #[test]
     fn errors_contain_the_reason_and_the_field() {
         let wrong = |variant, message: &'static [u8]| {
             let error = read(variant, message).expect_err("not a request");
@@ -404,7 +419,7 @@ mod tests {
     }
 
     proptest! {
-        /// This reader and the generated one must agree on every message that both accept, even on damaged ones.
+        /// This reader and the generated one must agree on every message that the generated one accepts, even on damaged ones.
         #[test]
         fn requests_are_decoded_according_to_the_schema(
             request in some_request(),
@@ -420,7 +435,7 @@ mod tests {
             let theirs = discovery::DeltaDiscoveryRequest::decode(&message[..]);
             let bounds = Bounds { size: 1 << 20, names: 100 };
             let ours = super::read(Variant::Delta, message.into(), bounds);
-            prop_assert!(!damage.is_empty() || ours.is_ok());
+            prop_assert!(theirs.is_err() || ours.is_ok());
             if let (Ok(theirs), Ok(Inbound { request: Request::Delta(ours), .. })) = (theirs, ours) {
                 prop_assert_eq!(&ours.type_url, &theirs.type_url);
                 prop_assert_eq!(&ours.nonce, &theirs.response_nonce);

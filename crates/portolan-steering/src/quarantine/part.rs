@@ -2,10 +2,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
+use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Resource, ResourceBuilder, ResourceSet, Snapshot, TypeUrl};
 use prost::Message;
-use prost::encoding::{self, DecodeContext};
+use prost::encoding;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{describe, digest, set_of};
@@ -160,31 +161,26 @@ pub(super) struct Split {
 impl Split {
     pub(super) fn of(resource: Option<&Resource>) -> Self {
         let routes = resource.filter(|resource| *resource.type_url() == ROUTE);
-        let split = routes.and_then(|routes| Self::routes(routes.body()).ok());
+        let split = routes.and_then(|routes| Self::routes(&routes.body()));
         split.unwrap_or_else(|| Self {
             rest: resource.map(Resource::body),
             hosts: BTreeMap::new(),
         })
     }
 
-    fn routes(mut body: Bytes) -> Result<Self, prost::DecodeError> {
+    fn routes(body: &Bytes) -> Option<Self> {
         let (mut rest, mut hosts) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        while !body.is_empty() {
-            let field = body.clone();
-            let (number, wire_type) = encoding::decode_key(&mut body)?;
-            if number == VIRTUAL_HOSTS {
-                let mut host = Bytes::new();
-                encoding::bytes::merge(wire_type, &mut host, &mut body, DecodeContext::default())?;
-                hosts
-                    .entry(Claimant::decode(host.clone())?.name)
-                    .or_default()
-                    .push(host);
-            } else {
-                encoding::skip_field(wire_type, number, &mut body, DecodeContext::default())?;
-                rest.extend_from_slice(&field[..field.len() - body.len()]);
+        for field in protobuf::fields(body).encoded() {
+            match field.ok()? {
+                (VIRTUAL_HOSTS, Value::Bytes(host), _) => {
+                    let host = body.slice_ref(host);
+                    let name = Claimant::decode(host.clone()).ok()?.name;
+                    hosts.entry(name).or_default().push(host);
+                }
+                (_, _, encoded) => rest.extend_from_slice(encoded),
             }
         }
-        Ok(Self {
+        Some(Self {
             rest: Some(rest.into()),
             hosts,
         })

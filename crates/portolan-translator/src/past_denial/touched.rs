@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use portolan_core::internal::protobuf;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, LOCALITY_ENDPOINT, ROUTE, SECRET,
     VIRTUAL_HOST,
@@ -10,16 +11,16 @@ use portolan_core::{Name, Reference, References as _, Resource, ResourceSet, Sna
 use portolan_references::EnvoyReferences;
 
 use super::references_of;
-use crate::{Proposal, wire};
+use crate::Proposal;
 
 /// `RouteConfiguration.virtual_hosts`.
-const VIRTUAL_HOSTS: &[u64] = &[2];
+const VIRTUAL_HOSTS: &[u32] = &[2];
 /// `Listener.filter_chains` and `Listener.default_filter_chain`.
-const FILTER_CHAINS: &[u64] = &[3, 25];
+const FILTER_CHAINS: &[u32] = &[3, 25];
 /// `VirtualHost.domains`.
-const DOMAINS: u64 = 2;
+const DOMAINS: u32 = 2;
 /// `FilterChain.filter_chain_match`.
-const CHAIN_MATCH: u64 = 1;
+const CHAIN_MATCH: u32 = 1;
 
 /// An encoded piece of a resource, see [`parts`].
 type Part = Vec<u8>;
@@ -143,7 +144,7 @@ fn overshadowed<'a>(
     let selectors = |part: &Part| -> Vec<Vec<u8>> {
         let fields = nested(url, part)
             .into_iter()
-            .flat_map(|message| wire::messages(message, number));
+            .flat_map(|message| protobuf::repeated(message, number));
         fields
             .filter(|field| !field.is_empty())
             .map(<[u8]>::to_vec)
@@ -174,12 +175,12 @@ fn references_in(url: &TypeUrl, part: &Part) -> Vec<Reference> {
 fn nested<'a>(url: &TypeUrl, part: &'a Part) -> Option<&'a [u8]> {
     let mut messages = part_fields(url)
         .iter()
-        .flat_map(|number| wire::messages(part, *number));
+        .flat_map(|number| protobuf::repeated(part, *number));
     messages.next()
 }
 
 /// The fields of which each one is a part of its own.
-fn part_fields(url: &TypeUrl) -> &'static [u64] {
+fn part_fields(url: &TypeUrl) -> &'static [u32] {
     match url {
         url if *url == ROUTE => VIRTUAL_HOSTS,
         url if *url == LISTENER => FILTER_CHAINS,
@@ -191,16 +192,15 @@ fn part_fields(url: &TypeUrl) -> &'static [u64] {
 /// resource's type, so it has references like a resource. Other and malformed resources are a single part.
 fn parts(resource: &Resource) -> BTreeSet<Part> {
     let (body, numbers) = (resource.body(), part_fields(resource.type_url()));
-    let (mut parts, mut rest, mut read) = (BTreeSet::new(), Vec::new(), 0);
-    for field in wire::fields(&body) {
-        read += field.encoded.len();
-        match numbers.contains(&field.number) {
-            true => drop(parts.insert(field.encoded.to_vec())),
-            false => rest.extend(field.encoded),
+    let (mut parts, mut rest) = (BTreeSet::new(), Vec::new());
+    for field in protobuf::fields(&body).encoded() {
+        match field {
+            Ok((number, _, encoded)) if numbers.contains(&number) => {
+                parts.insert(encoded.to_vec());
+            }
+            Ok((_, _, encoded)) => rest.extend(encoded),
+            Err(_) => return BTreeSet::from([body.to_vec()]),
         }
-    }
-    if read < body.len() {
-        return BTreeSet::from([body.to_vec()]);
     }
     parts.insert(rest);
     parts

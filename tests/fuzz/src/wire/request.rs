@@ -78,17 +78,13 @@ fn assert_alike(ours: &Seen, theirs: &Read) {
     assert_eq!(ours.unsubscribed, theirs.unsubscribed);
 }
 
-/// If the generated decoder accepts a request, the server may deny it only because of a limit, or because of protobuf
-/// groups, which only the decoder supports.
+/// If the generated decoder accepts a request, the server may deny it only because of a limit.
 fn assert_refusable(reason: &CloseReason, len: usize, theirs: &Read) {
     let refusable = match reason {
         CloseReason::Unreadable(RequestError::TooLarge { .. }) => len > MAX_REQUEST,
         // Repeated entries, of which the last one counts, are limited too.
         CloseReason::Unreadable(RequestError::TooManyNames { .. }) => {
             theirs.total > MAX_NAMES || len > 2 * MAX_NAMES
-        }
-        CloseReason::Unreadable(RequestError::Malformed { reason, .. }) => {
-            reason.contains("unknown wire type")
         }
         _ => false,
     };

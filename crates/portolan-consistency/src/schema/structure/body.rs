@@ -1,5 +1,4 @@
-use crate::schema::plan::Wire;
-use crate::schema::wire::{self, Value};
+use portolan_core::internal::protobuf::{self, Value, Wire};
 
 /// A field that a check reads, with its name and number.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +28,7 @@ impl<'a> Body<'a> {
     /// Notes which fields are present, so that checks of absent ones cost nothing. Worth it for messages of which a
     /// check reads many fields.
     pub(super) fn indexed(self) -> Self {
-        let fields = wire::fields(self.bytes).map_while(Result::ok);
+        let fields = protobuf::fields(self.bytes).map_while(Result::ok);
         let present = fields.fold(0, |present, (number, _)| present | bit(number));
         Self { present, ..self }
     }
@@ -38,7 +37,7 @@ impl<'a> Body<'a> {
     fn values(self, field: Field) -> impl Iterator<Item = Value<'a>> {
         let can_be_present = self.present & bit(field.1) != 0;
         let bytes = if can_be_present { self.bytes } else { &[] };
-        let fields = wire::fields(bytes).map_while(Result::ok);
+        let fields = protobuf::fields(bytes).map_while(Result::ok);
         fields
             .filter(move |(number, _)| *number == field.1)
             .map(|(_, value)| value)
@@ -64,10 +63,7 @@ impl<'a> Body<'a> {
                 Value::Bytes(bytes) => (None, bytes),
                 _ => (None, &[][..]),
             };
-            let packed = wire::packed(packed, Wire::Varint).map_while(|number| match number {
-                Ok(Value::Varint(number)) => Some(number),
-                _ => None,
-            });
+            let packed = protobuf::packed(packed, Wire::Varint).map_while(|n| n.ok()?.varint());
             single.into_iter().chain(packed)
         })
     }
