@@ -1,8 +1,8 @@
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use portolan_core::internal::catch_panic;
 
-/// Runs external code and catches its panic. The process's panic hook has already reported it.
+/// Runs external code and ignores its panic, because a cache has no log. The process's panic hook has already reported it.
 ///
 /// The caller must be able to continue as if the call had returned.
 pub(crate) fn contain(call: impl FnOnce()) {
-    let _reported = catch_unwind(AssertUnwindSafe(call));
+    let _reported = catch_panic(call);
 }

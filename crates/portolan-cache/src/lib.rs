@@ -62,7 +62,6 @@ mod contain;
 mod head;
 mod history;
 mod linear_cache;
-mod lock;
 mod mux_cache;
 mod on_demand_cache;
 mod sleepers;

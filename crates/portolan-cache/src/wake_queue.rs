@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
 use portolan_core::Announced;
+use portolan_core::internal::lock;
 
 use crate::contain::contain;
-use crate::lock::lock;
 
 /// Maximum number of streams that are woken before another item is served. It limits the time under the item's lock to
 /// some microseconds.

@@ -3,6 +3,8 @@ use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use crate::internal::text::cut_chars;
+
 /// Limits how often a log line is written, for events that can be arbitrarily frequent: ten lines per second.
 ///
 /// ```
@@ -35,7 +37,7 @@ impl LogLimit {
     /// because subscribers escape line breaks only there.
     #[must_use]
     pub fn cut(text: impl Display) -> String {
-        text.to_string().chars().take(1024).collect()
+        cut_chars(&text.to_string(), 1024).to_owned()
     }
 
     /// Returns whether to write a line now, and if so, the number of lines that were suppressed before it. `now` is the

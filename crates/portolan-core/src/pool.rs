@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::hash::{BuildHasher, Hash};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
+use crate::internal::lock;
 use crate::{resource, resource_set};
 
 /// Several translations use the pool at the same time, so it has several locks.
@@ -63,7 +64,7 @@ impl<T> Interner<T> {
     fn shard(&self, hash: u64) -> MutexGuard<'_, Shard<T>> {
         // The table itself uses the lowest and the highest bits.
         let shard = &self.shards[(hash >> 32) as usize % SHARDS];
-        shard.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(shard)
     }
 }
 

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::error::Error;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use portolan_core::internal::lock;
 use portolan_core::{Snapshot, TypeUrl, Version};
 use portolan_translator::{Gate, GateError, Proposal};
 
@@ -62,7 +63,7 @@ impl Accepted {
     }
 
     fn last(&self) -> MutexGuard<'_, VecDeque<(Instant, Content)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -1,6 +1,5 @@
 //! One run of `envoy --mode validate`.
 
-use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read};
 use std::path::Path;
@@ -9,16 +8,15 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use portolan_core::internal::text::cut_middle;
+
 use super::EnvoyGateError;
 
 /// How much of Envoy's output is kept. The error message is at its end.
 const MAX_OUTPUT: usize = 64 * 1024;
 
-/// The longest error message that is kept.
+/// The longest error message that is kept. Envoy often names the resource at the start, and the reason at the end.
 const MAX_REASON: usize = 4 * 1024;
-
-/// Replaces the middle of a long error message.
-const GAP: &str = " … ";
 
 /// Envoy's verdict on a bootstrap.
 pub(super) enum Run {
@@ -81,7 +79,7 @@ pub(super) fn run(
         _ => Err(EnvoyGateError::Died {
             binary: binary.to_owned(),
             status,
-            output: cut(output.trim()).into_owned(),
+            output: cut_middle(output.trim(), MAX_REASON).into_owned(),
         }),
     }
 }
@@ -126,21 +124,7 @@ fn reason(output: &str) -> String {
                 .map_or(behind, |(_, reason)| reason)
         }
     };
-    cut(reason.trim()).into_owned()
-}
-
-/// Keeps the start and the end of a long text: the resource is often named at the start, and the reason at the end.
-fn cut(text: &str) -> Cow<'_, str> {
-    if text.len() <= MAX_REASON {
-        return text.into();
-    }
-    let half = (MAX_REASON - GAP.len()) / 2;
-    let is_boundary = |at: &usize| text.is_char_boundary(*at);
-    let start = (0..=half).rev().find(is_boundary).unwrap_or(0);
-    let end = (text.len() - half..text.len())
-        .find(is_boundary)
-        .unwrap_or(text.len());
-    format!("{}{GAP}{}", &text[..start], &text[end..]).into()
+    cut_middle(reason.trim(), MAX_REASON).into_owned()
 }
 
 #[cfg(test)]

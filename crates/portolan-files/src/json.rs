@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use portolan_core::internal::text::cut_middle;
 use prost::{Message, Name};
 use prost_reflect::{DeserializeOptions, DynamicMessage};
 
@@ -12,8 +13,8 @@ use crate::write::Readable;
 /// A value can have two bytes in the text, and a hundred times as many in memory.
 const MAX_VALUES: usize = 100_000;
 
-/// The number of characters that an error keeps of its start and of its end. The parser quotes invalid values in full.
-const KEPT: usize = 120;
+/// The maximum length of an error in bytes. The parser quotes invalid values in full, and ends with the position.
+const MAX_ERROR: usize = 240;
 
 /// Writes a message as compact JSON, with the field names of Envoy's documentation. Private keys are written too.
 ///
@@ -62,10 +63,5 @@ pub fn from_json<M: Message + Name + Default>(json: &[u8]) -> Result<M, InvalidJ
 pub struct InvalidJson(String);
 
 fn invalid(error: impl Display) -> InvalidJson {
-    let text = error.to_string();
-    let mut characters = text.char_indices();
-    InvalidJson(match (characters.nth(KEPT), characters.nth_back(KEPT)) {
-        (Some((start, _)), Some((end, _))) => format!("{}…{}", &text[..start], &text[end..]),
-        _ => text,
-    })
+    InvalidJson(cut_middle(&error.to_string(), MAX_ERROR).into_owned())
 }

@@ -2,6 +2,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use portolan_core::internal::text::abbreviate;
 use portolan_core::text_without_secrets;
 
 use crate::Place;
@@ -24,10 +25,7 @@ impl Problem {
     pub(crate) fn new(place: Place, text: String) -> Self {
         // A misplaced key can be quoted as the name of a field, and problems are logged.
         let text = text_without_secrets(text.as_bytes());
-        let text = match text.char_indices().nth(MAX_TEXT) {
-            Some((end, _)) => format!("{}…", &text[..end]),
-            None => text,
-        };
+        let text = abbreviate(&text, MAX_TEXT).into_owned();
         Self { place, text }
     }
 

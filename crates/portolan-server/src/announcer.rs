@@ -4,10 +4,11 @@
 //! publishers nor other tasks wait for a large number of streams.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use portolan_core::internal::{lock, unpoisoned};
 use portolan_core::{Announced, Source};
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, yield_now};
@@ -36,7 +37,7 @@ pub(crate) struct Announcer {
 impl Announcer {
     /// Starts the task if it is not running. If its runtime was shut down, it is started again on the current one.
     pub(crate) fn ensure_running(&self, source: &Arc<dyn Source>) {
-        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut task = lock(&self.task);
         if task.as_ref().is_none_or(JoinHandle::is_finished) {
             let announce = announce(Arc::clone(source), Arc::clone(&self.notices));
             *task = Some(tokio::spawn(announce));
@@ -51,7 +52,7 @@ impl Announcer {
 
 impl Drop for Announcer {
     fn drop(&mut self) {
-        let task = self.task.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let task = unpoisoned(self.task.get_mut());
         if let Some(task) = task {
             task.abort();
         }

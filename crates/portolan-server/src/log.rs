@@ -1,8 +1,9 @@
 //! Log lines that every client can cause, and their limits.
 
 use std::hash::Hash;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use portolan_core::internal::lock;
 use portolan_core::{LogLimit, Peer};
 use portolan_engine::{Event, RemovalDelayEnd};
 use tokio::time::Instant;
@@ -91,7 +92,7 @@ impl ClientLog {
 impl Limited {
     pub(crate) fn write(&self, cause: impl Hash, line: impl FnOnce(u64)) {
         let now = self.start.elapsed();
-        let mut limit = self.limit.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limit = lock(&self.limit);
         let suppressed = limit.next_line_for(cause, now);
         drop(limit);
         if let Some(suppressed) = suppressed {

@@ -1,8 +1,8 @@
 //! Runs external code and catches its panics.
 
-use std::any::Any;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+
+use portolan_core::internal::catch_panic;
 
 use crate::log::Limited;
 use crate::text::cut;
@@ -12,15 +12,12 @@ use crate::text::cut;
 pub(crate) struct Panics(Arc<Limited>);
 
 impl Panics {
-    /// Runs external code. Logs a panic and returns `None`.
-    ///
-    /// `run` must not leave borrowed data in an invalid state. Callers therefore only pass shared references, or drop the
-    /// data afterwards.
+    /// Runs external code with [`catch_panic`]. Logs a panic and returns `None`.
     pub(crate) fn contain<T>(&self, what: &'static str, run: impl FnOnce() -> T) -> Option<T> {
-        match catch_unwind(AssertUnwindSafe(run)) {
+        match catch_panic(run) {
             Ok(value) => Some(value),
             Err(panic) => {
-                let panic = cut(text_of(&*panic), 1024);
+                let panic = cut(&panic, 1024);
                 self.0.write(panic, |suppressed| {
                     tracing::error!(panic, suppressed, "{what} panicked")
                 });
@@ -28,10 +25,4 @@ impl Panics {
             }
         }
     }
-}
-
-fn text_of(panic: &(dyn Any + Send)) -> &str {
-    let owned = || panic.downcast_ref::<String>().map(String::as_str);
-    let text = panic.downcast_ref::<&str>().copied().or_else(owned);
-    text.unwrap_or("no text")
 }

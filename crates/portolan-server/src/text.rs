@@ -1,19 +1,10 @@
 use std::fmt;
 use std::ops::Deref;
 
+pub(crate) use portolan_core::internal::text::cut;
+
 /// Maximum length of a client's text in a log event, in bytes.
 pub(crate) const MAX_LOGGED: usize = 256;
-
-/// Returns the first `max` bytes of a text, or slightly fewer so that no character is split.
-///
-/// Use it to limit text from a client.
-pub(crate) fn cut(text: &str, max: usize) -> &str {
-    let mut end = text.len().min(max);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
-}
 
 /// Writes the first items of a list that can be long, and the number of the others.
 pub(crate) struct Few<'a, T>(pub(crate) &'a [T]);
@@ -33,7 +24,7 @@ impl<T: Deref<Target = str>> fmt::Debug for Few<'_, T> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Few, cut};
+    use super::Few;
 
     #[test]
     fn a_long_list_is_cut() {
@@ -41,12 +32,5 @@ mod tests {
         let long = format!("{:?}", Few(&[""; 12]));
         assert_eq!(long, format!("{:?} and 2 more", [""; 10]));
         assert_eq!(format!("{:?}", Few(&["x".repeat(999)])).len(), 260);
-    }
-
-    #[test]
-    fn a_text_is_not_cut_inside_a_character() {
-        assert_eq!(cut("aé", 3), "aé");
-        assert_eq!(cut("aé", 2), "a");
-        assert_eq!(cut("aé", 0), "");
     }
 }

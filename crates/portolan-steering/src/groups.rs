@@ -6,6 +6,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use portolan_core::{GroupKey, LogLimit};
 use tokio::runtime::Handle;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -18,7 +19,6 @@ use crate::fleet::Fleet;
 use crate::group::Group;
 use crate::hold::{Hold, HoldCause};
 use crate::key::{self, fingerprint, with_suffix};
-use crate::lock::lock;
 use crate::settings::Settings;
 use crate::store::Removal;
 use crate::store_error::StoreError;

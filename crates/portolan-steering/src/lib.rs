@@ -56,7 +56,6 @@ mod groups;
 mod hold;
 mod key;
 mod ledger;
-mod lock;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod order;

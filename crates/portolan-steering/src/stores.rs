@@ -2,10 +2,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use portolan_core::LogLimit;
+use portolan_core::internal::lock;
 
 use crate::archive::Secrets;
 use crate::event::{Event, EventKind};
-use crate::lock::lock;
 use crate::store::{ArchiveStore, Records};
 
 /// The time after an error of a store.

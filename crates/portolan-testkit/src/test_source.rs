@@ -1,7 +1,8 @@
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
+use portolan_core::internal::lock;
 use portolan_core::{
     Announced, Generation, Node, Peer, Publication, ResourceBuilder, ResourceSet, Snapshot,
     SnapshotBuilder, Source, StreamError, TypeUrl, View,
@@ -125,7 +126,7 @@ impl TestSource {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -1,7 +1,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use portolan_core::internal::lock;
 use portolan_core::{GroupKey, GroupObserver, Node, Peer};
 use tokio::sync::Notify;
 
@@ -155,7 +156,7 @@ impl<G> Clone for Registrar<G> {
 
 impl<G> Shared<G> {
     fn lock(&self) -> MutexGuard<'_, State<G>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

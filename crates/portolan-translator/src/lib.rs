@@ -226,7 +226,6 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod catch_panic;
 mod change;
 mod config;
 mod confirm_deletion;

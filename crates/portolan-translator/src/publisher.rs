@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use portolan_core::internal::{lock, unpoisoned};
 use portolan_core::{Generation, GroupKey};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -118,7 +119,7 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     }
 
     pub(crate) fn lock_model(&self) -> MutexGuard<'_, ()> {
-        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.writing)
     }
 
     pub(crate) fn replace_model(
@@ -353,14 +354,11 @@ impl<M, G: GroupKey, D> Inbox<M, G, D> {
 
     fn changes(&mut self) -> &mut PendingChanges<G, D> {
         let pending_changes = self.pending_changes.get_mut();
-        pending_changes.unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(pending_changes)
     }
 
     pub(crate) fn take_changes(&self) -> PendingChanges<G, D> {
-        let mut pending_changes = self
-            .pending_changes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut pending_changes = lock(&self.pending_changes);
         std::mem::replace(&mut pending_changes, PendingChanges::new())
     }
 }
@@ -418,7 +416,7 @@ impl<G: GroupKey> LastReports<G> {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<G, Last>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

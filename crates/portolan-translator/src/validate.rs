@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::GroupKey;
+use portolan_core::internal::catch_panic;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use crate::catch_panic::catch_panic;
 use crate::stages::{Judgement, Progress, Stages};
 use crate::{Closed, Outcome, PublishError, PublishReport, Publisher, Reports, Revision};
 

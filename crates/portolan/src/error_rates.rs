@@ -3,9 +3,10 @@
 use std::collections::{HashSet, VecDeque};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use portolan_server::{LoadReport, LoadReports};
 use portolan_steering::{Canary, ConfigId};
 use tokio::sync::broadcast::{self, error::RecvError};
@@ -244,11 +245,7 @@ impl ErrorRateCheck {
     }
 
     fn baseline(&self, rollout: ConfigId, others: Requests) -> Requests {
-        let mut known = self
-            .shared
-            .baselines
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.shared.baselines);
         let at = known.iter().position(|(id, _)| *id == rollout);
         let earlier = at
             .and_then(|at| known.remove(at))

@@ -1,12 +1,12 @@
 //! Decides who may give a command.
 
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use http::request::Parts;
 use http::{Extensions, HeaderMap, header};
 use portolan_core::Peer;
+use portolan_core::internal::catch_panic;
 
 use super::request::{Arguments, Command};
 use crate::Token;
@@ -57,7 +57,7 @@ impl Access {
     pub(super) fn author(&self, caller: &Caller<'_>) -> Result<Option<String>, Problem> {
         match self {
             Self::Token(_) => Ok(None),
-            Self::Hook(hook) => match catch_unwind(AssertUnwindSafe(|| hook(caller))) {
+            Self::Hook(hook) => match catch_panic(|| hook(caller)) {
                 Ok(decision) => decision.map(Some).map_err(Problem::denied),
                 Err(_) => Err(Problem::denied("the authorization hook panicked")),
             },

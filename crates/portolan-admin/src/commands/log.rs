@@ -1,9 +1,10 @@
 //! The record of commands.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Instant, SystemTime};
 
+use portolan_core::internal::lock;
 use portolan_core::{LogLimit, Peer};
 use serde::Serialize;
 
@@ -59,7 +60,7 @@ impl Log {
             result = result.as_str(),
             "command of an operator"
         );
-        let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut records = lock(&self.records);
         records.truncate(MAX_RECORDS - 1);
         records.push_front(Record {
             at: SystemTime::now(),
@@ -75,7 +76,7 @@ impl Log {
 
     /// Any client can cause a denial, so denials are rate-limited and do not push commands out of the records.
     pub(super) fn denied(&self, command: &str, peer: &Peer, problem: &Problem) {
-        let mut limit = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limit = lock(&self.denials);
         let line = limit.next_line(self.start.elapsed());
         drop(limit);
         if let Some(suppressed) = line {
@@ -87,7 +88,7 @@ impl Log {
 
     /// Newest first.
     pub(super) fn records(&self) -> Vec<Record> {
-        let records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        let records = lock(&self.records);
         records.iter().cloned().collect()
     }
 }

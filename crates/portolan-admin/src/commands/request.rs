@@ -1,6 +1,7 @@
 //! The name and the body of a command.
 
 use portolan_core::LogLimit;
+use portolan_core::internal::text::cut_chars;
 use portolan_steering::{Steering, Until};
 use serde::Deserialize;
 
@@ -146,7 +147,7 @@ impl Signature {
         };
         Ok(Self {
             author: match verified {
-                Some(name) => name.chars().take(MAX_AUTHOR).collect(),
+                Some(name) => cut_chars(&name, MAX_AUTHOR).to_owned(),
                 None => checked("author", &arguments.author, MAX_AUTHOR)?,
             },
             reason: checked("reason", &arguments.reason, MAX_REASON)?,

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
+use portolan_core::internal::lock;
 use portolan_core::{
     Announced, Name, Publication, Published, Resource, ResourceSet, Snapshot, SnapshotBuilder,
     TypeUrl, Version, ViewId,
@@ -12,7 +13,6 @@ use portolan_core::{
 use super::edit::LinearEdit;
 use super::streams::{Changed, Streams};
 use crate::head::Head;
-use crate::lock::lock;
 use crate::wake_queue::WakeQueue;
 
 /// The state that the writer and the reader share.

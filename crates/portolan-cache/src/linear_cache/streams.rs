@@ -4,12 +4,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
 use foldhash::fast::FixedState;
+use portolan_core::internal::lock;
 use portolan_core::{Generation, Name, Publication, Resource, ResourceSet, ViewId};
 
 use super::watched::Watched;
 use crate::contain::contain;
 use crate::head::Head;
-use crate::lock::lock;
 use crate::sleepers::Sleepers;
 use crate::wake_queue::Audience;
 

@@ -3,10 +3,10 @@ use std::fmt::Debug;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use portolan_core::internal::lock;
 use portolan_core::{Name, TypeUrl};
 
 use crate::contain::contain;
-use crate::lock::lock;
 
 /// A name for which two parts of a union have different content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@ use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, Weak};
 
-use crate::lock::lock;
+use portolan_core::internal::lock;
 
 /// Number of entries below which unused ones are not removed.
 const SOME: usize = 32;

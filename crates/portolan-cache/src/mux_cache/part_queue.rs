@@ -2,10 +2,10 @@ use std::mem;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Wake, Waker};
 
+use portolan_core::internal::lock;
 use portolan_core::{Announced, Source};
 
 use crate::contain::contain;
-use crate::lock::lock;
 
 /// The parts that may have outdated streams, and the wakers of the server's announcers.
 ///

@@ -2,10 +2,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use portolan_core::TypeUrl;
+use portolan_core::internal::lock;
 
 use super::merged::Union;
 use super::table::Parts;
-use crate::lock::lock;
 
 /// The unions of a cache, by type and parts. There is one for each declared union. If several parts serve all other
 /// types, there is also one for each type that they contain.

@@ -2,6 +2,7 @@ use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
+use portolan_core::internal::lock;
 use portolan_core::{
     Generation, GroupKey, Name, Node, Peer, Publication, ResourceSet, Settlement, TypeUrl, ViewId,
 };
@@ -13,7 +14,6 @@ use super::subscribers::Slot;
 use super::wake_order::Seats;
 use crate::contain::contain;
 use crate::head::Head;
-use crate::lock::lock;
 use crate::wake_queue::Audience;
 
 /// Maximum number of names that are added or removed under one lock.

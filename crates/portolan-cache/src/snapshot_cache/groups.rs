@@ -2,11 +2,11 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use dashmap::DashMap;
+use portolan_core::internal::lock;
 use portolan_core::{Generation, GroupKey};
 
 use super::group::Group;
 use super::publications::Stored;
-use crate::lock::lock;
 
 /// The groups by key. Locks are held for one map operation.
 pub(super) struct Groups<K> {

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::SystemTime;
 
+use portolan::core::internal::text::abbreviate;
 use serde_json::Value;
 
 use crate::print::say;
@@ -19,7 +20,8 @@ pub(super) struct Lines(Vec<String>);
 
 impl Lines {
     pub(super) fn add(&mut self, line: impl Display) {
-        self.0.push(cut(escape(&line.to_string()), MAX_LINE));
+        self.0
+            .push(abbreviate(&escape(&line.to_string()), MAX_LINE).into_owned());
     }
 
     /// Starts a paragraph.
@@ -36,7 +38,9 @@ impl Lines {
         rows: impl Iterator<Item = [String; N]>,
     ) {
         let limit = |column: usize| if column + 1 < N { MAX_CELL } else { MAX_LINE };
-        let cells = |row: [String; N]| std::array::from_fn(|at| cut(escape(&row[at]), limit(at)));
+        let cells = |row: [String; N]| {
+            std::array::from_fn(|at| abbreviate(&escape(&row[at]), limit(at)).into_owned())
+        };
         let rows: Vec<[String; N]> = [titles.map(str::to_owned)]
             .into_iter()
             .chain(rows)
@@ -73,13 +77,6 @@ impl Lines {
 
     pub(super) fn print_to_stderr(&self) {
         self.0.iter().for_each(|line| eprintln!("{line}"));
-    }
-}
-
-fn cut(text: String, max: usize) -> String {
-    match text.char_indices().nth(max) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
     }
 }
 

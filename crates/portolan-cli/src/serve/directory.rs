@@ -5,10 +5,12 @@ use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use portolan::consistency::Policy;
+use portolan::core::internal::lock;
+use portolan::core::internal::text::cut_chars;
 use portolan::core::well_known::CLUSTER;
 use portolan::core::{Snapshot, SnapshotBuilder};
 use portolan::translator::{BoxError, Change, Feed, Follower, ModelSource, Publisher, Withheld};
@@ -158,11 +160,8 @@ impl Resources {
     }
 
     fn warn_of_unmatched(&self, group: &str) {
-        let name: String = group.chars().take(100).collect();
-        let mut reported = self
-            .unmatched
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let name = cut_chars(group, 100).to_owned();
+        let mut reported = lock(&self.unmatched);
         if self.groups.is_empty()
             || reported.len() >= MAX_UNMATCHED
             || !reported.insert(name.clone())
@@ -202,7 +201,7 @@ impl ModelSource for PolledDirectory {
     async fn watch(&mut self, feed: &mut Feed<()>) -> Result<Infallible, BoxError> {
         loop {
             let poller = Arc::clone(&self.0);
-            let poll = move || poller.lock().unwrap_or_else(PoisonError::into_inner).poll();
+            let poll = move || lock(&poller).poll();
             match spawn_blocking(poll).await?? {
                 Polled::Unchanged => feed.confirm(),
                 Polled::Changing => {}

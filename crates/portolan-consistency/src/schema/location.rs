@@ -1,6 +1,7 @@
 use std::fmt::{self, Write as _};
 
 use portolan_core::internal::protobuf::Value;
+use portolan_core::internal::text::cut_chars;
 
 use super::plan::Message;
 
@@ -113,8 +114,8 @@ impl<'a> Location<'a> {
 fn write_entry(path: &mut String, name: &str, key: Value<'_>) -> fmt::Result {
     match key {
         Value::Bytes(key) => {
-            let key: String = String::from_utf8_lossy(key).chars().take(100).collect();
-            write!(path, "{name}[{key:?}]")
+            let key = String::from_utf8_lossy(key);
+            write!(path, "{name}[{:?}]", cut_chars(&key, 100))
         }
         Value::Varint(key) | Value::Fixed64(key) => write!(path, "{name}[{key}]"),
         Value::Fixed32(key) => write!(path, "{name}[{key}]"),

@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use portolan_core::internal::protobuf::{self, Malformed, Value};
+use portolan_core::internal::text::cut_chars;
 
 use super::location::{Location, Step};
 use super::messages::message_of;
@@ -358,7 +359,7 @@ impl Walk<'_> {
 
     #[cold]
     fn report_unknown_type(&mut self, url: &str, location: &Location<'_>) {
-        let url: String = url.chars().take(200).collect();
+        let url = cut_chars(url, 200);
         self.report(
             location,
             Rule::KnownType,

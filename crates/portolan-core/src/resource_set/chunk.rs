@@ -1,9 +1,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
 
 use super::readers::Sharing;
+use crate::internal::lock;
 use crate::{EntryForm, Name, References, Resource, TypeUrl};
 
 /// Maximum number of resources in a chunk. With resources of a few hundred bytes, a chunk has 16 to 64 KiB. This is
@@ -109,7 +110,7 @@ impl Chunk {
     }
 
     pub(super) fn stored(&self) -> MutexGuard<'_, [Option<Bytes>; 2]> {
-        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.stored)
     }
 
     /// Whether a resource in this chunk has a reference, or is [empty](crate::Facts::is_empty).

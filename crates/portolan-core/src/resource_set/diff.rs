@@ -1,5 +1,5 @@
 use std::fmt;
-use std::sync::{Arc, LazyLock, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, LazyLock, MutexGuard, OnceLock};
 
 use bytes::Bytes;
 
@@ -7,6 +7,7 @@ use super::chunk::{Chunk, EncodedLen};
 use super::new_references::{self, NewReference};
 use super::selection::coalesce;
 use super::{Changes, ResourceSet, ValueId};
+use crate::internal::lock;
 use crate::{EntryForm, Name, References, Resource};
 
 /// Number of earlier sets for which a set stores the difference. Streams of a group are usually at most a few
@@ -343,7 +344,7 @@ impl ResourceSet {
 
     pub(super) fn memo(&self) -> MutexGuard<'_, Memo> {
         let memo = &self.0.memo;
-        memo.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(memo)
     }
 }
 

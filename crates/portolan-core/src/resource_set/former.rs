@@ -1,7 +1,8 @@
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use super::{Changes, ResourceSet, ValueId};
 use crate::Name;
+use crate::internal::lock;
 
 /// Number of mixed sets that a set stores. Streams in the same transition are at most a few steps apart.
 const MEMO_SLOTS: usize = 4;
@@ -85,7 +86,7 @@ impl ResourceSet {
 
     fn mixtures(&self) -> MutexGuard<'_, Mixtures> {
         let mixtures = &self.0.mixtures;
-        mixtures.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(mixtures)
     }
 }
 

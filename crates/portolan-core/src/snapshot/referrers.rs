@@ -1,9 +1,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use super::edges::{Edge, Edges};
 use super::{Snapshot, TypeEntry};
+use crate::internal::lock;
 use crate::{Name, Reference, References, Resource, ResourceSet, SourceId, TypeUrl};
 
 /// How many snapshots without a query an index is passed on to. An index keeps its sets in memory.
@@ -98,7 +99,7 @@ impl Referrers {
     }
 
     fn basis(&self) -> std::sync::MutexGuard<'_, Option<Basis>> {
-        self.basis.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.basis)
     }
 }
 

@@ -1,8 +1,9 @@
 use std::fmt::{self, Debug};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use http::{Extensions, HeaderMap};
+use portolan_core::internal::lock;
 use portolan_core::{Node, Peer, StreamError};
 use portolan_engine::Variant;
 
@@ -121,7 +122,7 @@ impl<'a> AdmissionRequest<'a> {
     /// A value replaces an earlier one of its type. Only callbacks and later checks see a value from the check of a further
     /// request, because the group and the status of the stream exist by then.
     pub fn attach<T: Send + Sync + 'static>(&self, value: T) {
-        let mut attached = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attached = lock(&self.attached);
         let peer = attached.take().unwrap_or_else(|| self.peer.clone());
         *attached = Some(peer.with_extension(value));
     }

@@ -3,10 +3,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 
@@ -23,14 +24,14 @@ pub(crate) struct Listeners(Mutex<Vec<Weak<Handshakes>>>);
 impl Listeners {
     pub(crate) fn add(&self, handshakes: &Arc<Handshakes>) {
         handshakes.until_admission.store(true, Ordering::Relaxed);
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.0);
         all.retain(|listener| listener.strong_count() > 0);
         all.push(Arc::downgrade(handshakes));
     }
 
     /// Ends the handshake of the connection from this address.
     pub(crate) fn admitted(&self, peer: SocketAddr) {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = lock(&self.0);
         for handshakes in all.iter().filter_map(Weak::upgrade) {
             let mut pending = handshakes.pending();
             while let Some(&(peer, id)) = pending
@@ -92,7 +93,7 @@ impl Handshakes {
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending)
     }
 }
 

@@ -1,6 +1,7 @@
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use portolan_core::internal::lock;
 use portolan_core::{PeerQueue, QueuePlace};
 use tokio::sync::oneshot;
 
@@ -54,7 +55,7 @@ impl PeerSemaphore {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -3,9 +3,10 @@
 //! They have no deadline, because an Envoy without subscriptions sends no request. The server only closes one to make room.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use tokio::time::Instant;
 
 use super::eviction::EvictionOrder;
@@ -49,7 +50,7 @@ impl SilentStreams {
     }
 
     fn silent(&self) -> MutexGuard<'_, EvictionOrder<(Instant, Arc<Signal>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use portolan_core::{PeerQueue, QueuePlace};
 use portolan_engine::Request;
 use tokio::runtime::Handle;
@@ -102,15 +103,12 @@ impl StartQueue {
     }
 
     pub(crate) fn status(&self) -> StartStatus {
-        self.state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .status()
+        lock(&self.state).status()
     }
 
     /// Changes the state, and starts as many streams as the limits allow.
     fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         #[cfg(feature = "metrics")]
         let before = state.status();
         let result = change(&mut state);

@@ -7,10 +7,11 @@ mod sum;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use portolan_core::Locality;
+use portolan_core::internal::lock;
 use portolan_types::envoy::config::endpoint::v3::ClusterStats;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
@@ -135,7 +136,7 @@ impl LoadReports {
 
 impl Shared {
     fn latest(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<LoadReport>>> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.latest)
     }
 }
 

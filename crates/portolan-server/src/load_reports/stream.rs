@@ -1,8 +1,9 @@
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use http::request::Parts;
+use portolan_core::internal::unpoisoned;
 use portolan_engine::{SotwRequest, Variant};
 use portolan_types::envoy::service::load_stats::v3::LoadStatsResponse;
 use tokio::time::Instant;
@@ -140,10 +141,7 @@ impl LoadStream {
             });
             decision.await.map_err(CloseReason::NotAdmitted)?;
             // `close_streams` selects this stream by the attached values, too.
-            if let Some(peer) = attached
-                .into_inner()
-                .unwrap_or_else(PoisonError::into_inner)
-            {
+            if let Some(peer) = unpoisoned(attached.into_inner()) {
                 self.info.set_peer(peer);
                 let open_streams = &self.shared.server.open_streams;
                 open_streams.update(&self.info, &self.signal);

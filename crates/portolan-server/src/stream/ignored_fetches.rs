@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use portolan_core::internal::lock;
 
 /// After this number of equal responses, a lost response is no likely explanation.
 pub(crate) const ATTEMPTS: u8 = 3;
@@ -18,7 +20,7 @@ impl IgnoredFetches {
     /// Counts a response with the version `sent` to a request with the version `applied`. Returns `true` once, when the
     /// client has ignored [`ATTEMPTS`] such responses.
     pub(crate) fn count(&self, subscription: impl Hash, applied: &str, sent: &str) -> bool {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = lock(&self.0);
         let key = counts.hasher().hash_one(subscription);
         if applied == sent {
             counts.remove(&key);

@@ -1,9 +1,10 @@
 //! The steps before a stream is served: its first request, admission, and a view of the source.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
 use bytes::Bytes;
+use portolan_core::internal::unpoisoned;
 use portolan_core::{Node, View};
 
 use super::state::{Call, OpenStream};
@@ -144,10 +145,7 @@ pub(super) async fn admit(
         reason = stream.interrupted() => return Err(reason),
         decision = decision => decision.map_err(CloseReason::NotAdmitted)?,
     }
-    if let Some(peer) = attached
-        .into_inner()
-        .unwrap_or_else(PoisonError::into_inner)
-    {
+    if let Some(peer) = unpoisoned(attached.into_inner()) {
         stream.info.set_peer(peer.clone());
         call.peer = peer;
     }

@@ -1,7 +1,8 @@
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Wake;
 
+use portolan_core::internal::lock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -66,7 +67,7 @@ impl Signal {
     }
 
     fn noticed(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.noticed.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.noticed)
     }
 
     pub(super) fn is_up(&self, flag: Flag) -> bool {

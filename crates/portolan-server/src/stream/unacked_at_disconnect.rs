@@ -1,9 +1,10 @@
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use portolan_engine::{Scope, UnackedResources};
 use tokio::time::Instant;
 
@@ -73,7 +74,7 @@ impl UnackedAtDisconnect {
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.memory)
     }
 }
 

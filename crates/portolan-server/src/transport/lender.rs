@@ -4,10 +4,11 @@
 //! connection finds this part by its address and takes a reference of its own.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use bytes::Bytes;
 use dashmap::DashMap;
+use portolan_core::internal::lock;
 
 /// A shorter response fits into one frame.
 const MIN_RESPONSE: usize = 16 * 1024;
@@ -48,6 +49,6 @@ impl Lender {
     }
 
     fn response(&self) -> MutexGuard<'_, Response> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }

@@ -6,10 +6,11 @@
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http_body::{Body as _, Frame};
+use portolan_core::internal::lock;
 use portolan_engine::Variant;
 use tokio::time::timeout_at;
 use tonic::Status;
@@ -61,7 +62,7 @@ impl Encoded {
     }
 
     fn read(self) -> Result<Inbound, RequestError> {
-        let mut repeated = self.repeated.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut repeated = lock(&self.repeated);
         let inbound = match self.variant {
             Variant::Sotw => repeated.read(self.message, self.bounds),
             variant => read(variant, self.message, self.bounds),

@@ -5,9 +5,10 @@
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::BytesMut;
+use portolan_core::internal::lock;
 
 /// The sizes of reused buffers, which are multiples of a page.
 const SIZES: RangeInclusive<usize> = 32 * 1024..=1024 * 1024;
@@ -49,7 +50,7 @@ impl SpareBuffers {
     }
 
     fn all(&self) -> MutexGuard<'_, VecDeque<(usize, BytesMut)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use tokio::task::{JoinSet, yield_now};
 
 use super::intake::Intake;
 use super::member::{BATCH, Member};
 use crate::config::ConfigId;
 use crate::fleet::{Cohort, CohortReport, Fleet, FleetChange, FleetState};
-use crate::lock::lock;
 use crate::plan::RolloutPlan;
 use crate::rollout::{Common, Judge, RolloutChange, Tally};
 use crate::settings::Sharing;

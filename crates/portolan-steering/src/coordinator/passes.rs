@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
@@ -13,7 +14,6 @@ use super::withheld;
 use crate::config::ConfigId;
 use crate::driver::{Driver, IDLE_TICK, PAUSE, TICK};
 use crate::fleet::{Ballot, Fleet, FleetChange, FleetState, Progress, ReplicaReport, View};
-use crate::lock::lock;
 
 /// The time that a correction has to reach all groups and replicas, before the remaining groups of a failed cohort start again.
 const CORRECTION: Duration = Duration::from_secs(15);

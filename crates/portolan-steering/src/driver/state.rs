@@ -4,12 +4,12 @@ use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use portolan_core::internal::lock;
 use portolan_core::{Published, Snapshot};
 use tokio::sync::Notify;
 
 use crate::group::Group;
 use crate::key;
-use crate::lock::lock;
 use crate::settings::Settings;
 use crate::store::{Receipt, Upload};
 use crate::stores::Stores;

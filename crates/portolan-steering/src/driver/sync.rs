@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use portolan_core::internal::lock;
 use tokio::time::sleep;
 
 use super::state::Driver;
@@ -11,7 +12,6 @@ use crate::config::Config;
 use crate::decisions::Change;
 use crate::event::Event;
 use crate::key;
-use crate::lock::lock;
 use crate::store::{Found, Record, Upload};
 use crate::store_error::StoreError;
 use crate::stores::{MAX_CONFLICTS, RETRY};

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
+use portolan_core::internal::lock;
 use tokio::sync::{Notify, watch};
 
 use super::ledger::FleetLedger;
@@ -13,7 +14,6 @@ use super::resolver::{Labels, Past, Resolver};
 use super::state::{FleetChange, FleetState};
 use super::withheld::Withheld;
 use crate::config::ConfigId;
-use crate::lock::lock;
 use crate::order::Order;
 use crate::rollout::EXPIRY;
 use crate::settings::Settings;

@@ -1,10 +1,11 @@
 use std::time::SystemTime;
 
+use portolan_core::internal::lock;
+
 use super::handle::Fleet;
 use super::state::Cohort;
 use crate::config::ConfigId;
 use crate::event::{Event, StoredEvent};
-use crate::lock::lock;
 use crate::order::Revision;
 
 /// The decisions that span groups, as this replica knows them.

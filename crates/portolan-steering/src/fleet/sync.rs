@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::LogLimit;
+use portolan_core::internal::lock;
 use tokio::time::sleep;
 
 use super::handle::{Fleet, Known};
 use super::ledger::Link;
 use super::reports::ReplicaReport;
 use super::state::FleetState;
-use crate::lock::lock;
 use crate::store_error::StoreError;
 use crate::stores::{MAX_CONFLICTS, RETRY};
 

@@ -3,6 +3,7 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use portolan_core::internal::text::cut;
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
 
@@ -262,14 +263,9 @@ impl Stream {
 
 /// Limits the length of a text and removes control characters. Distinct texts stay distinct.
 fn shorten(text: &str, max: usize) -> String {
-    let fits = |(at, c): &(usize, char)| at + c.len_utf8() <= max && !c.is_control();
-    let head: String = text
-        .char_indices()
-        .take_while(fits)
-        .map(|(_, c)| c)
-        .collect();
+    let head = cut(text, max).split(char::is_control).next().unwrap_or("");
     match head.len() == text.len() {
-        true => head,
+        true => head.to_owned(),
         false => format!("{head}… {:016x}", digest([text])),
     }
 }

@@ -9,10 +9,10 @@ use std::fmt::Debug;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, SystemTime};
 
+use portolan_core::internal::lock;
 use tokio::sync::Notify;
 
 use crate::archive::{Archive, Secrets};
-use crate::lock::lock;
 use crate::store_error::StoreError;
 
 pub(crate) trait ArchiveStore: Debug + Send + Sync {

@@ -1,8 +1,9 @@
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use portolan_consistency::{Checker, Checks, Finding, Policy, Report, Severity};
 use portolan_core::GroupKey;
+use portolan_core::internal::lock;
 
 use crate::past_denial::Selection;
 use crate::tracked::Key;
@@ -45,7 +46,7 @@ impl<G> Consistency<G> {
     }
 
     fn checkers(&self) -> MutexGuard<'_, BTreeMap<G, Checker>> {
-        self.checkers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.checkers)
     }
 }
 

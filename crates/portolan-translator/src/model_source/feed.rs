@@ -1,9 +1,10 @@
 use std::error::Error;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 use std::{fmt, iter};
 
 use portolan_core::LogLimit;
+use portolan_core::internal::lock;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -125,7 +126,7 @@ impl Reporter {
 
     /// A source can alternate between states with each write, so the number of lines is limited.
     fn log(&self, state: &SourceState, lag: Duration) {
-        let mut limit = self.limit.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limit = lock(&self.limit);
         let line = limit.next_line(self.start.elapsed());
         drop(limit);
         let (source, Some(suppressed)) = (&*self.name, line) else {

@@ -5,6 +5,7 @@ use std::sync::{Arc, Once, Weak};
 use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
+use portolan_core::internal::catch_panic;
 use portolan_core::{GroupKey, LogLimit};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -12,7 +13,6 @@ use tokio::time::{Instant, sleep};
 use super::feed::Reporter;
 use super::status::MAX_LAG;
 use super::{Feed, ModelSource, SourceState, SourceStatus};
-use crate::catch_panic::catch_panic;
 #[cfg(feature = "metrics")]
 use crate::status::metrics::record_source;
 use crate::{BoxError, Problem, Publisher};

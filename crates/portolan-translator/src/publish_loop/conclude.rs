@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use portolan_core::internal::catch_panic;
 use portolan_core::node_hash::group_name;
 use portolan_core::{GroupKey, Published, Snapshot, SnapshotWriter, ValueId};
 
 use super::Running;
 use super::jobs::{End, Ended};
-use crate::catch_panic::catch_panic;
 use crate::schedule::{Ending, Forgotten, Job, Publication};
 use crate::stages::{Judgement, Verdict};
 use crate::{Outcome, PublishReport, Stage, StageTimes, Withheld};

@@ -2,9 +2,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::GroupKey;
+use portolan_core::internal::{catch_panic, panic_message};
 use tokio::task::{Id, JoinError, JoinSet};
 
-use crate::catch_panic::{catch_panic, panic_message};
 use crate::config::Config;
 use crate::schedule::{Assignment, Job};
 use crate::stages::{Progress, Stages, Verdict};

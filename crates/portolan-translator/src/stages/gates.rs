@@ -1,9 +1,9 @@
 //! The checks of a translated snapshot, and the part of a denied snapshot that passes.
 
+use portolan_core::internal::catch_panic;
 use portolan_core::{GroupKey, Snapshot};
 
 use super::Stages;
-use crate::catch_panic::catch_panic;
 use crate::consistency::{self, Consistency, Findings};
 use crate::past_denial::{Selection, Shrinking};
 use crate::schedule::DeletionGuard;

@@ -3,9 +3,10 @@
 mod gates;
 mod parts;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_core::{GroupKey, Pool, Snapshot, SnapshotWriter, TypeUrl, ValueId};
 use tokio::time::Instant;
@@ -110,7 +111,7 @@ impl Progress {
     }
 
     fn reached(&self) -> MutexGuard<'_, Reached> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -7,8 +7,9 @@ mod problem;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, RefUnwindSafe};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
+use portolan_core::internal::lock;
 use portolan_core::{GroupKey, Name, TypeUrl};
 
 pub use self::problem::{Cause, Problem};
@@ -204,8 +205,4 @@ impl Entry {
             denied: None,
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use portolan_core::internal::lock;
 use portolan_core::{Generation, Resource};
 
 use super::contents::Contents;
@@ -14,7 +15,7 @@ use super::holds::Holds;
 use super::run::{Run, Types};
 use super::status::{Held, Stage, Standing};
 use super::walk::{self, Member};
-use super::{Key, Map, PartError, Tables, key_of, lock};
+use super::{Key, Map, PartError, Tables, key_of};
 
 pub(crate) struct Assembly {
     pub(super) number: u64,

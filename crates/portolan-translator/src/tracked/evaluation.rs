@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use portolan_core::internal::catch_panic;
 use portolan_core::{Resource, Snapshot};
 
 use super::graph::{Graph, Instance, InstanceId};
@@ -13,7 +14,6 @@ use super::rows::Value;
 use super::run::{Outcome, Run, Types};
 use super::{Map, PartError, Reader, Tables};
 use crate::BoxError;
-use crate::catch_panic::catch_panic;
 use crate::model_source::with_causes;
 
 /// How deep calls of `include_value` can be nested. Each level uses the stack.

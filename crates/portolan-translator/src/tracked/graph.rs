@@ -4,9 +4,10 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::time::Duration;
 
+use portolan_core::internal::{lock, unpoisoned};
 use portolan_core::{Pool, SnapshotBuilder};
 
 use super::part::FunctionId;
@@ -14,7 +15,7 @@ use super::reads::{Expiry, Index, Reads};
 use super::rows::Value;
 use super::run::Run;
 use super::status::Standing;
-use super::{Map, Part, PartError, Reader, Tables, lock};
+use super::{Map, Part, PartError, Reader, Tables};
 use crate::BoxError;
 
 /// How long a job waits for another one that runs the same part, before it runs the part itself. The other one may hang, or
@@ -200,7 +201,7 @@ impl Instance {
     pub(super) fn begin(&self, seen: &Weak<Run>) -> Option<Running<'_>> {
         let is_running = |latest: &mut Latest| latest.is_running;
         let waited = (self.finished).wait_timeout_while(lock(&self.latest), MAX_WAIT, is_running);
-        let (mut latest, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let (mut latest, _) = unpoisoned(waited);
         latest.run.ptr_eq(seen).then(|| {
             latest.is_running = true;
             Running(self)

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
+use portolan_core::internal::{catch_panic, lock};
 use portolan_core::{GroupKey, LogLimit, SnapshotBuilder};
 
 use super::graph::{Function, Graph};
-use super::{Assembly, Map, PartError, Reader, Tables, lock};
-use crate::catch_panic::catch_panic;
+use super::{Assembly, Map, PartError, Reader, Tables};
 use crate::debounce::Lane;
 use crate::{BoxError, Outcome, Revision};
 

@@ -34,8 +34,6 @@ mod translator;
 mod units;
 mod walk;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use portolan_core::{Name, Resource, TypeUrl};
 
 pub(crate) use self::assembly::Assembly;
@@ -57,8 +55,4 @@ pub(crate) type Key = (TypeUrl, Name);
 
 fn key_of(resource: &Resource) -> Key {
     (resource.type_url().clone(), resource.name().clone())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use crate::catch_panic::catch_panic;
+use portolan_core::internal::catch_panic;
 
 /// An edit copies one chunk, and a pointer for each of the others.
 const MAX_CHUNK: usize = 128;

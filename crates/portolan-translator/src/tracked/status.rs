@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use portolan_core::internal::lock;
 use portolan_core::{Generation, GroupKey, Resource, Snapshot, SnapshotWriter};
 
 use super::contents::entry;
 use super::run::{Run, Types};
-use super::{Groups, Key, Part, PartError, Tables, key_of, lock};
+use super::{Groups, Key, Part, PartError, Tables, key_of};
 use crate::delivery_tracker::Subject;
 use crate::{Publisher, Rejection};
 

@@ -1,8 +1,9 @@
 use std::mem;
 use std::sync::Mutex;
 
+use portolan_core::internal::lock;
+
 use super::*;
-use crate::lock::lock;
 use crate::mux_cache::{Clash, ClashObserver};
 
 /// An observer that records its calls. Optionally, it panics or loads from a view during a call.

@@ -2,11 +2,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Mutex;
 
+use portolan_core::internal::lock;
 use portolan_core::{Generation, NodeId, ResourceError, ValueId};
 use proptest::prelude::*;
 
 use super::*;
-use crate::lock::lock;
 use crate::{
     Clash, ClashObserver, LinearCache, LinearCacheWriter, SnapshotCache, SnapshotCacheWriter,
 };

@@ -3,12 +3,11 @@ use std::mem;
 use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
+use portolan_core::internal::lock;
 use portolan_core::{
     Announced, Delivery, Generation, Node, Peer, Publication, Settlement, Snapshot, Source,
     StreamError, SubscriptionChange, View,
 };
-
-use crate::lock::lock;
 
 /// A custom source with one publication for all nodes. It records the events that it receives.
 #[derive(Clone, Debug, Default)]

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Wake;
 use std::thread;
 
+use portolan_core::internal::lock;
 use portolan_core::{Announced, Name, NodeId, SubscriptionChange};
 
 use super::*;
-use crate::lock::lock;
 use crate::{
     Clash, ClashObserver, LinearCache, LinearCacheWriter, SnapshotCache, SnapshotCacheWriter,
 };

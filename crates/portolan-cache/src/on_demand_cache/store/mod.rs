@@ -4,6 +4,7 @@ use std::task::Waker;
 use std::time::Duration;
 use std::{fmt, iter};
 
+use portolan_core::internal::lock;
 use portolan_core::{
     GroupKey, Lookup, Name, Published, Resource, Snapshot, SnapshotBuilder, TypeUrl,
 };
@@ -14,7 +15,6 @@ use super::resolution::{RequestedName, Resolution};
 use super::step::{Step, Ticket};
 use crate::SnapshotCacheWriter;
 use crate::contain::contain;
-use crate::lock::lock;
 
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, VIRTUAL_HOST};
 use portolan_core::{
     Lookup, Name, Node, NodeId, Peer, Published, Resource, ResourceFailure, Snapshot, Source,
@@ -15,7 +16,6 @@ use portolan_core::{
 
 use super::*;
 use crate::SnapshotCache;
-use crate::lock::lock;
 
 const SECOND: Duration = Duration::from_secs(1);
 

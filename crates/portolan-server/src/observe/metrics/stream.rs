@@ -1,7 +1,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use metrics::Gauge;
+use portolan_core::internal::lock;
 use portolan_core::{Generation, TypeUrl};
 use portolan_engine::{Event, Reason, RemovalDelayEnd};
 use tokio::time::Instant;
@@ -49,7 +50,7 @@ impl StreamMetrics {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     fn count_subscriptions(&self, url: &TypeUrl, added: usize, removed: usize, wildcard: bool) {

@@ -1,7 +1,8 @@
 use std::mem;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use portolan_core::internal::lock;
 use portolan_engine::Holdings;
 use tokio::sync::oneshot;
 
@@ -47,14 +48,14 @@ impl Mailbox {
     }
 
     fn put(&self, change: impl FnOnce(&mut Commands)) {
-        change(&mut self.commands.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut lock(&self.commands));
         self.is_full.store(true, Ordering::Release);
     }
 
     pub(super) fn take(&self) -> Option<Commands> {
         let is_full = self.is_full.swap(false, Ordering::AcqRel);
         is_full.then(|| {
-            let mut commands = self.commands.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut commands = lock(&self.commands);
             mem::take(&mut *commands)
         })
     }

@@ -1,7 +1,8 @@
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 
+use portolan_core::internal::lock;
 use tonic::Code;
 
 use crate::text::cut;
@@ -113,7 +114,7 @@ impl EndedStreams {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<EndedStream>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -4,9 +4,10 @@ mod files;
 mod incoming;
 
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::{Duration, SystemTime};
 
+use portolan_core::internal::unpoisoned;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
@@ -41,11 +42,7 @@ impl Tls {
     /// Returns an error if the files are invalid or the certificate has expired. The previous files then remain in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
         let loaded = self.0.files.read()?;
-        let mut current = self
-            .0
-            .loaded
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut current = unpoisoned(self.0.loaded.write());
         if current.fingerprint == loaded.fingerprint {
             return Ok(false);
         }
@@ -67,7 +64,8 @@ impl Tls {
     }
 
     fn read<T>(&self, read: impl FnOnce(&Loaded) -> T) -> T {
-        read(&self.0.loaded.read().unwrap_or_else(PoisonError::into_inner))
+        let loaded = unpoisoned(self.0.loaded.read());
+        read(&loaded)
     }
 
     /// Reads the files again and again. Logs each error once until it changes.

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant, SystemTime};
 
 use portolan_core::LogLimit;
+use portolan_core::internal::lock;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
@@ -14,7 +15,6 @@ use super::repair::{self, Damage};
 use super::schema::{self, FORMAT};
 use super::writer::Writer;
 use crate::archive::decode;
-use crate::lock::lock;
 use crate::store::archives::{ArchiveStore, Receipt, Restored, Save};
 use crate::store::interface::{DecisionStore, StoreFuture};
 use crate::store_error::StoreError;

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 
 use portolan_core::LogLimit;
+use portolan_core::internal::{lock, unpoisoned};
 use tokio::runtime::Handle;
 
 use super::database::{Database, HEARTBEAT, Write};
-use crate::lock::lock;
 use crate::store::archives::Save;
 
 /// After this time without progress, the thread counts as hanging. It gets no more work, and a shutdown no longer waits for it.
@@ -147,7 +147,7 @@ impl Shared {
         let waited = self
             .has_work
             .wait_timeout_while(queue, limit, |queue| queue.is_empty() && !queue.is_closed);
-        let mut queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+        let mut queue = unpoisoned(waited).0;
         queue.busy_since = Some(Instant::now());
         if queue.is_empty() && queue.is_closed {
             return None;
@@ -171,11 +171,7 @@ impl Shared {
     ) -> MutexGuard<'a, Queue> {
         while condition(&queue) && !queue.has_ended && queue.busy_for() < HANGS {
             let limit = HANGS.saturating_sub(queue.busy_for());
-            queue = self
-                .is_idle
-                .wait_timeout(queue, limit)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
+            queue = unpoisoned(self.is_idle.wait_timeout(queue, limit)).0;
         }
         queue
     }
