@@ -1,5 +1,10 @@
+use std::iter::from_fn;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
+use der::{Decode as _, Tag, Tagged as _};
 use portolan_core::Resource;
 use portolan_core::well_known::SECRET;
 use portolan_types::envoy::config::core::v3::DataSource;
@@ -7,7 +12,6 @@ use portolan_types::envoy::config::core::v3::data_source::Specifier;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::{Secret, secret::Type};
 use prost::Message as _;
 use serde::Serialize;
-use x509_parser::pem::Pem;
 
 /// The public part of a secret.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -49,13 +53,39 @@ fn inline(source: &DataSource) -> Option<&[u8]> {
 
 /// When the first of these certificates expires.
 fn first_expiry(pem: &[u8]) -> Option<SystemTime> {
-    let certificates = Pem::iter_from_buffer(pem).map_while(Result::ok);
-    let expiries = certificates.filter_map(|pem| {
-        let certificate = pem.parse_x509().ok()?;
-        u64::try_from(certificate.validity().not_after.timestamp()).ok()
+    let pem = String::from_utf8_lossy(pem);
+    let blocks = pem.split("-----BEGIN ").skip(1);
+    let expiries = blocks.filter_map(|block| {
+        // The parts are the label, the content, and the rest.
+        let content = block.split("-----").nth(1)?;
+        let content: String = content.split_whitespace().collect();
+        not_after(&STANDARD.decode(content).ok()?)
     });
-    let first = expiries.min()?;
-    UNIX_EPOCH.checked_add(Duration::from_secs(first))
+    UNIX_EPOCH.checked_add(expiries.min()?)
+}
+
+/// The end of a certificate's validity since the Unix epoch (RFC 5280, section 4.1). Returns `None` for other structures, such
+/// as keys. A complete X.509 parser would add about 20 crates for this one field.
+fn not_after(certificate: &[u8]) -> Option<Duration> {
+    let (certificate, _) = AnyRef::from_der_partial(certificate).ok()?;
+    let signed = elements(certificate).next()?;
+    // The validity follows the optional version, the serial number, the algorithm and the issuer.
+    let mut fields = elements(signed).skip_while(|field| field.tag().is_context_specific());
+    let end = elements(fields.nth(3)?).nth(1)?;
+    match end.tag() {
+        Tag::UtcTime => Some(end.decode_as::<UtcTime>().ok()?.to_unix_duration()),
+        _ => Some(end.decode_as::<GeneralizedTime>().ok()?.to_unix_duration()),
+    }
+}
+
+/// The elements of a sequence, up to the first invalid one.
+fn elements(sequence: AnyRef<'_>) -> impl Iterator<Item = AnyRef<'_>> {
+    let mut rest = sequence.value();
+    from_fn(move || {
+        let (element, after) = AnyRef::from_der_partial(rest).ok()?;
+        rest = after;
+        Some(element)
+    })
 }
 
 #[cfg(test)]
@@ -70,6 +100,18 @@ mod tests {
         let mut params = CertificateParams::new(vec!["a.example".to_owned()]).unwrap();
         params.not_after = date_time_ymd(year, 2, 3);
         params.self_signed(&key).unwrap().pem()
+    }
+
+    #[test]
+    fn keys_comments_and_damaged_blocks_do_not_hide_a_certificate() {
+        let key = KeyPair::generate().unwrap().serialize_pem();
+        let damaged = &certificate(2030)[..200];
+        // From 2050, a certificate has another type of time.
+        let valid = certificate(2060).replace('\n', "\r\n");
+        let pem = format!("subject=a\n{key}{damaged}\n{valid}");
+        let expiry = first_expiry(pem.as_bytes()).map(crate::time::text);
+        assert_eq!(expiry.as_deref(), Some("2060-02-03T00:00:00.000Z"));
+        assert_eq!(first_expiry(key.as_bytes()), None);
     }
 
     #[test]
