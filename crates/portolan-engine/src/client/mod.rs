@@ -33,7 +33,7 @@ pub(crate) use self::response_names::ResponseNames;
 pub(crate) use self::substitutes::NackCause;
 pub(crate) use self::ttl::Ttl;
 pub(crate) use self::type_state::TypeState;
-use crate::response::{Encoding, SourceResends};
+use crate::response::{ConfigSourceResends, Encoding};
 use crate::transition::Clocks;
 use crate::{ClientFeatures, Event, ProtocolError, Scope, SessionConfig, Variant};
 
@@ -45,7 +45,7 @@ pub(crate) struct Client {
     pub(crate) types: Vec<TypeState>,
     pub(crate) read_progress: ReadProgress,
     pub(crate) early_replies: EarlyReplies,
-    pub(crate) source_resends: SourceResends,
+    pub(crate) config_source_resends: ConfigSourceResends,
     /// Resources that the client did not ACK on its previous stream, until they are sent again.
     pub(crate) unacked: Vec<UnackedResources>,
     pub(crate) events: VecDeque<Event>,
@@ -74,7 +74,7 @@ impl Client {
             types: Vec::new(),
             read_progress: ReadProgress::default(),
             early_replies: EarlyReplies::default(),
-            source_resends: SourceResends::default(),
+            config_source_resends: ConfigSourceResends::default(),
             unacked: Vec::new(),
             events: VecDeque::new(),
             needs_turn: false,

@@ -21,7 +21,7 @@ use portolan_core::{MissingName, Name, ResourceSet, Selection, Snapshot};
 
 use self::diff::Changes;
 pub(crate) use self::encoding::Encoding;
-pub(crate) use self::resend_for_config_source::SourceResends;
+pub(crate) use self::resend_for_config_source::ConfigSourceResends;
 pub(crate) use self::turn::Turns;
 use crate::client::{ResponseNames, TypeState};
 use crate::message::Heartbeat;

@@ -13,9 +13,9 @@ const MAX_WAITING: usize = 1024;
 
 /// The state of a stream for finding references through a new `ConfigSource`.
 #[derive(Debug, Default)]
-pub(crate) struct SourceResends {
+pub(crate) struct ConfigSourceResends {
     /// Resources that follow the endpoints of a cluster.
-    waiting: Vec<SourceResend>,
+    waiting: Vec<ConfigSourceResend>,
     /// The types of first responses whose references were not read yet. Many clients never request a type that needs them.
     unread: Vec<TypeUrl>,
     /// The resources of the last turn, if the client holds a type once per `ConfigSource`.
@@ -24,7 +24,7 @@ pub(crate) struct SourceResends {
 
 /// A resource that a client needs once more, because something refers to it through a new `ConfigSource`.
 #[derive(Debug)]
-pub(super) struct SourceResend {
+pub(super) struct ConfigSourceResend {
     type_url: TypeUrl,
     /// `*` for all resources that the client's wildcard covers.
     name: Name,
@@ -34,7 +34,7 @@ pub(super) struct SourceResend {
     endpoints: BTreeSet<Name>,
 }
 
-impl SourceResend {
+impl ConfigSourceResend {
     fn is_of(&self, type_url: &TypeUrl, name: &Name, source: SourceId) -> bool {
         self.source == source && self.name == *name && self.type_url == *type_url
     }
@@ -55,19 +55,19 @@ impl Client {
     ///
     /// Call this before the response is noted as delivered: it compares the response with the client's earlier resources.
     /// A complete first response is left to [`read_first_references`](Self::read_first_references) if possible.
-    pub(super) fn new_source_resends(
+    pub(super) fn new_config_source_resends(
         &mut self,
         at: usize,
         payload: &Payload,
         is_complete: bool,
-    ) -> Vec<SourceResend> {
+    ) -> Vec<ConfigSourceResend> {
         let state = &self.types[at];
         if state.delivered.base().is_none()
             && state.delivered.is_empty()
             && is_complete
             && !self.has_per_source_type()
         {
-            let unread = &mut self.source_resends.unread;
+            let unread = &mut self.config_source_resends.unread;
             if !unread.contains(state.url()) {
                 unread.reserve_exact(1);
                 unread.push(state.url().clone());
@@ -78,7 +78,7 @@ impl Client {
         if !state.in_flight.is_settled() {
             self.read_first_references();
         }
-        self.source_resends_of(at, payload.fresh.iter())
+        self.config_source_resends_of(at, payload.fresh.iter())
     }
 
     /// Whether the client requested a type that it holds once per `ConfigSource`.
@@ -91,7 +91,7 @@ impl Client {
 
     /// Reads the references of the first responses. Call it before the state of a type per `ConfigSource` is created.
     pub(crate) fn read_first_references(&mut self) {
-        for url in core::mem::take(&mut self.source_resends.unread) {
+        for url in core::mem::take(&mut self.config_source_resends.unread) {
             let Some(at) = self.position(&url) else {
                 continue;
             };
@@ -99,7 +99,8 @@ impl Client {
             let Some(set) = state.delivered.base() else {
                 continue;
             };
-            let mut resends = self.source_resends_of(at, state.subscription.select(set).iter());
+            let mut resends =
+                self.config_source_resends_of(at, state.subscription.select(set).iter());
             let child = state.resource_type.resent_child();
             if let Some(endpoints) = child.and_then(|url| self.state(url)) {
                 for resend in &mut resends {
@@ -108,15 +109,15 @@ impl Client {
                     }
                 }
             }
-            self.resend_sources(at, resends, &Selection::none());
+            self.resend_for_config_sources(at, resends, &Selection::none());
         }
     }
 
-    fn source_resends_of<'a>(
+    fn config_source_resends_of<'a>(
         &self,
         at: usize,
         parents: impl Iterator<Item = &'a Resource>,
-    ) -> Vec<SourceResend> {
+    ) -> Vec<ConfigSourceResend> {
         let config = &self.stream.config;
         if !config.resends() {
             return Vec::new();
@@ -159,7 +160,7 @@ impl Client {
         }
         let found = found.into_iter();
         let new = found.filter_map(|((type_url, name, source), endpoints)| {
-            Some(SourceResend {
+            Some(ConfigSourceResend {
                 type_url: type_url.clone(),
                 name: name.clone(),
                 source,
@@ -178,12 +179,12 @@ impl Client {
         reference: &Reference,
         source: SourceId,
     ) -> bool {
-        let Some(last_turn) = &self.source_resends.last_turn else {
+        let Some(last_turn) = &self.config_source_resends.last_turn else {
             return false;
         };
         let references = self.stream.config.references();
         let (target, name) = (reference.target(), reference.name());
-        let mut waiting = self.source_resends.waiting.iter();
+        let mut waiting = self.config_source_resends.waiting.iter();
         if waiting.any(|resend| resend.is_of(target, name, source)) {
             return false;
         }
@@ -211,35 +212,35 @@ impl Client {
     }
 
     /// Re-sends resources behind a response with these resources, or later, behind the endpoints that they wait for.
-    pub(super) fn resend_sources(
+    pub(super) fn resend_for_config_sources(
         &mut self,
         at: usize,
-        resends: Vec<SourceResend>,
+        resends: Vec<ConfigSourceResend>,
         sent: &Selection,
     ) {
-        if !self.source_resends.waiting.is_empty() && self.is_endpoints(at) {
-            let is_due = |resend: &SourceResend| {
+        if !self.config_source_resends.waiting.is_empty() && self.is_endpoints(at) {
+            let is_due = |resend: &ConfigSourceResend| {
                 let mut sent = sent.iter();
                 sent.any(|resource| resend.endpoints.contains(resource.name()))
             };
-            let waiting = core::mem::take(&mut self.source_resends.waiting);
+            let waiting = core::mem::take(&mut self.config_source_resends.waiting);
             let (due, waiting) = waiting.into_iter().partition::<Vec<_>, _>(is_due);
-            self.source_resends.waiting = waiting;
+            self.config_source_resends.waiting = waiting;
             due.into_iter().for_each(|due| self.resend_source(at, due));
         }
         for resend in resends {
-            let mut waiting = self.source_resends.waiting.iter_mut();
+            let mut waiting = self.config_source_resends.waiting.iter_mut();
             let same = waiting
                 .find(|other| other.is_of(&resend.type_url, &resend.name, resend.source))
                 .filter(|_| !resend.endpoints.is_empty());
             if let Some(waiting) = same {
                 waiting.endpoints.extend(resend.endpoints);
             } else if resend.endpoints.is_empty()
-                || self.source_resends.waiting.len() >= MAX_WAITING
+                || self.config_source_resends.waiting.len() >= MAX_WAITING
             {
                 self.resend_source(at, resend);
             } else {
-                self.source_resends.waiting.push(resend);
+                self.config_source_resends.waiting.push(resend);
             }
         }
     }
@@ -251,7 +252,11 @@ impl Client {
         types.any(|state| state.resource_type.resent_child() == Some(url))
     }
 
-    fn resend_source(&mut self, at: usize, SourceResend { type_url, name, .. }: SourceResend) {
+    fn resend_source(
+        &mut self,
+        at: usize,
+        ConfigSourceResend { type_url, name, .. }: ConfigSourceResend,
+    ) {
         let Some(child) = self.position(&type_url) else {
             return self.early_replies.add(&type_url, &name);
         };

@@ -190,7 +190,7 @@ impl Turn {
     fn end(&self, client: &mut Client, planner: &mut Planner, now: Duration) {
         client.needs_turn |= planner.end_turn(&client.types, &self.snapshot, self.paced.any, now);
         let has_sources = client.has_per_source_type();
-        client.source_resends.last_turn = has_sources.then(|| self.snapshot.clone());
+        client.config_source_resends.last_turn = has_sources.then(|| self.snapshot.clone());
         let waits = client.stream.config.nack_retry();
         for state in &mut client.types {
             if state.in_flight.is_settled() && !state.has_suspects_to_send() {
@@ -276,12 +276,12 @@ impl Turn {
             {
                 client.events.push_back(event);
             }
-            client.new_source_resends(at, sent, is_complete)
+            client.new_config_source_resends(at, sent, is_complete)
         });
         let state = &mut client.types[at];
         state.note_delivered(&set, payload.as_ref(), is_complete, encoding.timed, now);
         let payload = state.without_suspects(payload?, &set)?;
-        client.resend_sources(at, resends.unwrap_or_default(), &payload.resources);
+        client.resend_for_config_sources(at, resends.unwrap_or_default(), &payload.resources);
         self.send_parts(client, at, payload, now)
     }
 
