@@ -101,7 +101,8 @@ impl Session {
     pub fn unacked(&self) -> Vec<UnackedResources> {
         let read = self.client.read_progress.read();
         let routes = self.planner.permitted_routes(&self.client.types, read);
-        self.client.unacked(routes.as_ref(), self.planner.clocks())
+        let clocks = self.planner.clocks(&self.client.types, read);
+        self.client.unacked(routes.as_ref(), clocks)
     }
 
     /// Handles a request.

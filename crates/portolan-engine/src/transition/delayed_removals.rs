@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Name, Referrer};
+use portolan_core::{Name, Referrer, ResourceSet};
 
 use super::Status;
 use super::changes::Change;
@@ -44,6 +44,8 @@ pub(super) struct Holders {
     pub(super) is_unknown: bool,
     /// The client reconnects, and may have resources that it has not requested yet.
     pub(super) resumes: bool,
+    /// Its clusters from the previous stream, if they are known. Unrequested resources can use no others.
+    pub(super) earlier: Option<ResourceSet>,
     /// Some of them belong to a delayed unit, and not to a draining listener.
     pub(super) is_changing: bool,
 }
@@ -107,6 +109,7 @@ impl DelayedRemovals {
         let unknown = users.usage(cx, None, Usage::default());
         let (mut reasons, mut ends) = (BTreeMap::new(), BTreeMap::new());
         let mut ahead: Vec<_> = removed.iter().map(|name| (name, false)).collect();
+        // A member of a kept aggregate cluster comes up a second time, and then stays even if its own delay is over.
         while let Some((name, is_member)) = ahead.pop() {
             let restore = || Removal {
                 clock: restored.get(&change.key(name)).copied().unwrap_or_default(),
@@ -115,7 +118,9 @@ impl DelayedRemovals {
             let mut removal = previous.get(name).copied().unwrap_or_else(restore);
             let usage = users.usage(cx, Some(change.key(name)), unknown);
             let is_held = holders.is_unknown || holders.clusters.contains(name);
-            let mut end = removal.advance(cx, usage, is_held, holders.resumes);
+            let had = |earlier: &ResourceSet| earlier.held(name).is_some();
+            let resumes = holders.resumes && holders.earlier.as_ref().is_none_or(had);
+            let mut end = removal.advance(cx, usage, is_held, resumes);
             if is_member {
                 (end, removal.deadline) = (None, None);
             }
@@ -222,6 +227,7 @@ impl Removal {
                 .max(Some(cx.now.saturating_add(cx.times.grace_period())));
         }
         clock.due = clock.due.max(usage.until);
+        // The limit for a silent client runs only while the server waits for nothing but its answer.
         let is_late = clock.since.is_some_and(|since| cx.has_passed(since, limit));
         clock.since = match resumes {
             true => clock.since.or(usage.unanswered),

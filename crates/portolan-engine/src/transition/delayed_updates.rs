@@ -6,14 +6,14 @@ use core::time::Duration;
 
 use portolan_core::{Draining, Name};
 
-use super::Status;
 use super::changes::Change;
 use super::context::Context;
 use super::plan::{Key, Plan};
 use super::times::Limit;
 use super::units::Unit;
-use super::waits::{Due, Wait, Waits};
+use super::waits::{Clocks, Due, Wait, Waits};
 use super::warming::Warming;
+use super::{ClientState, Status};
 use crate::Event;
 
 /// The delayed resources of all types, requested or not. The client keeps their previous versions, or has none.
@@ -24,7 +24,8 @@ pub(super) struct DelayedUpdates {
     /// The resources to which the client was subscribed during their delay. Only such delays are reported.
     reported: BTreeMap<Key, Report>,
     deadline: Option<Duration>,
-    /// Whether a unit was sent before its clusters were active. The planner resets it at the end of a reconnect.
+    /// Whether a unit was sent before its clusters were active, or before all its parts were known. The types that a reconnecting
+    /// client requests later must not wait then. The planner resets it at the end of the reconnect.
     pub(super) has_given_up: bool,
 }
 
@@ -71,14 +72,14 @@ impl DelayedUpdates {
         &mut self,
         cx: &Context<'_>,
         changes: &[Change<'_>],
-        (resumes, restored): (bool, &Waits),
+        (resumes, restored): (bool, &Clocks),
         units: impl FnOnce() -> Vec<Unit>,
         plan: &mut Plan,
     ) {
-        let Some(mut needs) = self.needs(cx, changes, resumes) else {
+        let Some(mut needs) = self.needs(cx, changes, resumes, restored) else {
             return self.clear(cx, true, plan);
         };
-        let (mut last, mut restored) = (core::mem::take(&mut self.waits), restored.clone());
+        let (mut last, mut restored) = (core::mem::take(&mut self.waits), restored.waits.clone());
         last.note_changes(cx);
         restored.note_changes(cx);
         self.deadline = None;
@@ -87,6 +88,7 @@ impl DelayedUpdates {
             let clusters = clusters.flatten().collect();
             let mut wait = Wait::of(cx, &unit, &last, &restored);
             let dues = wait.update(cx, &unit, &clusters);
+            // The unit waits for its slowest cluster. A unit that is not added to `waits` again is committed.
             match dues.iter().max_by_key(|due| due.at) {
                 None => {}
                 Some(due) if cx.now < due.at && !unit.is_broken => {
@@ -115,7 +117,13 @@ impl DelayedUpdates {
     }
 
     /// The clusters to which resources newly refer, or `None` if all of them are active.
-    fn needs(&mut self, cx: &Context<'_>, changes: &[Change<'_>], resumes: bool) -> Option<Needs> {
+    fn needs(
+        &mut self,
+        cx: &Context<'_>,
+        changes: &[Change<'_>],
+        resumes: bool,
+        restored: &Clocks,
+    ) -> Option<Needs> {
         self.warming.begin(cx);
         let clusters = cx.target.set(cx.cluster_type.url());
         let clusters = clusters.filter(|_| !subscribes_by_name(cx))?;
@@ -123,17 +131,24 @@ impl DelayedUpdates {
         for change in changes {
             change.new_references(cx, |reference| {
                 let (url, name) = (reference.target(), reference.name());
-                // Missing clusters do not delay resources.
-                let Some(cluster) = clusters.get(name).filter(|_| url == cx.cluster_type.url())
-                else {
+                if url != cx.cluster_type.url() {
                     return;
+                }
+                let need = match clusters.get(name) {
+                    Some(cluster) => {
+                        let status = awaited.entry(name.clone());
+                        let status =
+                            *status.or_insert_with(|| self.warming.status(cx, cluster, resumes));
+                        (status, self.warming.limit(cx, cluster, status))
+                    }
+                    None if awaits_removal(cx, name, restored) => {
+                        awaited.insert(name.clone(), Status::Unsent);
+                        (Status::Unsent, Limit::Full)
+                    }
+                    // The cluster is in the client's bootstrap, or nowhere. No wait would change that.
+                    None => return,
                 };
-                let status = awaited.entry(name.clone());
-                let status = *status.or_insert_with(|| self.warming.status(cx, cluster, resumes));
-                let need = (
-                    name.clone(),
-                    (status, self.warming.limit(cx, cluster, status)),
-                );
+                let need = (name.clone(), need);
                 needs
                     .entry(change.key(reference.referrer()))
                     .or_default()
@@ -197,6 +212,15 @@ impl Report {
             ready,
         }
     }
+}
+
+/// Whether a reconnected client still has a removed cluster, and has not requested clusters. The server cannot remove the
+/// cluster yet, so a new reference would reach a backend that the publication does not have.
+fn awaits_removal(cx: &Context<'_>, name: &Name, restored: &Clocks) -> bool {
+    let key = || (cx.cluster_type.url().clone(), name.clone());
+    let has_endpoints = |of: &dyn ClientState| of.subscription().names_name(name);
+    cx.clusters().is_none()
+        && (restored.removals.contains_key(&key()) || cx.endpoints().is_some_and(has_endpoints))
 }
 
 /// Whether the client subscribes to clusters by name, and so only after it has received routes to them. Before it requests

@@ -9,9 +9,10 @@
 //! Three rules keep a transition from doing worse than sending everything in order:
 //!
 //! - Referrers that decide about a request together are a unit, and wait as a whole (`units`).
-//! - A unit waits only while the client's previous version of it works as it was published (`units`).
+//! - A unit waits only while the client's previous version of it works as it was published (`units`; after a NACK, `baseline`).
 //! - A removal waits only for the previous versions that referred to the removed resource (`former_users`).
 
+mod baseline;
 mod changes;
 mod client_state;
 mod context;

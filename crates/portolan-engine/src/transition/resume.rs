@@ -231,6 +231,8 @@ impl Resume {
         if let Some((client, to)) = cx.endpoints().zip(cx.target.set(cx.endpoint_type)) {
             for name in client.subscription().names().missing_in(to) {
                 clusters.extend(referrers(cluster_url, cx.endpoint_type, &name));
+                // The client may have a removed cluster of this name, and keeps it until it requests clusters.
+                clusters.extend(cx.clusters().is_none().then_some(name));
             }
         }
         let of_cluster = |name| referrers(url, cluster_url, name);

@@ -24,6 +24,8 @@ pub(super) struct Unit {
     pub(super) members: Vec<(Key, Option<Version>)>,
     /// The client's previous version no longer does what was published. Keeping it would invent behaviour.
     pub(super) is_broken: bool,
+    /// The resources of which the client still uses a previous version, because it NACKed the permitted one.
+    pub(super) nacked: Vec<Key>,
     /// The unit contains all changes, because the references of a previous version are unknown.
     pub(super) is_guessed: bool,
 }
@@ -95,7 +97,8 @@ pub(super) enum Knowledge {
     UnknownType,
 }
 
-/// Divides the changes into units.
+/// Divides the changes into units. Each change joins the resources that refer to it, so two changes are one unit if a request
+/// can pass both.
 pub(super) fn divide(
     cx: &Context<'_>,
     changes: &[Change<'_>],
@@ -146,7 +149,8 @@ pub(super) fn divide(
         let mut unit = Unit {
             name: keys.iter().min_by_key(|key| place(key))?.clone(),
             members: Vec::new(),
-            is_broken: keys.iter().any(|key| users.contains(key) || is_nacked(key)),
+            is_broken: keys.iter().any(|key| users.contains(key)),
+            nacked: keys.iter().filter(|key| is_nacked(key)).cloned().collect(),
             is_guessed,
         };
         for key in keys {

@@ -17,6 +17,9 @@ use super::units::Unit;
 pub(crate) struct Clocks {
     pub(super) waits: Waits,
     pub(super) removals: BTreeMap<Key, RemovalClock>,
+    /// A unit was sent before its clusters were active, and they may still be warming. The client's version of it may not work,
+    /// so no unit waits while the client reconnects.
+    pub(super) has_given_up: bool,
 }
 
 /// The times of one delayed removal.
@@ -68,7 +71,7 @@ pub(super) struct Due {
 
 impl Clocks {
     pub(crate) fn is_empty(&self) -> bool {
-        self.waits.is_empty() && self.removals.is_empty()
+        self.waits.is_empty() && self.removals.is_empty() && !self.has_given_up
     }
 
     /// The approximate size in memory, in bytes.
@@ -201,12 +204,14 @@ impl Wait {
                 changed: None,
                 is_stopped: false,
             });
+            // A repaired cluster gets the full time, unless a later change of the unit has already used up its own.
             if clock.is_stopped && clock.changed.is_none_or(|at| !cx.has_passed(at, INHERITED)) {
                 (clock.since, self.since) = (cx.now, cx.now);
             }
             // A guessed unit may contain changes that do not need the cluster.
             clock.is_stopped = *status == Status::Nacked && !unit.is_guessed;
         }
+        // The limit of the unit also bounds clusters that join later. Constant changes could otherwise delay it forever.
         let latest = self.since.saturating_add(cx.times.max_update_delay());
         let all = clusters.iter().zip(self.clusters.values());
         let inactive = all.filter(|((_, (status, _)), _)| *status != Status::Acked);

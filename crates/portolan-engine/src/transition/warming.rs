@@ -63,6 +63,20 @@ impl Warming {
         self.assumed.max(newest.filter(|_| self.is_assuming)) <= read
     }
 
+    /// Whether a client that has read the responses up to `read` has a unit whose clusters may still be warming.
+    pub(super) fn is_still_assumed(
+        &self,
+        client: &[impl ClientState],
+        read: Option<Nonce>,
+    ) -> bool {
+        let Some(clusters) = client.iter().find(|of| is_cluster(of.resource_type())) else {
+            return false;
+        };
+        let newest = clusters.newest_response().filter(|_| self.is_assuming);
+        let oldest = clusters.oldest_in_flight();
+        oldest.is_some() && oldest <= self.assumed.max(newest) && self.is_proven(client, read)
+    }
+
     /// Whether clusters were sent after the last plan. Some clusters are active as soon as they are sent.
     pub(super) fn is_outdated(&self, cx: &Context<'_>) -> bool {
         cx.clusters().and_then(ClientState::newest_response) > self.planned

@@ -15,6 +15,7 @@ mod reconnects;
 mod reference_chains;
 mod removal_delays;
 mod removed_routes;
+mod repairs;
 mod settling;
 mod stuck;
 mod units;

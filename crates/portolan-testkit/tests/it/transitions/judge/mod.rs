@@ -14,6 +14,7 @@
 mod config;
 mod history;
 mod known;
+mod limits;
 mod probe;
 mod reconnects;
 mod verdict;

@@ -250,3 +250,69 @@ fn a_late_nack_of_a_replaced_listener_does_not_hold_another_one() {
         ],
     );
 }
+
+#[test]
+fn a_new_reference_does_not_reach_a_removed_cluster_before_envoy_requests_clusters() {
+    for how in [Reconnect, Restart] {
+        check(
+            &[],
+            &[
+                (Connected, &[Route(0, 0, Some(New(Late)))], 3_000),
+                (how, &[Drop(1), Listener(1, Tcp(Old(1)), false)], 10_000),
+            ],
+        );
+    }
+    check(
+        &[],
+        &[
+            (Connected, &[Route(0, 0, Some(New(Late)))], 3_000),
+            (Connected, &[Drop(1)], 3_000),
+            (Reconnect, &[Listener(1, Routes(1), true)], 25),
+            (Connected, &[], 10_000),
+        ],
+    );
+}
+
+#[test]
+fn a_unit_whose_cluster_was_still_warming_does_not_wait_after_a_reconnect() {
+    let filtered = [Listener(1, Routes(2), false), Filter(0, Some(New(Eds)))];
+    let unfiltered = [
+        RemoveListener(0),
+        Route(2, 0, Some(New(Late))),
+        Listener(0, Scopes, true),
+    ];
+    check(
+        &[],
+        &[(Urgent, &filtered, 25), (Reconnect, &unfiltered, 3_000)],
+    );
+}
+
+#[test]
+fn a_cluster_of_the_new_stream_is_not_kept_for_resources_of_the_previous_one() {
+    check(
+        &[],
+        &[
+            (Reconnect, &[Spare(Late)], 300),
+            (Connected, &[Drop(0)], 300),
+            (Reconnect, &[Drop(1), Listener(1, Routes(0), true)], 3_000),
+        ],
+    );
+}
+
+/// The listener loses its filter, and the path that the filter protected is blocked.
+#[test]
+fn routes_do_not_wait_after_their_listener_was_sent_during_a_reconnect() {
+    let protected = [
+        Filter(0, Some(New(Static))),
+        Route(0, 1, Some(New(Eds))),
+        Listener(1, ByChain, false),
+    ];
+    let blocked = [Filter(0, None), Chain(Ok(1), None), Route(0, 1, None)];
+    check(
+        &protected,
+        &[
+            (Reconnect, &blocked, 25),
+            (Connected, &[Route(1, 0, Some(New(Invalid)))], 3_000),
+        ],
+    );
+}

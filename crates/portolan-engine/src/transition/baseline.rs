@@ -1,0 +1,151 @@
+//! Remembers the configuration that a client keeps if it NACKs a change, so that the repair can wait for its clusters.
+//!
+//! A plan starts from the last permitted snapshot. After a NACK, the client has an earlier version of a resource instead. If
+//! it took other changes of the same unit, it combines two configurations, and the repair must not wait. If the resource was
+//! the only change, the client still has a configuration that was published, and a wait invents nothing.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use portolan_core::{Name, Resource, ResourceSet, Snapshot};
+
+use super::ClientState;
+use super::changes::Change;
+use super::context::{Context, is_cluster, may_refer};
+use super::plan::Key;
+use super::units::{Knowledge, Unit, divide, replaced};
+
+/// How many resources can change repeatedly beside a NACK before the baseline is forgotten.
+const MAX_OVERTAKEN: usize = 64;
+
+/// The last snapshot of which the client took all referrers.
+#[derive(Debug, Default)]
+pub(super) enum Baseline {
+    #[default]
+    Unknown,
+    /// The last permitted snapshot.
+    Permitted,
+    Earlier(Box<Earlier>),
+}
+
+#[derive(Debug)]
+pub(super) struct Earlier {
+    snapshot: Snapshot,
+    /// The resources of which the client may have a version between this snapshot and the permitted one.
+    overtaken: BTreeSet<Key>,
+}
+
+impl Baseline {
+    /// Follows a plan that permits `after` in place of `before`.
+    pub(super) fn note_plan(&mut self, cx: &Context<'_>, before: &Snapshot, after: &Snapshot) {
+        let mut changed = cx.referrers().filter_map(|client| {
+            let (from, to) = before.set(client.url()).zip(after.set(client.url()))?;
+            (from.id() != to.id()).then_some((client, from, to))
+        });
+        match self {
+            Self::Permitted if changed.next().is_some() => {
+                *self = Self::Earlier(Box::new(Earlier {
+                    snapshot: before.clone(),
+                    overtaken: BTreeSet::new(),
+                }));
+            }
+            Self::Earlier(earlier) => {
+                changed.for_each(|(client, from, to)| earlier.note_change(client, from, to));
+                if earlier.overtaken.len() > MAX_OVERTAKEN {
+                    *self = Self::Unknown;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Moves the baseline to the permitted snapshot if the client has ACKed its referrers. All of them must have been sent.
+    pub(super) fn review(&mut self, client: &[impl ClientState]) {
+        if matches!(self, Self::Permitted) {
+            return;
+        }
+        let mut types = client.iter().map(ClientState::resource_type);
+        let Some(clusters) = types.find(|of| is_cluster(of)) else {
+            return;
+        };
+        let has_taken = |of: &dyn ClientState| {
+            let is_used = |name: &Name| of.uses_previous(name);
+            of.oldest_in_flight().is_none() && !of.unreplaced().names().iter().any(is_used)
+        };
+        let mut referrers = client
+            .iter()
+            .filter(|of| may_refer(of.resource_type(), clusters));
+        if referrers.all(|of| has_taken(of)) {
+            *self = Self::Permitted;
+        }
+    }
+
+    /// Marks the units with a NACKed resource as broken, unless the client has their baseline and that still works.
+    pub(super) fn mark_broken(
+        &self,
+        cx: &Context<'_>,
+        sent: Option<&Snapshot>,
+        units: &mut [Unit],
+    ) {
+        if units.iter().all(|unit| unit.nacked.is_empty()) {
+            return;
+        }
+        let intact = match (self, sent) {
+            (Self::Earlier(earlier), Some(sent)) => earlier.intact(cx, sent).unwrap_or_default(),
+            _ => BTreeSet::new(),
+        };
+        for unit in units {
+            unit.is_broken |= match unit.nacked.as_slice() {
+                [] => false,
+                [key] => !intact.contains(key),
+                // The client may have taken some resources of a NACKed response.
+                _ => true,
+            };
+        }
+    }
+}
+
+impl Earlier {
+    fn note_change(&mut self, client: &dyn ClientState, from: &ResourceSet, to: &ResourceSet) {
+        let (diff, first) = (to.diff_from(from), self.snapshot.set(client.url()));
+        let again = diff.names().filter(|name| {
+            let [first, last] =
+                [first, Some(from)].map(|set| set?.entry(name).map(Resource::version));
+            first != last && !client.uses_previous(name)
+        });
+        let keys = again.map(|name| (client.url().clone(), name.clone()));
+        self.overtaken.extend(keys.take(MAX_OVERTAKEN + 1));
+    }
+
+    /// The NACKed resources that are the only change of their unit which reached the client, and whose previous version has
+    /// the same clusters in the newest publication.
+    fn intact(&self, cx: &Context<'_>, sent: &Snapshot) -> Option<BTreeSet<Key>> {
+        let had = |url| self.snapshot.set(url).cloned();
+        let clusters = Change::of(cx, cx.clusters()?, Some(sent))?;
+        let endpoints =
+            had(cx.endpoint_type).and_then(|had| Change::new(cx, cx.endpoint_type, had));
+        let replaced = replaced(cx, &clusters, &had(cx.cluster_type.url())?, endpoints);
+        // The units of the NACKed change, not those of its repair.
+        let cx = &Context {
+            target: sent,
+            types: cx.types.clone(),
+            ..*cx
+        };
+        let since =
+            |of: &dyn ClientState| Change::new(cx, of.url(), self.snapshot.set(of.url())?.clone());
+        let changes: Vec<_> = cx.referrers().filter_map(since).collect();
+        let is_subscribed = |(url, name): &Key| {
+            let mut of_type = changes.iter().filter(|of| of.url() == url);
+            of_type.any(|of| of.is_subscribed(name) || of.was_subscribed(name))
+        };
+        let units = divide(cx, &changes, replaced, Knowledge::Complete);
+        let intact = units.into_iter().filter_map(|unit| {
+            let [key] = <[Key; 1]>::try_from(unit.nacked).ok()?;
+            let mut members = unit.members.iter().map(|(member, _)| member);
+            let is_alone = members.all(|member| *member == key || !is_subscribed(member));
+            (is_alone && !unit.is_broken && !self.overtaken.contains(&key)).then_some(key)
+        });
+        Some(intact.collect())
+    }
+}

@@ -1,0 +1,245 @@
+//! The steps of one plan: find the changes, delay units, and then delay removals.
+
+use alloc::vec::Vec;
+
+use portolan_core::{Draining, Name, ResourceSet, TypeUrl, View};
+
+use super::{Permitted, Planner};
+use crate::RemovalDelayEnd;
+use crate::transition::changes::Change;
+use crate::transition::context::Context;
+use crate::transition::delayed_removals::Holders;
+use crate::transition::plan::Plan;
+use crate::transition::resume::Delayable;
+use crate::transition::size::is_oversized;
+use crate::transition::units::{self, Knowledge, replaced};
+use crate::transition::{Clocks, empty_clusters, resumed_resources};
+
+impl Planner {
+    /// Plans updates before removals, because each delayed update keeps the clusters of its previous version.
+    pub(super) fn plan_transition(&mut self, cx: &Context<'_>, view: &dyn View, plan: &mut Plan) {
+        let has_new_type = self.has_new_type();
+        let delayable = match has_new_type {
+            true => self.read_claims(cx, view),
+            false => Delayable::All,
+        };
+        if delayable == Delayable::Nothing {
+            return self.step_aside(cx, plan);
+        }
+        // Without the client's clusters, the planner knows neither which ones are new nor which ones to keep.
+        let Some(clusters) = self.cluster_change(cx).filter(|_| !self.resume.is_paused()) else {
+            self.updates.clear(cx, true, plan);
+            self.clear_removals(cx, RemovalDelayEnd::Unsubscribed, plan);
+            self.permitted = Permitted::Unknown;
+            return;
+        };
+        let mut changes = self.referrer_changes(cx, has_new_type);
+        match delayable {
+            Delayable::All | Delayable::IntactUnits => {
+                self.plan_updates(cx, (&clusters, &changes), delayable, plan)
+            }
+            _ => self.updates.clear(cx, false, plan),
+        }
+        // An unknown type has no previous versions to keep. `FormerUsers` counts it as a user of all clusters instead.
+        changes.retain(|change| !change.client.is_some_and(|of| self.resume.is_unknown(of)));
+        self.plan_removals(cx, &clusters, &changes, plan);
+        if is_oversized(cx, &plan.permitted) {
+            self.step_aside(cx, plan);
+        }
+    }
+
+    /// The change of the client's clusters, if they are known. It is empty before a reconnecting client requests them.
+    fn cluster_change<'a>(&self, cx: &Context<'a>) -> Option<Change<'a>> {
+        if let Some(client) = cx.clusters() {
+            return Change::of(cx, client, self.permitted());
+        }
+        let url = cx.cluster_type.url();
+        let is_expected = |to: &&ResourceSet| !to.is_empty() && self.resume.expects_clusters(cx);
+        Change::new(cx, url, cx.target.set(url).filter(is_expected)?.clone())
+    }
+
+    /// The change of the load assignments. A client that keeps a removed cluster may request them only later.
+    fn endpoint_change<'a>(&self, cx: &Context<'a>) -> Option<Change<'a>> {
+        if let Some(client) = cx.endpoints() {
+            return Change::of(cx, client, self.permitted());
+        }
+        let permitted = self.permitted().filter(|_| !self.removals.is_empty())?;
+        Change::new(
+            cx,
+            cx.endpoint_type,
+            permitted.set(cx.endpoint_type)?.clone(),
+        )
+    }
+
+    /// The changes of all types that may refer to clusters. Requested types come first, in rank order.
+    fn referrer_changes<'a>(&self, cx: &Context<'a>, has_new_type: bool) -> Vec<Change<'a>> {
+        let of_requested = |client| match self.resume.is_unknown(client) {
+            true => Change::new(cx, client.url(), ResourceSet::empty()),
+            false => Change::of_referrers(cx, client, self.permitted()),
+        };
+        let mut changes: Vec<_> = cx.referrers().filter_map(of_requested).collect();
+        let is_unrequested = |url: &TypeUrl| cx.is_unrequested_referrer(url);
+        let is_first = has_new_type || self.permitted().is_none();
+        // A type that the client has not requested can still belong to a unit, such as the routes of a new listener. A
+        // reconnecting client has no earlier plan, so only the resources with clusters that it lacks count as changes.
+        if self.resume.clusters().is_some() || (cx.clusters().is_none() && is_first) {
+            for (url, to) in cx.target.sets().filter(|(url, _)| is_unrequested(url)) {
+                let mut from = to.edit();
+                for name in self.resume.with_new_clusters(cx, url) {
+                    from.remove(name);
+                }
+                changes.extend(Change::new(cx, url, from.finish()));
+            }
+        } else if let Some(permitted) = self.permitted() {
+            cx.target.all_changed_sets(permitted, |url, from, _| {
+                if is_unrequested(url) {
+                    changes.extend(Change::new(cx, url, from.clone()));
+                }
+                true
+            });
+        }
+        changes
+    }
+
+    /// Decides which units wait for their clusters.
+    fn plan_updates(
+        &mut self,
+        cx: &Context<'_>,
+        (clusters, changes): (&Change<'_>, &[Change<'_>]),
+        delayable: Delayable,
+        plan: &mut Plan,
+    ) {
+        let endpoints = self.endpoint_change(cx);
+        let (resume, nothing) = (&self.resume, Clocks::default());
+        let (baseline, sent) = (&self.baseline, self.permitted().cloned());
+        let units = || {
+            // The types of a reconnecting client arrive one by one, and each has to see all changes of clusters.
+            let had = resume
+                .clusters()
+                .filter(|_| delayable == Delayable::IntactUnits)
+                .unwrap_or(&clusters.from);
+            let knowledge = resume.knowledge(cx, changes);
+            let replaced = replaced(cx, clusters, had, endpoints);
+            let mut units = units::divide(cx, changes, replaced, knowledge);
+            baseline.mark_broken(cx, sent.as_ref(), &mut units);
+            units
+        };
+        let restored = self.restored.as_deref().unwrap_or(&nothing);
+        self.updates.plan(
+            cx,
+            changes,
+            (resume.is_running(cx.now), restored),
+            units,
+            plan,
+        );
+        // A change that is sent before the client has requested all its types may belong to a unit with resources of those.
+        let is_sent = |of: &Change<'_>| of.client.is_some() && !of.diff.is_empty();
+        self.updates.has_given_up |= self.updates.waits.is_empty()
+            && changes.iter().any(is_sent)
+            && resume.knowledge(cx, changes) == Knowledge::Arriving;
+    }
+
+    /// Permits the referrers, and then plans the removals that depend on them.
+    fn plan_removals(
+        &mut self,
+        cx: &Context<'_>,
+        clusters: &Change<'_>,
+        changes: &[Change<'_>],
+        plan: &mut Plan,
+    ) {
+        let resumes = self.resume.is_running(cx.now);
+        let restored = self.restored.take();
+        let nothing = Clocks::default();
+        let clocks = restored.as_deref().unwrap_or(&nothing);
+        let mut holders = Holders {
+            resumes,
+            earlier: self.resume.clusters().cloned(),
+            is_changing: !self.updates.waits.is_empty(),
+            ..Holders::default()
+        };
+        self.users.review(cx, false);
+        let mut is_keeping = false;
+        for change in changes {
+            let kept = self.plan_referrers(cx, clusters, change, clocks, plan);
+            is_keeping |= !kept.is_empty();
+            for name in kept.iter().filter(|_| !clusters.diff.removals().is_empty()) {
+                holders.is_unknown |= change.from.is_pending(name);
+                holders
+                    .clusters
+                    .extend(change.previous_clusters(cx, clusters, name));
+            }
+        }
+        if clusters.client.is_some() {
+            self.removals.plan_clusters(
+                cx,
+                clusters,
+                (&holders, &self.users),
+                &clocks.removals,
+                plan,
+            );
+            if let Some(endpoints) = self.endpoint_change(cx) {
+                self.removals
+                    .plan_endpoints(cx, clusters, &endpoints, resumes, plan);
+            }
+        } else if holders.is_changing && !self.updates.has_given_up {
+            resumed_resources::keep_endpoints(cx, plan);
+        }
+        self.restored = restored;
+        // `All` lets later publications skip the plan, so it requires that nothing waits for a timer or an ACK.
+        let is_over = clusters.client.is_some()
+            && self.updates.waits.is_empty()
+            && !self.is_delaying()
+            && !is_keeping;
+        self.permitted = match is_over {
+            true => Permitted::All(plan.permitted.clone()),
+            false => Permitted::Part(plan.permitted.clone()),
+        };
+    }
+
+    /// Permits a set for one type of referrers. Returns the sorted names that keep their previous state.
+    fn plan_referrers(
+        &mut self,
+        cx: &Context<'_>,
+        clusters: &Change<'_>,
+        change: &Change<'_>,
+        restored: &Clocks,
+        plan: &mut Plan,
+    ) -> Vec<Name> {
+        let mut kept: Vec<_> = self.updates.waits.names(change.url()).cloned().collect();
+        let removed = change.diff.removals().iter();
+        let used = removed.filter(|name| self.users.is_used_after_nack(cx, change.key(name)));
+        let used: Vec<_> = used.cloned().collect();
+        match (change.client, change.resource_type.draining()) {
+            (Some(client), Draining::KeepsSubscription) => {
+                kept.extend(self.drains.plan_routes(
+                    cx,
+                    client,
+                    (change, &used),
+                    &restored.removals,
+                    plan,
+                ));
+            }
+            _ => kept.extend(used),
+        }
+        kept.sort_unstable();
+        kept.dedup();
+        let permitted = change.keeping(&kept);
+        // The references that this plan drops keep their clusters until the client has ACKed the change.
+        self.users.add(cx, change, &permitted);
+        plan.permit(change.url(), permitted);
+        let Some(client) = change.client else {
+            return kept;
+        };
+        plan.events
+            .extend(empty_clusters::referenced(cx, change, &kept));
+        // The rest of a NACKed response may be valid after a part of it was removed or replaced. Without a new answer, it
+        // would delay the removal of clusters until the end of the stream. No other case needs this answer (C-111).
+        if !clusters.diff.removals().is_empty() {
+            let exists = |name: &Name| change.to.held(name).is_some() && change.is_subscribed(name);
+            for name in client.unreplaced().left_behind(exists) {
+                plan.resends.push((change.url().clone(), name));
+            }
+        }
+        kept
+    }
+}
