@@ -30,9 +30,9 @@ impl Built {
     /// Builds the configurations.
     ///
     /// # Errors
-    /// The system has no source of randomness, or no space for temporary files.
+    /// The system has no space for temporary files.
     pub fn new() -> Result<Self, TestError> {
-        let (identity, files) = (Identity::new()?, TempDir::new()?);
+        let (identity, files) = (Identity::localhost(), TempDir::new()?);
         fs::write(files.path().join("tls.crt"), identity.chain())?;
         fs::write(files.path().join("tls.key"), identity.key())?;
         let mut built = Self {

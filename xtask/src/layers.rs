@@ -104,6 +104,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        HARNESS,
+        &["portolan-core", "portolan-resources", "portolan-types"],
+    ),
+    (
         "portolan-testkit",
         &[
             "portolan-cache",
@@ -136,6 +140,9 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
 ];
+
+/// The package that the tests of all others can use.
+pub(crate) const HARNESS: &str = "portolan-harness";
 
 /// Packages that can use all libraries.
 const LEAVES: &[&str] = &[
@@ -208,7 +215,7 @@ fn wrong_arrows(packages: &[Package]) -> Vec<String> {
         let allowed: BTreeSet<&str> = allowed.unwrap_or_default().iter().copied().collect();
         // A crate can depend on itself to test additional features.
         let mut below = below(name);
-        below.insert(name);
+        below.extend([name, HARNESS]);
         for target in package
             .dependencies
             .iter()

@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use crate::adapters;
+use crate::layers::HARNESS;
 use crate::workspace::{Workspace, succeed};
 
 /// A workspace with only the libraries, because the tools in this repository need newer dependencies.
@@ -15,7 +16,9 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let directory = workspace.path(DIRECTORY);
     copy_manifest(&workspace.path("."), &directory, "crates/*")?;
     link(&workspace.path("crates"), &directory.join("crates"))?;
-    check(workspace, &directory, &[])?;
+    // Cargo reads the manifests of dev-dependencies too. Their features must not hide one that a library lacks.
+    link(&workspace.path("tests"), &directory.join("tests"))?;
+    check(workspace, &directory, &["--exclude", HARNESS])?;
     check_adapters(workspace, &directory.join(adapters::DIRECTORY))?;
     Ok(String::new())
 }

@@ -6,7 +6,6 @@
 )]
 
 mod production;
-mod program;
 mod programs;
 mod quickstart;
 mod readme;

@@ -1,34 +1,14 @@
 //! The example `production` serves its source, takes a command, and stops although a client is connected.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use portolan::core::well_known::CLUSTER;
 use portolan::types::envoy::config::core::v3::Node;
 use portolan_examples::{DemoClient, node};
+use portolan_harness::{Program, exchange};
 use tokio::time::timeout;
-
-use crate::program::Program;
-
-fn http(address: SocketAddr, request: &str, body: &str) -> String {
-    let mut connection = TcpStream::connect(address).unwrap();
-    let head =
-        "host: localhost\r\nconnection: close\r\nauthorization: Bearer the-token-of-the-operators";
-    let content = format!(
-        "content-type: application/json\r\ncontent-length: {}",
-        body.len()
-    );
-    write!(
-        connection,
-        "{request} HTTP/1.1\r\n{head}\r\n{content}\r\n\r\n{body}"
-    )
-    .unwrap();
-    let mut response = String::new();
-    connection.read_to_string(&mut response).unwrap();
-    response
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn production() {
@@ -68,12 +48,16 @@ async fn production() {
     assert_eq!(client.next_update().await.unwrap().resources[0].name, "api");
 
     let command = r#"{"group": "edge", "author": "ada", "reason": "a test"}"#;
-    let response = http(admin, "POST /api/v1/commands/rollback", command);
+    let headers = [
+        "authorization: Bearer the-token-of-the-operators",
+        "content-type: application/json",
+    ];
+    let response = exchange(admin, "POST /api/v1/commands/rollback", &headers, command);
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     let removal = timeout(Duration::from_secs(60), client.next())
         .await
         .unwrap();
     assert_eq!(removal.unwrap().unwrap().removed_resources, ["api"]);
-    assert!(http(metrics, "GET /metrics", "").contains("portolan_acks_total"));
+    assert!(exchange(metrics, "GET /metrics", &[], "").contains("portolan_acks_total"));
     program.interrupt();
 }

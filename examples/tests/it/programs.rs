@@ -1,9 +1,6 @@
 //! Tests the output of each example.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
-use crate::program::Program;
+use portolan_harness::{Program, exchange};
 
 /// Runs an example that exits by itself, and expects lines with these texts in this order.
 fn shows(path: &str, texts: &[&str]) {
@@ -314,12 +311,12 @@ fn embed_in_axum() {
     let serving = program.expect("serving on ");
     let address = serving.rsplit_once(' ').unwrap().1;
 
-    let answer = http(address, "POST /backends/127.0.0.1:9001");
+    let answer = exchange(address, "POST /backends/127.0.0.1:9001", &[], "");
     assert!(answer.starts_with("HTTP/1.1 202 "), "{answer}");
     program.expect("client received cluster 127.0.0.1:9001");
-    let answer = http(address, "GET /nodes");
+    let answer = exchange(address, "GET /nodes", &[], "");
     assert!(answer.ends_with("\r\n\r\nproxy-1"), "{answer}");
-    let answer = http(address, "GET /elsewhere");
+    let answer = exchange(address, "GET /elsewhere", &[], "");
     assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
 
     program.interrupt();
@@ -330,7 +327,7 @@ fn metrics_prometheus() {
     let mut program = Program::start(env!("CARGO_BIN_EXE_metrics_prometheus"), ["127.0.0.1:0"]);
     let serving = program.expect("serving on ");
     program.expect("proxy-1: NACKed: ");
-    let page = http(serving.rsplit_once(' ').unwrap().1, "GET /metrics");
+    let page = exchange(serving.rsplit_once(' ').unwrap().1, "GET /metrics", &[], "");
     for sample in [
         "portolan_streams{service=\"envoy.service.discovery.v3.AggregatedDiscoveryService\",method=\"delta\"} 1",
         "portolan_acks_total{type=\"CDS\",method=\"delta\"} 1",
@@ -343,16 +340,6 @@ fn metrics_prometheus() {
         );
     }
     program.interrupt();
-}
-
-/// Sends an HTTP request and returns the response.
-fn http(address: &str, request: &str) -> String {
-    let mut connection = TcpStream::connect(address).unwrap();
-    let head = format!("{request} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
-    connection.write_all(head.as_bytes()).unwrap();
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).unwrap();
-    answer
 }
 
 #[test]

@@ -4,9 +4,8 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::Command;
 
+use portolan_harness::Program;
 use tempfile::TempDir;
-
-use crate::program::Program;
 
 const QUICKSTART: &str = env!("CARGO_BIN_EXE_quickstart");
 

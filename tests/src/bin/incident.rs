@@ -7,11 +7,14 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use clap::Parser;
-use portolan_tests::{Backend, Bootstrap, Envoy, TestError, eventually, free_address, get};
+use portolan_tests::{
+    Backend, Bootstrap, Envoy, Runner, Selection, TestError, ensure, eventually, free_address, get,
+    note,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
@@ -29,6 +32,8 @@ struct Args {
     /// The command `portolan`.
     #[arg(long, value_name = "PATH")]
     portolan: PathBuf,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 /// The content of the directory.
@@ -53,11 +58,19 @@ struct World {
     envoys: Vec<Envoy>,
 }
 
-#[tokio::main]
-async fn main() -> Result<(), TestError> {
+fn main() -> ExitCode {
+    let args = Args::parse();
+    let mut runner = Runner::new(&args.selection);
+    runner.add("an incident ends with the commands alone", async || {
+        run(args).await
+    });
+    runner.finish(1)
+}
+
+async fn run(args: Args) -> Result<(), TestError> {
     let start = async |name| Ok::<_, TestError>((name, Backend::start(name).await?));
     let mut world = World {
-        args: Args::parse(),
+        args,
         directory: TempDir::new()?,
         xds: free_address().await?,
         page: free_address().await?,
@@ -78,9 +91,7 @@ async fn main() -> Result<(), TestError> {
     };
     let server = world.incident(&mut files).await?;
     world.drains(&mut files).await?;
-    world.validation(server, files).await?;
-    println!("the incident is over");
-    Ok(())
+    world.validation(server, files).await
 }
 
 impl World {
@@ -311,7 +322,7 @@ impl World {
             found == Some(code) && text.contains(part),
             format!("exit code {found:?}\n{transcript}"),
         )?;
-        println!("{transcript}");
+        note(transcript);
         Ok(text)
     }
 
@@ -361,8 +372,4 @@ fn routes(files: Files) -> Value {
 fn contains(text: &str, parts: &[&str]) -> Result<(), TestError> {
     let mut parts = parts.iter();
     parts.try_for_each(|part| ensure(text.contains(part), format!("the output lacks {part:?}")))
-}
-
-fn ensure(is_right: bool, fault: impl Into<TestError>) -> Result<(), TestError> {
-    if is_right { Ok(()) } else { Err(fault.into()) }
 }

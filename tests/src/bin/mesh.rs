@@ -8,13 +8,16 @@
 mod translate;
 
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
 use portolan::prelude::*;
 use portolan::steering::{Steering, SteeringBuilder};
 use portolan::tracked::{Tables, Tracked};
-use portolan_tests::{Backend, Bootstrap, Envoy, TestError, eventually, get, get_with};
+use portolan_tests::{
+    Backend, Bootstrap, Envoy, Runner, Selection, TestError, ensure, eventually, get, get_with,
+};
 use serde_json::Value;
 
 use crate::translate::{SERVICE, SERVICES, Service, WORKLOADS, Workload, sidecar};
@@ -28,12 +31,24 @@ struct Args {
     /// The Envoy to start.
     #[arg(long, value_name = "PATH")]
     envoy: PathBuf,
+    #[command(flatten)]
+    selection: Selection,
 }
 
-#[tokio::main]
-async fn main() -> Result<(), TestError> {
-    let envoy = Args::parse().envoy;
-    let mesh = Mesh::start(&envoy, None).await?;
+fn main() -> ExitCode {
+    let args: &Args = Box::leak(Box::new(Args::parse()));
+    let mut runner = Runner::new(&args.selection);
+    runner.add("a failed or NACKed part stays local", async || {
+        failures(&args.envoy).await
+    });
+    runner.add("the status of a part shows its quarantine", async || {
+        quarantine(&args.envoy).await
+    });
+    runner.finish(1)
+}
+
+async fn failures(envoy: &Path) -> Result<(), TestError> {
+    let mesh = Mesh::start(envoy, None).await?;
     let (old, new) = (&mesh.old, &mesh.new);
     mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await?;
 
@@ -52,11 +67,12 @@ async fn main() -> Result<(), TestError> {
     mesh.expect(["new", "old"], nacked).await?;
 
     mesh.set([service(old, None), service(old, None)]).await?;
-    mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await?;
-    drop(mesh);
+    mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await
+}
 
+async fn quarantine(envoy: &Path) -> Result<(), TestError> {
     let steering = Steering::builder().with_quarantine().with_quorum(2);
-    let mesh = Mesh::start(&envoy, Some(steering)).await?;
+    let mesh = Mesh::start(envoy, Some(steering)).await?;
     let (old, new) = (&mesh.old, &mesh.new);
     mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await?;
     mesh.set([service(old, Some("/no/such/ca.pem")), service(new, None)])
@@ -143,7 +159,6 @@ impl Mesh {
             Ok(())
         };
         eventually(cart, TIMEOUT, check).await?;
-        println!("ok      cart: {}", self.plane.part_status(SERVICE, "cart"));
         Ok(())
     }
 
@@ -158,10 +173,6 @@ impl Mesh {
         let origin = cart.map(|cart| &cart["origin"]);
         let is_shown = group["problems"][0]["cause"] == "part_failed"
             && origin.is_some_and(|origin| origin["part"] == "service" && origin["key"] == "cart");
-        if !is_shown {
-            return Err(format!("the page has {group}").into());
-        }
-        println!("ok      the page shows the failed part and its resources");
-        Ok(())
+        ensure(is_shown, format!("the page has {group}"))
     }
 }

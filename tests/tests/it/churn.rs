@@ -10,7 +10,7 @@ use hyper_util::rt::TokioIo;
 use portolan::core::{
     Resource, ResourceBuilder, ResourceError, SnapshotBuilder, well_known::CLUSTER,
 };
-use portolan_tests::{Delta, Sotw, Stream, TestControlPlane, TestError, eventually};
+use portolan_tests::{Delta, Request, Sotw, Stream, TestControlPlane, TestError, eventually};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -88,8 +88,8 @@ async fn connect_and_leave(
     }
 }
 
-async fn leave<Q, R>(
-    stream: Stream<Q, R>,
+async fn leave(
+    stream: Stream<impl Request>,
     count: usize,
     exit: Exit,
     socket: &StdTcpStream,
@@ -97,6 +97,7 @@ async fn leave<Q, R>(
     let Stream {
         requests,
         mut responses,
+        ..
     } = stream;
     for _ in 0..count {
         // Some clients wait for a response that is never sent.

@@ -10,13 +10,8 @@ use portolan::core::{ResourceBuilder, Snapshot, Source};
 use portolan::prelude::*;
 use portolan::resources::TypedResource;
 use portolan::server::{SessionConfig, XdsServer};
-use portolan::types::envoy::service::discovery::v3::DiscoveryRequest;
 use portolan_testkit::testbed::Testbed;
-use portolan_tests::{Sotw, TestError};
-use tonic::body::Body;
-use tonic::client::GrpcService;
-use tonic::codegen::{Body as HttpBody, Bytes, StdError};
-use tonic::transport::Endpoint;
+use portolan_tests::{Sotw, TestError, Transport, connect};
 
 const NODE: &str = "edge";
 
@@ -69,40 +64,19 @@ fn resources(revision: &str) -> Result<[ResourceBuilder; 2], TestError> {
 }
 
 /// Changes a cluster at a client that has its endpoints, and returns the types of the responses that follow.
-async fn types_after_change<T>(
-    transport: T,
+async fn types_after_change(
+    transport: impl Transport,
     publish: impl Fn([ResourceBuilder; 2]) -> Result<(), TestError>,
-) -> Result<Vec<String>, TestError>
-where
-    T: GrpcService<Body>,
-    T::Error: Into<StdError>,
-    T::ResponseBody: HttpBody<Data = Bytes> + Send + 'static,
-    <T::ResponseBody as HttpBody>::Error: Into<StdError> + Send,
-{
+) -> Result<Vec<String>, TestError> {
     publish(resources("1")?)?;
     let mut stream = Sotw::open(transport, NODE, &[CLUSTER]).await?;
-    stream.requests.send(DiscoveryRequest {
-        type_url: ENDPOINT.to_string(),
-        resource_names: vec!["web".to_owned()],
-        ..DiscoveryRequest::default()
-    })?;
+    stream.subscribe(&ENDPOINT, &["web"]);
     let mut types = Vec::new();
     for at in 0..4 {
         if at == 2 {
             publish(resources("2")?)?;
         }
-        let response = stream.next().await?;
-        stream.requests.send(DiscoveryRequest {
-            version_info: response.version_info,
-            response_nonce: response.nonce,
-            resource_names: match response.type_url == ENDPOINT.as_str() {
-                true => vec!["web".to_owned()],
-                false => Vec::new(),
-            },
-            type_url: response.type_url.clone(),
-            ..DiscoveryRequest::default()
-        })?;
-        types.push(response.type_url);
+        types.push(stream.accept().await?.type_url);
     }
     Ok(types.split_off(2))
 }
@@ -140,8 +114,7 @@ async fn however_a_server_is_built_it_re_sends_endpoints_after_their_cluster_cha
         assert_eq!(testbed.answer(&line).line(), "ok");
         Ok(())
     };
-    let address = format!("http://{}", testbed.xds_address());
-    let channel = Endpoint::try_from(address)?.connect().await?;
+    let channel = connect(testbed.xds_address()).await?;
     let types = types_after_change(channel, publish).await?;
     assert_eq!(types, expected, "testbed");
     testbed.stop().await?;

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use portolan::core::{Resource, SnapshotBuilder, encoded_chunks, well_known::CLUSTER};
-use portolan_tests::{Delta, Sotw, TestControlPlane, TestError};
+use portolan_tests::{Delta, Sotw, TestControlPlane, TestError, connect};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 const GROUP: &str = "fleet";
 
@@ -62,11 +62,6 @@ fn fill(out: &mut SnapshotBuilder, revision: usize) -> Result<(), TestError> {
     Ok(())
 }
 
-async fn connect(plane: &TestControlPlane) -> Result<Channel, TestError> {
-    let endpoint = Endpoint::try_from(format!("http://{}", plane.address()))?;
-    Ok(endpoint.connect().await?)
-}
-
 /// One test, because it counts what the whole process encodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_streams_converge_and_share_one_encoding() -> Result<(), TestError> {
@@ -74,7 +69,7 @@ async fn all_streams_converge_and_share_one_encoding() -> Result<(), TestError> 
     plane.publish(|out| fill(out, 0))?;
 
     // This client has its own connection, sends a request, and never reads.
-    let stalled = Sotw::open(connect(&plane).await?, GROUP, &[CLUSTER]).await?;
+    let stalled = Sotw::open(connect(plane.address()).await?, GROUP, &[CLUSTER]).await?;
 
     let mut clients = open_clients(&plane, 10).await?;
     let few = count_encodings(&plane, &mut clients, 1).await?;
@@ -98,11 +93,11 @@ async fn all_streams_converge_and_share_one_encoding() -> Result<(), TestError> 
 
 async fn open_clients(plane: &TestControlPlane, count: usize) -> Result<Vec<Client>, TestError> {
     let mut clients = Vec::new();
-    let mut channel = connect(plane).await?;
+    let mut channel = connect(plane.address()).await?;
     for i in 1..=count {
         clients.push(Client::sotw(channel.clone()).await?);
         if i % 100 == 0 {
-            channel = connect(plane).await?;
+            channel = connect(plane.address()).await?;
         }
     }
     reach_newest(plane, &mut clients).await?;
@@ -132,7 +127,7 @@ async fn count_encodings(
 async fn delta_streams_share_too(plane: &TestControlPlane) -> Result<(), TestError> {
     let mut streams = Vec::new();
     for _ in 0..20 {
-        streams.push(Delta::open(connect(plane).await?, GROUP, &[CLUSTER]).await?);
+        streams.push(Delta::open(connect(plane.address()).await?, GROUP, &[CLUSTER]).await?);
     }
     let before = encoded_chunks();
     for stream in &mut streams {

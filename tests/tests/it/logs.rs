@@ -13,7 +13,6 @@ use portolan::core::{NodeId, SnapshotBuilder, StreamError};
 use portolan::resources::{AddTyped, EnvoyReferences, build};
 use portolan::server::{Admission, AdmissionRequest, Callbacks, Event, ResponseInfo, StreamInfo};
 use portolan::translator::{BoxError, Feed, Follower, ModelSource};
-use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
 use portolan_files::Reader;
 use portolan_tests::{Delta, TestError};
 use tonic::Request;
@@ -108,11 +107,7 @@ async fn a_control_plane_shows_no_key_or_token_and_logs_no_forged_line() -> Resu
         Ok(call)
     });
     let mut client = Delta::open(with_token, FORGED, &[FORGED.into()]).await?;
-    client.requests.send(DeltaDiscoveryRequest {
-        type_url: SECRET.to_string(),
-        resource_names_subscribe: vec!["cert".to_owned(), FORGED.to_owned()],
-        ..DeltaDiscoveryRequest::default()
-    })?;
+    client.subscribe(&SECRET, &["cert", FORGED]);
     while client.next().await?.type_url != SECRET.as_str() {}
     shown.add(plane.publish(vec![KEY.repeat(2)]).await?);
     for _ in 0..3 {

@@ -4,13 +4,10 @@ use std::time::Duration;
 use portolan::resources::build;
 use portolan::translator::BoxError;
 use portolan::types::envoy::config::core::v3::Node;
-use portolan::types::envoy::service::discovery::v3::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
+use portolan_harness::{Delta, connect};
 use portolan_replicas::{Replica, rank};
-use tokio::sync::mpsc::unbounded_channel;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::transport::Endpoint;
 
 use super::{Holdings, until};
 
@@ -70,18 +67,19 @@ async fn follow(
     replica: &Replica,
     holdings: &Mutex<Holdings>,
 ) -> Result<(), BoxError> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", replica.authority()))?;
-    let mut service = AggregatedDiscoveryServiceClient::new(endpoint.connect().await?);
-    let (sender, receiver) = unbounded_channel();
-    let opened = service.delta_aggregated_resources(UnboundedReceiverStream::new(receiver));
-    let mut responses = opened.await?.into_inner();
+    let channel = connect(replica.authority()).await?;
+    let mut stream = Delta::open_as(channel, node.clone(), &[]).await?;
     let mut requests = lock(holdings).resume(replica.port());
     requests[0].node = Some(node.clone());
     loop {
         for request in requests {
-            sender.send(request)?;
+            stream.requests.send(request)?;
         }
-        let response = responses.message().await?.ok_or("the stream has ended")?;
+        let response = stream
+            .responses
+            .message()
+            .await?
+            .ok_or("the stream has ended")?;
         requests = lock(holdings).apply(response)?;
     }
 }

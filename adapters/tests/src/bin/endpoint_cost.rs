@@ -18,7 +18,7 @@ use kube::{Api, Client};
 use portolan::prelude::*;
 use portolan_adapter_examples::gateway;
 use portolan_adapter_examples::local::{ApiServer, SimulatedNode, free_ports, until};
-use portolan_adapter_tests::TestError;
+use portolan_harness::TestError;
 use portolan_kubernetes::{Endpoints, KubernetesSource, Watches};
 use portolan_replicas::Replica;
 use serde_json::json;

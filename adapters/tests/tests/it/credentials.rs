@@ -7,7 +7,7 @@ use etcd_client::{Certificate, ConnectOptions, Identity, Permission, TlsOptions}
 use portolan_adapter_examples::local::{EtcdCluster, free_ports};
 use portolan_adapter_examples::services::PREFIX;
 use portolan_etcd::Etcd;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use portolan_harness::Authority;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -16,36 +16,21 @@ use crate::{PATIENCE, TestResult, confirms, reports};
 
 #[tokio::test]
 async fn a_source_uses_mutual_tls() -> TestResult {
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    authority
-        .distinguished_name
-        .push(DnType::CommonName, "authority");
-    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
-    let key = KeyPair::generate()?;
-    let own = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &authority)?;
-    let directory = TempDir::new()?;
-    fs::write(directory.path().join("authority"), authority.pem())?;
-    fs::write(
-        directory.path().join("own"),
-        own.pem() + &key.serialize_pem(),
-    )?;
-
-    let (files, url) = (
-        directory.path().display(),
-        format!("https://127.0.0.1:{}", free_ports()),
-    );
+    let authority = Authority::default();
+    let ([certificate, key], ca) = (authority.issue_files("127.0.0.1"), authority.file());
+    let url = format!("https://127.0.0.1:{}", free_ports());
     let options = format!(
-        "--listen-client-urls {url},{{client}} --cert-file {files}/own --key-file {files}/own \
-         --client-cert-auth --trusted-ca-file {files}/authority"
+        "--listen-client-urls {url},{{client}} --cert-file {certificate} --key-file {key} \
+         --client-cert-auth --trusted-ca-file {ca}"
     );
     let etcd = EtcdCluster::start_with(1, &options).await?;
     let follow =
         |tls| count_keys_in(&Etcd::new([&url]).with_options(ConnectOptions::new().with_tls(tls)));
     let tls = TlsOptions::new().ca_certificate(Certificate::from_pem(authority.pem()));
+    let own = authority.issue(&["127.0.0.1"]);
     let (source, counts) = follow(
         tls.clone()
-            .identity(Identity::from_pem(own.pem(), key.serialize_pem())),
+            .identity(Identity::from_pem(own.chain(), own.key())),
     );
     reports(&source, "current").await?;
     etcd.put("a", &[]).await?;

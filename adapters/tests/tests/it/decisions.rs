@@ -4,8 +4,8 @@ use etcd_client::CompactionOptions;
 use portolan::steering::{DecisionStore, GroupStatus, RolloutPlan, Steering, Step, Until};
 use portolan_adapter_examples::local::{EtcdCluster, until};
 use portolan_adapter_examples::services::Service;
-use portolan_adapter_tests::{Network, eventually};
 use portolan_etcd::{Etcd, EtcdDecisions};
+use portolan_harness::{Forwarder, eventually};
 use tokio::time::timeout;
 
 use crate::replicas::{Running, pair, route};
@@ -42,7 +42,7 @@ async fn a_swap_needs_the_current_revision_and_is_a_change() -> TestResult {
 #[tokio::test]
 async fn a_caller_that_drops_its_requests_leaves_a_silent_member() -> TestResult {
     let etcd = EtcdCluster::start(1).await?;
-    let network = Network::to(&etcd.ports).await?;
+    let network = Forwarder::to_ports(&etcd.ports).await?;
     let members = Etcd::new([network.urls(), etcd.urls()].concat());
     let store = EtcdDecisions::new(&members.with_timeout(Duration::MAX), "/d/");
     store.get("a").await?;

@@ -7,8 +7,8 @@ use portolan::tracked::{Part, Reader, Table, Tracked};
 use portolan::translator::{Follower, SourceState};
 use portolan_adapter_examples::local::{EtcdCluster, until};
 use portolan_adapter_examples::services::{self, PREFIX};
-use portolan_adapter_tests::{Network, TestError};
 use portolan_etcd::{Entries, Etcd, EtcdSource};
+use portolan_harness::{Forwarder, TestError};
 use tokio::time::{Instant, sleep};
 
 use crate::{PATIENCE, TestResult, confirms, reports};
@@ -59,7 +59,7 @@ async fn each_model_has_all_pages_and_whole_transactions() -> TestResult {
 async fn the_source_continues_after_a_silent_member_and_a_killed_leader() -> TestResult {
     let etcd = EtcdCluster::start(3).await?;
     let leader = etcd.leader().await?;
-    let network = Network::to(&etcd.ports[..1]).await?;
+    let network = Forwarder::to_ports(&etcd.ports[..1]).await?;
     let mut urls = etcd.urls();
     urls.rotate_left(leader);
     let (source, counts) = count_keys([network.urls(), urls].concat());
@@ -120,7 +120,7 @@ async fn large_values_load_on_a_slow_network() -> TestResult {
                 .await?;
         }
     }
-    let network = Network::to(&etcd.ports).await?;
+    let network = Forwarder::to_ports(&etcd.ports).await?;
     network.limit(700_000);
     let (_source, counts) = count_keys(network.urls());
     until("all keys", || counts().contains(&300))
@@ -133,7 +133,7 @@ async fn a_deletion_that_is_compacted_before_the_watch_reaches_the_model() -> Te
     let etcd = EtcdCluster::start(1).await?;
     etcd.put("kept", &[]).await?;
     etcd.put("deleted", &[]).await?;
-    let network = Network::to(&etcd.ports).await?;
+    let network = Forwarder::to_ports(&etcd.ports).await?;
     let list = network.hold("services/deleted");
     let (source, counts) = count_keys_in(&Etcd::new(network.urls()).with_timeout(PATIENCE));
     list.await;
@@ -168,7 +168,7 @@ async fn behind_a_grpc_proxy_other_keys_cause_no_outage() -> TestResult {
 #[tokio::test]
 async fn a_current_source_has_each_change_up_to_its_lag() -> TestResult {
     let etcd = EtcdCluster::start(1).await?;
-    let network = Network::to(&etcd.ports).await?;
+    let network = Forwarder::to_ports(&etcd.ports).await?;
     let (source, counts) = count_keys(network.urls());
     reports(&source, "current").await?;
     // The writes are faster than the network, so events keep arriving while the watch falls behind.
@@ -224,7 +224,7 @@ async fn a_changed_key_runs_one_part_and_an_invalid_one_fails_alone() -> TestRes
     for name in ["a", "b", "c", "d"] {
         client.put(format!("/ports/{name}"), "1", None).await?;
     }
-    let network = Network::to(&etcd.ports).await?;
+    let network = Forwarder::to_ports(&etcd.ports).await?;
     let plane = ControlPlane::builder(NodeId::default(), all).start();
     let publisher = plane.publisher();
     publisher.serve_group(&"all".to_owned());

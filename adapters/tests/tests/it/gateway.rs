@@ -1,7 +1,6 @@
 //! The example gateway with a real API server and real Envoys.
 
 use std::future::pending;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -10,10 +9,8 @@ use kube::{Api, ResourceExt};
 use portolan::prelude::*;
 use portolan_adapter_examples::gateway::{self, Gateway, State};
 use portolan_adapter_examples::local::ApiServer;
-use portolan_adapter_tests::{Bootstrap, Envoy, TestError, eventually, get};
+use portolan_harness::{Backend, Bootstrap, Envoy, TestError, ensure, eventually, get};
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
 
 use crate::{PATIENCE, TestResult};
 
@@ -29,10 +26,10 @@ async fn one_bad_route_among_200_is_marked_and_the_others_serve() -> TestResult 
     let role = include_str!("../../../examples/src/gateway/role.yaml");
     server.permit(&role.replace("[patch]", "[get]")).await?;
     let (first, second) = (
-        backend(&server, "first").await?,
-        backend(&server, "second").await?,
+        Backend::start_on(server.host, "first").await?,
+        Backend::start_on(server.host, "second").await?,
     );
-    server.put_endpoint("web", first).await?;
+    server.put_endpoint("web", first.address().port()).await?;
     for number in 0..ROUTES {
         let regex = format!("/{number}/{}", if number == BAD { "(.*" } else { ".*" });
         server
@@ -55,7 +52,7 @@ async fn one_bad_route_among_200_is_marked_and_the_others_serve() -> TestResult 
     respond(&envoys, BAD, 404, "").await?;
 
     // The role does not allow the gateway to write a status yet.
-    server.put_endpoint("web", second).await?;
+    server.put_endpoint("web", second.address().port()).await?;
     respond(&envoys, 0, 200, "second").await?;
     let routes = gateway::routes(&server.admin);
     assert!(routes.get(&name(BAD)).await?.data["status"].is_null());
@@ -133,36 +130,12 @@ async fn respond(envoys: &[Envoy], route: usize, status: u16, body: &str) -> Tes
     for envoy in envoys {
         eventually(&name(route), PATIENCE, || async {
             let reply = get(envoy.listener("ingress").await?, &format!("/{route}/page")).await?;
-            match (reply.status, reply.body.as_str()) == (status, body) {
-                true => Ok(()),
-                false => Err(TestError::from(format!("{reply:?}"))),
-            }
+            ensure(
+                (reply.status, reply.body.as_str()) == (status, body),
+                format!("{reply:?}"),
+            )
         })
         .await?;
     }
     Ok(())
-}
-
-/// Responds to each request with `body`. Returns the port.
-async fn backend(server: &ApiServer, body: &'static str) -> TestResult<u16> {
-    let listener = TcpListener::bind(SocketAddr::new(server.host, 0)).await?;
-    let port = listener.local_addr()?.port();
-    let response = format!(
-        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    tokio::spawn(async move {
-        while let Ok((connection, _)) = listener.accept().await {
-            let (response, mut lines) = (response.clone(), BufReader::new(connection).lines());
-            tokio::spawn(async move {
-                while let Some(line) = lines.next_line().await? {
-                    if line.is_empty() {
-                        lines.get_mut().write_all(response.as_bytes()).await?;
-                    }
-                }
-                std::io::Result::Ok(())
-            });
-        }
-    });
-    Ok(port)
 }

@@ -5,7 +5,7 @@ use kube::runtime::watcher::Config;
 use portolan::prelude::*;
 use portolan_adapter_examples::gateway;
 use portolan_adapter_examples::local::{ApiServer, SimulatedNode, until};
-use portolan_adapter_tests::Network;
+use portolan_harness::Forwarder;
 use portolan_replicas::Replica;
 use serde_json::json;
 use tempfile::NamedTempFile;
@@ -28,9 +28,9 @@ async fn a_node_follows_an_outage_a_restart_and_an_expired_watch() -> TestResult
     server.put_route("all", route("web")).await?;
     server.put_endpoint("web", 1).await?;
 
-    let network = Network::to(&[server.port]).await?;
+    let network = Forwarder::to_ports(&[server.port]).await?;
     let source = gateway::source(
-        &server.client(network.ports[0])?,
+        &server.client(network.address().port())?,
         &Config::default().timeout(5),
     );
     let plane = ControlPlane::builder(

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use portolan::translator::Follower;
 use portolan_adapter_examples::local::until;
-use portolan_adapter_tests::TestError;
+use portolan_harness::TestError;
 
 type TestResult<T = ()> = Result<T, TestError>;
 

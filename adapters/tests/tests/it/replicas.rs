@@ -5,7 +5,7 @@ use portolan::steering::{Steering, SteeringBuilder};
 use portolan_adapter_examples::local::{EtcdCluster, SimulatedNode, free_ports, until};
 use portolan_adapter_examples::replica::{Instance, Options};
 use portolan_adapter_examples::services::Service;
-use portolan_adapter_tests::{Network, TestError, eventually, get};
+use portolan_harness::{Forwarder, TestError, ensure, eventually, get};
 use portolan_replicas::{Replica, rank};
 
 use crate::{PATIENCE, TestResult, outage, reports};
@@ -15,12 +15,12 @@ pub(crate) struct Running {
     pub(crate) instance: Instance,
     address: Replica,
     /// To etcd.
-    network: Network,
+    network: Forwarder,
 }
 
 impl Running {
     pub(crate) async fn start(etcd: &EtcdCluster, steering: SteeringBuilder) -> TestResult<Self> {
-        let network = Network::to(&etcd.ports).await?;
+        let network = Forwarder::to_ports(&etcd.ports).await?;
         let options = Options {
             etcd: network.urls(),
             port: free_ports(),
@@ -130,9 +130,7 @@ async fn a_replica_restores_its_deleted_or_changed_key() -> TestResult {
         eventually("the key", PATIENCE, || async {
             let found = etcd.client().kv_client().get(&*key, None).await?;
             let is_own = found.kvs().iter().any(|pair| pair.lease() != 0);
-            is_own
-                .then_some(())
-                .ok_or_else(|| TestError::from(format!("{found:?}")))
+            ensure(is_own, format!("{found:?}"))
         })
     };
     registered().await?;
@@ -148,10 +146,10 @@ async fn show_each_other(pair: [&Running; 2]) -> TestResult {
         let page = ([127, 0, 0, 1], replica.address.port() + 1).into();
         eventually("both nodes", Duration::from_secs(120), || async {
             let fleet = get(page, "/api/v1/fleet").await?.body;
-            match fleet.contains("on-owner") && fleet.contains("on-other") {
-                true => Ok(()),
-                false => Err(TestError::from(fleet)),
-            }
+            ensure(
+                fleet.contains("on-owner") && fleet.contains("on-other"),
+                fleet,
+            )
         })
         .await?;
     }

@@ -7,7 +7,7 @@ use portolan_types::envoy::r#type::matcher::v3::string_matcher::MatchPattern;
 use portolan_types::envoy::r#type::matcher::v3::{NodeMatcher, StringMatcher};
 use tonic::Code;
 
-use crate::bed::{Bed, Client};
+use crate::bed::{Bed, connect};
 
 fn by_id(pattern: MatchPattern) -> ClientStatusRequest {
     let node_id = StringMatcher {
@@ -29,10 +29,10 @@ async fn csds_has_one_configuration_per_node_with_its_error() {
     bed.publish("edge", [build::eds_cluster("a").to_resource()]);
     let mut clients = Vec::new();
     for (id, error) in [("edge-1", None), ("edge-2", Some("invalid"))] {
-        let mut client = Client::connect(&bed.xds, id, "edge").await;
-        client.subscribe(&CLUSTER, &[]).await;
-        let response = client.next().await;
-        client.answer(&response, error).await;
+        let mut client = connect(&bed.xds, id, "edge").await;
+        client.subscribe(&CLUSTER, &["*"]);
+        let response = client.next().await.unwrap();
+        client.answer(&response, error);
         clients.push(client);
         let state = error.map_or("latest", |_| "nacking");
         let path = format!("/api/v1/nodes/{id}");

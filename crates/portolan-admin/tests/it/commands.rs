@@ -10,6 +10,7 @@ use portolan_cache::SnapshotCache;
 use portolan_core::node_hash::NodeCluster;
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{ResourceError, SnapshotBuilder};
+use portolan_harness::Delta;
 use portolan_resources::{AddTyped as _, build};
 use portolan_server::XdsServer;
 use portolan_steering::{RolloutPlan, Steering, SteeringBuilder, Step};
@@ -18,7 +19,7 @@ use portolan_types::envoy::service::status::v3::ClientStatusRequest;
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
 use serde_json::{Value, json};
 
-use crate::bed::{Bed, Client, json};
+use crate::bed::{Bed, connect, json};
 
 const TOKEN: &str = "the-token-of-the-operators";
 const BEARER: (&str, &str) = ("authorization", "Bearer the-token-of-the-operators");
@@ -53,7 +54,7 @@ struct Plane {
     bed: Bed,
     admin: Admin,
     publisher: Publisher<Model, String>,
-    client: Client,
+    client: Delta,
 }
 
 impl Plane {
@@ -75,11 +76,10 @@ impl Plane {
             Commands::for_token(Token::new(TOKEN).unwrap()).with_publisher(&publisher, &snapshots);
         let routes = admin.clone().with_commands(commands).routes();
         publisher.publish(vec!["a"]).await.unwrap();
-        let mut client = Client::connect(&xds, "n", "edge").await;
+        let mut client = connect(&xds, "n", "edge").await;
         for type_url in [CLUSTER, LISTENER, ROUTE] {
-            client.subscribe(&type_url, &[]).await;
-            let response = client.next().await;
-            client.answer(&response, None).await;
+            client.subscribe(&type_url, &["*"]);
+            client.accept().await.unwrap();
         }
         let bed = Bed {
             snapshots,
@@ -116,11 +116,8 @@ impl Plane {
         match command {
             "release" => assert_eq!(plane.give("rollback", json!({})).await.0, StatusCode::OK),
             "release-quarantine" | "resend-nacked" => {
-                let response = plane.client.next().await;
-                plane
-                    .client
-                    .answer(&response, Some("cluster b is invalid"))
-                    .await;
+                let response = plane.client.next().await.unwrap();
+                plane.client.nack(&response, "cluster b is invalid");
             }
             _ => {}
         }

@@ -4,7 +4,7 @@ use portolan_core::well_known::CLUSTER;
 use portolan_resources::{TypedResource as _, build};
 use serde_json::{Value, json};
 
-use crate::bed::{Bed, Client, json};
+use crate::bed::{Bed, connect, json};
 
 async fn compare(bed: &Bed, dump: &Value) -> Value {
     let request = Request::post("/api/v1/nodes/n/compare").body(Body::from(dump.to_string()));
@@ -18,10 +18,9 @@ async fn a_dump_is_compared_with_the_resources_that_the_node_was_sent() {
     let bed = Bed::new();
     let clusters = ["a", "b"].map(|name| build::eds_cluster(name).to_resource());
     bed.publish("edge", clusters);
-    let mut client = Client::connect(&bed.xds, "n", "edge").await;
-    client.subscribe(&CLUSTER, &[]).await;
-    let response = client.next().await;
-    client.answer(&response, None).await;
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    client.accept().await.unwrap();
     bed.json_when("/api/v1/nodes/n", |node| node["state"] == "latest")
         .await;
 
@@ -36,13 +35,13 @@ async fn a_dump_is_compared_with_the_resources_that_the_node_was_sent() {
     changed.alt_stat_name = "changed".to_owned();
     let kept = build::eds_cluster("b");
     bed.publish("edge", [changed.to_resource(), kept.to_resource()]);
-    let unanswered = client.next().await;
+    let unanswered = client.next().await.unwrap();
     let same = compare(&bed, &dump).await;
     assert_eq!(
         (&same["equal"], &same["differences"]),
         (&json!(1), &json!([]))
     );
-    client.answer(&unanswered, None).await;
+    client.ack(&unanswered);
     bed.json_when("/api/v1/nodes/n", |node| node["state"] == "latest")
         .await;
 

@@ -2,11 +2,12 @@ use axum::body::Body;
 use http::{Request, StatusCode, header};
 use portolan_core::well_known::CLUSTER;
 use portolan_resources::{TypedResource as _, build};
+use portolan_types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
 use portolan_types::prost_types::Duration;
 use serde_json::json;
 use tokio::time::advance;
 
-use crate::bed::{Bed, Client, json};
+use crate::bed::{Bed, connect, json};
 
 fn clusters<const N: usize>(names: [&str; N]) -> [portolan_core::ResourceBuilder; N] {
     names.map(|name| build::eds_cluster(name).to_resource())
@@ -16,9 +17,9 @@ fn clusters<const N: usize>(names: [&str; N]) -> [portolan_core::ResourceBuilder
 async fn a_node_is_behind_until_it_acks_and_nacking_after_a_nack() {
     let bed = Bed::new();
     bed.publish("edge", clusters(["a", "b"]));
-    let mut client = Client::connect(&bed.xds, "n/1", "edge").await;
-    client.subscribe(&CLUSTER, &[]).await;
-    let first = client.next().await;
+    let mut client = connect(&bed.xds, "n/1", "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    let first = client.next().await.unwrap();
     let path = "/api/v1/nodes/n%2F1";
 
     let node = bed.json_when(path, |node| node["state"] == "behind").await;
@@ -33,14 +34,14 @@ async fn a_node_is_behind_until_it_acks_and_nacking_after_a_nack() {
     assert_eq!(ty["acked_version"], json!(null));
     assert_eq!(ty["resources"], 2);
 
-    client.answer(&first, None).await;
+    client.ack(&first);
     let node = bed.json_when(path, |node| node["state"] == "latest").await;
     let ty = &node["streams"][0]["types"][0];
     assert_eq!(ty["acked_version"], ty["latest_version"]);
 
     bed.publish("edge", clusters(["a", "b", "<img>"]));
-    let second = client.next().await;
-    client.answer(&second, Some("</script>\n\"")).await;
+    let second = client.next().await.unwrap();
+    client.nack(&second, "</script>\n\"");
     let node = bed.json_when(path, |node| node["state"] == "nacking").await;
     let ty = &node["streams"][0]["types"][0];
     assert_eq!(
@@ -56,10 +57,15 @@ async fn a_resumed_client_has_a_version_although_nothing_was_sent() {
     let bed = Bed::new();
     bed.publish("edge", clusters(["a"]));
     let held = build::eds_cluster("a").to_resource().build().unwrap();
-    let mut client = Client::connect(&bed.xds, "n", "edge").await;
-    client
-        .subscribe(&CLUSTER, &[("a", held.version().as_str())])
-        .await;
+    let client = connect(&bed.xds, "n", "edge").await;
+    let request = DeltaDiscoveryRequest {
+        node: Some(build::node("n", "edge")),
+        type_url: CLUSTER.to_string(),
+        resource_names_subscribe: vec!["*".to_owned()],
+        initial_resource_versions: [("a".to_owned(), held.version().to_string())].into(),
+        ..DeltaDiscoveryRequest::default()
+    };
+    client.requests.send(request).unwrap();
     let node = bed
         .json_when("/api/v1/nodes/n", |node| node["state"] == "latest")
         .await;
@@ -72,10 +78,10 @@ async fn a_resumed_client_has_a_version_although_nothing_was_sent() {
 #[tokio::test]
 async fn a_node_that_disconnected_has_a_reason() {
     let bed = Bed::new();
-    let client = Client::connect(&bed.xds, "n", "edge").await;
+    let client = connect(&bed.xds, "n", "edge").await;
     drop(client);
-    let mut client = Client::connect(&bed.xds, "n", "edge").await;
-    client.subscribe(&CLUSTER, &[]).await;
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
     let node = bed
         .json_when("/api/v1/nodes/n", |node| node["state"] == "behind")
         .await;
@@ -113,9 +119,9 @@ async fn a_request_waits_for_a_change_of_the_fleet() {
     assert_eq!(bed.send(wait()).await.status(), StatusCode::NOT_MODIFIED);
 
     bed.publish("edge", clusters(["a"]));
-    let mut client = Client::connect(&bed.xds, "n", "edge").await;
-    client.subscribe(&CLUSTER, &[]).await;
-    client.next().await;
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    client.next().await.unwrap();
     let changed = bed.send(wait()).await;
     assert_eq!(changed.status(), StatusCode::OK);
     let fleet = json(changed).await;
@@ -129,10 +135,9 @@ async fn a_request_waits_for_a_change_of_the_fleet() {
 async fn a_node_has_the_publication_that_it_acked_and_findings_about_a_nacked_one() {
     let bed = Bed::new();
     bed.publish("edge", clusters(["a"]));
-    let mut client = Client::connect(&bed.xds, "n", "edge").await;
-    client.subscribe(&CLUSTER, &[]).await;
-    let first = client.next().await;
-    client.answer(&first, None).await;
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    client.accept().await.unwrap();
     let path = "/api/v1/nodes/n";
     bed.json_when(path, |node| node["state"] == "latest").await;
     let fleet = bed.json("/api/v1/fleet").await;
@@ -142,8 +147,8 @@ async fn a_node_has_the_publication_that_it_acked_and_findings_about_a_nacked_on
     let mut invalid = build::eds_cluster("a");
     invalid.connect_timeout = Some(Duration::default());
     bed.publish("edge", [invalid.to_resource()]);
-    let second = client.next().await;
-    client.answer(&second, Some("no")).await;
+    let second = client.next().await.unwrap();
+    client.nack(&second, "no");
     let node = bed.json_when(path, |node| node["state"] == "nacking").await;
     let finding = &node["streams"][0]["types"][0]["nack"]["findings"][0];
     assert_eq!(finding["resource"], "a");
@@ -170,14 +175,14 @@ async fn summaries_read_only_the_nodes_whose_streams_changed() {
     };
     let mut clients = Vec::new();
     for (id, nodes) in [("a", 1), ("b", 2), ("a", 2)] {
-        let mut client = Client::connect(&bed.xds, id, "edge").await;
-        client.subscribe(&CLUSTER, &[]).await;
+        let mut client = connect(&bed.xds, id, "edge").await;
+        client.subscribe(&CLUSTER, &["*"]);
         assert_eq!(update().await, (nodes, id.to_owned()));
         clients.push(client);
     }
     assert_eq!(update().await, (2, String::new()));
-    let response = clients[0].next().await;
-    clients[0].answer(&response, None).await;
+    let response = clients[0].next().await.unwrap();
+    clients[0].ack(&response);
     assert_eq!(update().await, (2, "a".to_owned()));
     clients.remove(0);
     assert_eq!(update().await, (2, "a".to_owned()));

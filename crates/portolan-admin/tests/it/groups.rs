@@ -3,7 +3,7 @@ use portolan_core::well_known::CLUSTER;
 use portolan_resources::{TypedResource as _, build};
 use serde_json::json;
 
-use crate::bed::{Bed, Client};
+use crate::bed::{Bed, connect};
 
 #[tokio::test]
 async fn a_group_has_its_publications_with_their_differences_and_acks() {
@@ -15,10 +15,9 @@ async fn a_group_has_its_publications_with_their_differences_and_acks() {
         bed.publish("a/b", clusters);
     };
     clusters(&["old", "kept"]);
-    let mut client = Client::connect(&bed.xds, "n", "a/b").await;
-    client.subscribe(&CLUSTER, &[]).await;
-    let response = client.next().await;
-    client.answer(&response, None).await;
+    let mut client = connect(&bed.xds, "n", "a/b").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    client.accept().await.unwrap();
     let path = "/api/v1/groups/a%2Fb";
     let is_acked = |group: &serde_json::Value| group["publications"][0]["acked_by"] == 1;
     bed.json_when(path, is_acked).await;

@@ -7,17 +7,15 @@ use http::{Request, StatusCode};
 use portolan_admin::Admin;
 use portolan_cache::SnapshotCache;
 use portolan_core::{NodeId, Peer};
+use portolan_harness::{Authority, connect};
 use portolan_server::{XdsServer, XdsServerBuilder};
 use portolan_types::envoy::service::status::v3::ClientStatusRequest;
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::Code;
 use tonic::body::Body;
-use tonic::transport::{
-    Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig,
-};
+use tonic::transport::{Channel, Server};
 use tower::ServiceExt as _;
 
 const PATHS: [&str; 6] = [
@@ -60,15 +58,10 @@ async fn is_admitted(channel: &Channel) -> bool {
     denial.is_none()
 }
 
-async fn connect(address: SocketAddr) -> Channel {
-    let endpoint = Endpoint::new(format!("http://{address}")).unwrap();
-    endpoint.connect().await.unwrap()
-}
-
 async fn served(admin: Admin) -> Channel {
     let (listener, address) = listen().await;
     tokio::spawn(admin.serve(listener));
-    connect(address).await
+    connect(address).await.unwrap()
 }
 
 fn is_local(peer: &Peer) -> bool {
@@ -94,7 +87,7 @@ async fn the_rule_sees_the_address_on_a_listener_and_on_an_axum_server() {
         let routes = admin.routes();
         let service = routes.into_make_service_with_connect_info::<SocketAddr>();
         tokio::spawn(axum::serve(listener, service).into_future());
-        assert!(is_admitted(&connect(address).await).await);
+        assert!(is_admitted(&connect(address).await.unwrap()).await);
         assert!(is_admitted(&served(admin).await).await);
     }
 }
@@ -107,69 +100,39 @@ async fn serve_admits_all_clients_by_default() {
     }
 }
 
-struct Authority(CertifiedIssuer<'static, KeyPair>);
+/// A tonic server with tonic's TLS, on which certificates are optional.
+fn server(authority: &Authority) -> Server {
+    let tls = authority.server_tls().client_auth_optional(true);
+    Server::builder().tls_config(tls).unwrap()
+}
 
-impl Authority {
-    fn new() -> Self {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+/// Whether a proxy, an operator and a client without a certificate can use the routes.
+async fn admitted(admin: Admin) -> Vec<bool> {
+    let (authority, (listener, address)) = (Authority::default(), listen().await);
+    let server = server(&authority).add_routes(admin.routes().into());
+    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+    let mut admitted = Vec::new();
+    for name in [Some("proxy.example"), Some("operator.example"), None] {
+        let identity = name.map(|name| authority.issue(&[name]));
+        let client = authority.endpoint(address, identity.as_ref());
+        admitted.push(is_admitted(&client.connect().await.unwrap()).await);
     }
-
-    fn issue(&self, name: &str) -> Identity {
-        let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new([name.to_owned()]).unwrap();
-        let certificate = params.signed_by(&key, &self.0).unwrap();
-        Identity::from_pem(certificate.pem(), key.serialize_pem())
-    }
-
-    /// A tonic server with tonic's TLS, on which certificates are optional.
-    fn server(&self) -> Server {
-        let tls = ServerTlsConfig::new()
-            .identity(self.issue("localhost"))
-            .client_ca_root(Certificate::from_pem(self.0.pem()))
-            .client_auth_optional(true);
-        Server::builder().tls_config(tls).unwrap()
-    }
-
-    fn client(&self, uri: String, name: Option<&str>) -> Endpoint {
-        let mut tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(self.0.pem()))
-            .domain_name("localhost");
-        if let Some(name) = name {
-            tls = tls.identity(self.issue(name));
-        }
-        Endpoint::new(uri).unwrap().tls_config(tls).unwrap()
-    }
-
-    /// Whether a proxy, an operator and a client without a certificate can use the routes.
-    async fn admitted(&self, admin: Admin) -> Vec<bool> {
-        let (listener, address) = listen().await;
-        let server = self.server().add_routes(admin.routes().into());
-        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-        let mut admitted = Vec::new();
-        for name in [Some("proxy.example"), Some("operator.example"), None] {
-            let client = self.client(format!("https://{address}"), name);
-            admitted.push(is_admitted(&client.connect().await.unwrap()).await);
-        }
-        admitted
-    }
+    admitted
 }
 
 #[tokio::test]
 async fn the_certificate_of_a_proxy_gets_403_on_a_tonic_server_of_the_user() {
-    let authority = Authority::new();
-    let by_default = authority.admitted(admin(|xds| xds)).await;
+    let by_default = admitted(admin(|xds| xds)).await;
     assert_eq!(by_default, [false, false, true]);
     let is_operator = |peer: &Peer| peer.identity() == Some("operator.example");
-    let chosen = authority.admitted(admin(|xds| xds).with_operators(is_operator));
+    let chosen = admitted(admin(|xds| xds).with_operators(is_operator));
     assert_eq!(chosen.await, [false, true, false]);
 }
 
 #[tokio::test]
 async fn a_peer_function_that_omits_certificates_admits_no_proxy() {
     let admin = admin(|xds| xds.with_peer(|_| Peer::unknown()));
-    assert_eq!(Authority::new().admitted(admin).await, [false, false, true]);
+    assert_eq!(admitted(admin).await, [false, false, true]);
 }
 
 #[cfg(unix)]
@@ -178,18 +141,17 @@ async fn the_certificate_of_a_proxy_gets_403_on_a_unix_socket() {
     use tokio::net::UnixStream;
     use tokio_stream::StreamExt as _;
 
-    let authority = Authority::new();
+    let authority = Authority::default();
     for (name, expected) in [(Some("proxy.example"), false), (None, true)] {
         let (near, far) = UnixStream::pair().unwrap();
         let incoming = tokio_stream::once(std::io::Result::Ok(far)).chain(tokio_stream::pending());
-        let server = authority
-            .server()
-            .add_routes(admin(|xds| xds).routes().into());
+        let server = server(&authority).add_routes(admin(|xds| xds).routes().into());
         tokio::spawn(server.serve_with_incoming(incoming));
         let mut socket = Some(hyper_util::rt::TokioIo::new(near));
         let connector =
             tower::service_fn(move |_| std::future::ready(socket.take().ok_or("closed")));
-        let client = authority.client("https://localhost".to_owned(), name);
+        let identity = name.map(|name| authority.issue(&[name]));
+        let client = authority.endpoint("localhost", identity.as_ref());
         let channel = client.connect_with_connector(connector).await.unwrap();
         assert_eq!(is_admitted(&channel).await, expected);
     }

@@ -14,7 +14,7 @@ use portolan_resources::{TypedResource as _, build};
 use portolan_steering::{DiskStore, RolloutPlan, Steering, Step};
 use serde_json::Value;
 
-use crate::bed::{Bed, Client, json};
+use crate::bed::{Bed, connect, json};
 
 /// Lines such as `/api/v1/fleet .nodes[].id string`. The type `any` is for values that are null in these tests.
 #[derive(Default)]
@@ -85,11 +85,10 @@ async fn the_routes_of_the_fleet_have_the_released_names() {
     let mut bed = Bed::new();
     let (mut names, node) = (Names::default(), "/api/v1/nodes/n");
     bed.publish("edge", resources("a", Duration::from_secs(1)));
-    let mut client = Client::connect(&bed.xds, "n", "edge").await;
+    let mut client = connect(&bed.xds, "n", "edge").await;
     for type_url in [CLUSTER, LISTENER, ROUTE] {
-        client.subscribe(&type_url, &[]).await;
-        let response = client.next().await;
-        client.answer(&response, None).await;
+        client.subscribe(&type_url, &["*"]);
+        client.accept().await.unwrap();
     }
     bed.json_when(node, |node| node["state"] == "latest").await;
     names.get(&bed, "/api/v1/fleet").await;
@@ -105,8 +104,8 @@ async fn the_routes_of_the_fleet_have_the_released_names() {
 
     // The client NACKs an invalid cluster, which delays the route to it.
     bed.publish("edge", resources("b", Duration::ZERO));
-    let response = client.next().await;
-    client.answer(&response, Some("invalid")).await;
+    let response = client.next().await.unwrap();
+    client.nack(&response, "invalid");
     bed.json_when(node, |node| node["state"] == "nacking").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     for route in [

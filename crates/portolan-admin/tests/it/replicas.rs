@@ -7,13 +7,14 @@ use axum::body::Body;
 use http::Request;
 use portolan_admin::{Admin, Replica, Token};
 use portolan_core::well_known::CLUSTER;
+use portolan_harness::Delta;
 use portolan_resources::{TypedResource as _, build};
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
 use portolan_types::envoy::service::status::v3::{ClientConfig, ClientStatusRequest};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpSocket};
 
-use crate::bed::{Bed, Client, json};
+use crate::bed::{Bed, connect, json};
 
 const FLEET: &str = "/api/v1/fleet";
 
@@ -47,11 +48,10 @@ impl Replicas {
     }
 }
 
-async fn connect(bed: &Bed, id: &str) -> Client {
-    let mut client = Client::connect(&bed.xds, id, "edge").await;
-    client.subscribe(&CLUSTER, &[]).await;
-    let response = client.next().await;
-    client.answer(&response, None).await;
+async fn join(bed: &Bed, id: &str) -> Delta {
+    let mut client = connect(&bed.xds, id, "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    client.accept().await.unwrap();
     client
 }
 
@@ -65,12 +65,12 @@ async fn client_status(bed: &Bed) -> Vec<ClientConfig> {
 async fn a_node_that_moved_counts_once_although_its_old_stream_is_open() {
     let replicas = Replicas::default();
     let (a, b) = (replicas.start("a").await, replicas.start("b").await);
-    let _old = [connect(&a, "moves/1").await, connect(&a, "stays").await];
+    let _old = [join(&a, "moves/1").await, join(&a, "stays").await];
     // Times have a resolution of milliseconds.
     let is_past =
         |fleet: &Value| fleet["generated_at"].as_str() > fleet["nodes"][0]["connected_at"].as_str();
     a.json_when(FLEET, is_past).await;
-    let _new = connect(&b, "moves/1").await;
+    let _new = join(&b, "moves/1").await;
 
     for (bed, other, places) in [(&a, "b", json!(["b", null])), (&b, "a", json!([null, "a"]))] {
         let has_moved = |fleet: &Value| {
@@ -105,7 +105,7 @@ async fn a_node_that_moved_counts_once_although_its_old_stream_is_open() {
 async fn an_open_stream_counts_instead_of_a_newer_one_that_ended() {
     let replicas = Replicas::default();
     let (a, b) = (replicas.start("a").await, replicas.start("b").await);
-    let _streams = [connect(&a, "n").await, connect(&b, "n").await];
+    let _streams = [join(&a, "n").await, join(&b, "n").await];
     b.xds.drain();
     let fleet = b
         .json_when(FLEET, |fleet| fleet["nodes"][0]["replica"] == "a")
@@ -118,7 +118,7 @@ async fn an_open_stream_counts_instead_of_a_newer_one_that_ended() {
 async fn unreachable_replicas_are_named_beside_the_other_nodes() {
     let replicas = Replicas::default();
     let a = replicas.start("a").await;
-    let _client = connect(&a, "n").await;
+    let _client = join(&a, "n").await;
     let closed = TcpSocket::new_v4().unwrap();
     closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     replicas.add("closed", closed.local_addr().unwrap());
@@ -189,7 +189,7 @@ async fn the_progress_covers_replicas_with_the_same_token() {
                 request
             },
         ));
-        clients.push(connect(bed, name).await);
+        clients.push(join(bed, name).await);
     }
     let ([(_, a), (_, b)], path) = (&beds, "/api/v1/progress?group=edge");
     let progress = a.json_when(path, |progress| progress["acked"] == 2).await;

@@ -12,7 +12,7 @@ use portolan_types::envoy::service::status::v3::ClientStatusRequest;
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
 use prost::Message as _;
 
-use crate::bed::{Bed, Client, text};
+use crate::bed::{Bed, connect, text};
 
 const KEY: &str = "PRIVATE-KEY";
 /// In the JSON format, bytes are encoded in Base64.
@@ -41,12 +41,12 @@ async fn no_response_has_a_private_key() {
         bed.publish("edge", [secret(chain).to_resource(), cluster.to_resource()]);
     };
     publish("first");
-    let mut client = Client::connect(&bed.xds, "n", "edge").await;
+    let mut client = connect(&bed.xds, "n", "edge").await;
     for type_url in [CLUSTER, SECRET, LISTENER] {
-        client.subscribe(&type_url, &[]).await;
+        client.subscribe(&type_url, &["*"]);
     }
-    client.next().await;
-    client.next().await;
+    client.next().await.unwrap();
+    client.next().await.unwrap();
     publish("second");
     for path in [
         "/api/v1/fleet",
@@ -81,12 +81,12 @@ async fn no_response_has_a_private_key() {
 async fn a_key_that_a_nack_quotes_is_not_shown() {
     let bed = Bed::new();
     bed.publish("edge", [build::eds_cluster("c").to_resource()]);
-    let mut client = Client::connect(&bed.xds, "n", "edge").await;
-    client.subscribe(&CLUSTER, &[]).await;
-    let response = client.next().await;
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    let response = client.next().await.unwrap();
     let pem = format!("-----BEGIN PRIVATE KEY-----\n{KEY}\n-----END PRIVATE KEY-----");
     let error = format!("invalid: {pem:?} in cluster c");
-    client.answer(&response, Some(&error)).await;
+    client.nack(&response, &error);
     let has_nack = |node: &serde_json::Value| node.to_string().contains("in cluster c");
     let node = bed.json_when("/api/v1/nodes/n", has_nack).await.to_string();
     assert!(node.contains("[redacted]") && !node.contains(KEY), "{node}");

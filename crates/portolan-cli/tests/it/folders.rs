@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::check::{CLUSTERS, LISTENER, PORTOLAN, TABLE};
-use crate::serve::{Client, Server, write};
+use crate::serve::{Server, write};
 
 fn directory(files: &[(&str, &str)]) -> TempDir {
     let directory = TempDir::new().unwrap();
@@ -111,36 +111,36 @@ async fn a_broken_file_stops_only_its_group_also_at_the_start() {
     let files = directory(&[("edge/a.yaml", "name: ["), ("inner/a.yaml", "[]")]);
     let path = files.path();
     write(path, "all.yaml", &["web"]);
-    let server = Server::start(path);
-    let mut inner = Client::connect(&server, "inner").await;
-    let mut edge = Client::connect(&server, "edge").await;
-    assert_eq!(inner.next().await, ["web"]);
+    let mut server = Server::start(path);
+    let mut inner = server.client("inner").await;
+    let mut edge = server.client("edge").await;
+    assert_eq!(inner.accept_names().await, ["web"]);
 
     write(path, "all.yaml", &["web", "shop"]);
-    assert_eq!(inner.next().await, ["shop"]);
+    assert_eq!(inner.accept_names().await, ["shop"]);
     write(path, "edge/a.yaml", &["api"]);
-    assert_eq!(edge.next().await, ["api", "shop", "web"]);
+    assert_eq!(edge.accept_names().await, ["api", "shop", "web"]);
 
-    let _typo = Client::connect(&server, "egde").await;
-    server.expect(r#"the group "egde" has no folder"#);
+    let _typo = server.client("egde").await;
+    server.program.expect(r#"the group "egde" has no folder"#);
 }
 
 #[tokio::test]
 async fn a_folder_replaces_a_shared_resource_only_for_its_group() {
     let files = directory(&[("all.json", CLUSTERS), ("edge/own.json", "[]")]);
     let server = Server::start(files.path());
-    let mut edge = Client::connect(&server, "edge").await;
-    let mut other = Client::connect(&server, "other").await;
-    assert_eq!(edge.next().await, other.next().await);
+    let mut edge = server.client("edge").await;
+    let mut other = server.client("other").await;
+    assert_eq!(edge.accept_names().await, other.accept_names().await);
 
     let own = files.path().join("edge/own.json");
     fs::write(&own, CLUSTERS.replace("1.5s", "2s")).unwrap();
-    assert_eq!(edge.next().await, ["web"]);
+    assert_eq!(edge.accept_names().await, ["web"]);
     write(files.path(), "more.yaml", &["shop"]);
-    assert_eq!(other.next().await, ["shop"]);
-    assert_eq!(edge.next().await, ["shop"]);
+    assert_eq!(other.accept_names().await, ["shop"]);
+    assert_eq!(edge.accept_names().await, ["shop"]);
     fs::remove_file(own).unwrap();
-    assert_eq!(edge.next().await, ["web"]);
+    assert_eq!(edge.accept_names().await, ["web"]);
 }
 
 #[tokio::test]
@@ -149,16 +149,20 @@ async fn a_file_that_becomes_empty_keeps_its_resources() {
     let path = files.path();
     write(path, "a.yaml", &["api"]);
     write(path, "b.yaml", &["web"]);
-    let server = Server::start(path);
+    let mut server = Server::start(path);
 
     fs::write(path.join("a.yaml"), "").unwrap();
-    server.expect("its previous resources are still served");
-    server.expect("a.yaml has no value, so its resources are kept until a restart");
+    server
+        .program
+        .expect("its previous resources are still served");
+    server
+        .program
+        .expect("a.yaml has no value, so its resources are kept until a restart");
     write(path, "b.yaml", &["web", "shop"]);
-    let mut client = Client::connect(&server, "").await;
-    let mut names = client.next().await;
+    let mut client = server.client("").await;
+    let mut names = client.accept_names().await;
     if names.len() < 3 {
-        names.extend(client.next().await);
+        names.extend(client.accept_names().await);
         names.sort();
     }
     assert_eq!(names, ["api", "shop", "web"]);
@@ -171,11 +175,11 @@ async fn a_file_that_becomes_empty_keeps_its_resources() {
 #[tokio::test]
 async fn an_empty_directory_sends_nothing_until_it_has_resources() {
     let files = directory(&[]);
-    let server = Server::start(files.path());
-    let mut client = Client::connect(&server, "edge").await;
-    server.expect("has no resources for this group");
+    let mut server = Server::start(files.path());
+    let mut client = server.client("edge").await;
+    server.program.expect("has no resources for this group");
     write(files.path(), "all.yaml", &["web"]);
-    assert_eq!(client.next().await, ["web"]);
+    assert_eq!(client.accept_names().await, ["web"]);
 }
 
 #[tokio::test]
@@ -183,9 +187,9 @@ async fn a_folder_that_keeps_changing_delays_no_other_one() {
     let files = directory(&[("edge/a.yaml", "[]"), ("busy/a.yaml", "[]")]);
     let path = files.path();
     write(path, "edge/a.yaml", &["web"]);
-    let server = Server::start(path);
-    let mut edge = Client::connect(&server, "edge").await;
-    assert_eq!(edge.next().await, ["web"]);
+    let mut server = Server::start(path);
+    let mut edge = server.client("edge").await;
+    assert_eq!(edge.accept_names().await, ["web"]);
 
     let busy = path.join("busy/a.yaml");
     let writer = thread::spawn(move || {
@@ -194,9 +198,9 @@ async fn a_folder_that_keeps_changing_delays_no_other_one() {
             thread::sleep(Duration::from_millis(20));
         }
     });
-    server.expect("busy are not read until they pause");
+    server.program.expect("busy are not read until they pause");
     write(path, "edge/a.yaml", &["web", "api"]);
-    assert_eq!(edge.next().await, ["api"]);
+    assert_eq!(edge.accept_names().await, ["api"]);
     fs::rename(path.join("busy"), path.join(".busy")).unwrap();
     writer.join().unwrap();
 }

@@ -10,12 +10,11 @@ use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
 use portolan::server::transport::TlsFiles;
 use portolan::steering::Steering;
-use portolan_types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
-use portolan_types::google::rpc;
+use portolan_harness::{Delta, Identity, connect};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::serve::{Client, Server, write};
+use crate::serve::{Server, write};
 
 pub(crate) const TOKEN: &str = "the-token-of-the-operators";
 /// Markup, a change of colour and of the title, a forged line, and a change of direction.
@@ -77,8 +76,8 @@ pub(crate) fn serve(directory: &Path, options: &[&str]) -> (Server, String) {
         "--command-token-file",
         token.to_str().unwrap(),
     ];
-    let server = Server::start_with(directory, &[&own, options].concat());
-    let line = server.expect("the fleet is at ");
+    let mut server = Server::start_with(directory, &[&own, options].concat());
+    let line = server.program.expect("the fleet is at ");
     let url = line[line.find("http://").unwrap()..]
         .split('"')
         .next()
@@ -88,24 +87,14 @@ pub(crate) fn serve(directory: &Path, options: &[&str]) -> (Server, String) {
 }
 
 /// Answers each response. NACKs those with the cluster `invalid`.
-fn keep_answering(mut client: Client) {
+fn keep_answering(mut client: Delta) {
     tokio::spawn(async move {
         while let Ok(Some(response)) = client.responses.message().await {
             let is_invalid = response
                 .resources
                 .iter()
                 .any(|resource| resource.name == "invalid");
-            let answer = DeltaDiscoveryRequest {
-                type_url: response.type_url,
-                response_nonce: response.nonce,
-                error_detail: is_invalid.then(|| rpc::Status {
-                    code: 3,
-                    message: HOSTILE.to_owned(),
-                    ..rpc::Status::default()
-                }),
-                ..DeltaDiscoveryRequest::default()
-            };
-            let _ = client.requests.send(answer).await;
+            client.answer(&response, is_invalid.then_some(HOSTILE));
         }
     });
 }
@@ -114,12 +103,12 @@ fn keep_answering(mut client: Client) {
 async fn a_command_shows_its_effect_and_asks_first() {
     let directory = TempDir::new().unwrap();
     write(directory.path(), "all.yaml", &["web"]);
-    let (server, url) = serve(directory.path(), &[]);
-    keep_answering(Client::connect(&server, "edge").await);
+    let (mut server, url) = serve(directory.path(), &[]);
+    keep_answering(server.client("edge").await);
     assert_eq!(eventually(&url, &["status"], "1 on the latest").0, 0);
     write(directory.path(), "all.yaml", &["web", "invalid"]);
     assert_eq!(eventually(&url, &["status", "edge"], "1 NACKing").0, 1);
-    let line = server.expect("client NACKed");
+    let line = server.program.expect("client NACKed");
     assert!(
         line.contains("error=\"<b>") && !line.contains(char::is_control),
         "{line}"
@@ -179,11 +168,11 @@ async fn a_command_shows_its_effect_and_asks_first() {
 async fn the_log_and_the_status_name_the_command_that_confirms_a_deletion() {
     let directory = TempDir::new().unwrap();
     write(directory.path(), "all.yaml", &["web"]);
-    let (server, url) = serve(directory.path(), &[]);
-    keep_answering(Client::connect(&server, "edge").await);
+    let (mut server, url) = serve(directory.path(), &[]);
+    keep_answering(server.client("edge").await);
     eventually(&url, &["status"], "1 on the latest");
     std::fs::remove_file(directory.path().join("all.yaml")).unwrap();
-    let line = server.expect("mass deletion denied");
+    let line = server.program.expect("mass deletion denied");
     assert!(
         line.contains("run `portolan confirm`, or restart with --allow-mass-deletion"),
         "{line}"
@@ -217,13 +206,8 @@ async fn the_whole_fleet_returns_to_a_time_until_it_is_released() {
     write(directory.path(), "all.yaml", &["web"]);
     let (server, url) = serve(directory.path(), &[]);
     for group in ["a", "b"] {
-        let endpoint =
-            tonic::transport::Endpoint::from_shared(format!("http://{}", server.address));
-        keep_answering(
-            Client::on(endpoint.unwrap().connect_lazy(), group, group)
-                .await
-                .unwrap(),
-        );
+        let channel = connect(&server.address).await.unwrap();
+        keep_answering(Delta::open(channel, group, &[CLUSTER]).await.unwrap());
     }
     eventually(&url, &["status"], "2 on the latest");
     let good = humantime::format_rfc3339_millis(std::time::SystemTime::now()).to_string();
@@ -281,7 +265,7 @@ async fn a_rollout_can_be_cancelled_and_completed() {
     let directory = TempDir::new().unwrap();
     write(directory.path(), "all.yaml", &["web"]);
     let (server, url) = serve(directory.path(), &["--rollout", "50%", "--soak", "1h"]);
-    keep_answering(Client::connect(&server, "edge").await);
+    keep_answering(server.client("edge").await);
     eventually(&url, &["status"], "1 on the latest");
     for (cluster, command, state) in [
         ("a", "cancel-rollout", "model, rolled back"),
@@ -357,10 +341,8 @@ async fn texts_of_clients_and_users_stay_text_in_the_terminal() {
     let (plane, address) = embedded(None);
     let url = format!("http://{address}/fleet/");
     plane.publish(vec!["web"]).await.unwrap();
-    let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}"))
-        .unwrap()
-        .connect_lazy();
-    keep_answering(Client::on(channel, HOSTILE, HOSTILE).await.unwrap());
+    let channel = connect(address).await.unwrap();
+    keep_answering(Delta::open(channel, HOSTILE, &[CLUSTER]).await.unwrap());
     eventually(&url, &["status"], "1 on the latest");
     plane
         .publish(vec!["web", "invalid", HOSTILE])
@@ -413,13 +395,9 @@ async fn the_command_verifies_the_certificate_of_an_https_address() {
     let directory = TempDir::new().unwrap();
     let file = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     for name in ["right", "wrong"] {
-        let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-        std::fs::write(file(name), identity.cert.pem()).unwrap();
-        std::fs::write(
-            file(&format!("{name}.key")),
-            identity.signing_key.serialize_pem(),
-        )
-        .unwrap();
+        let identity = Identity::self_signed("127.0.0.1");
+        std::fs::write(file(name), identity.chain()).unwrap();
+        std::fs::write(file(&format!("{name}.key")), identity.key()).unwrap();
     }
     let (_plane, address) = embedded(Some(TlsFiles::new(file("right"), file("right.key"))));
     let url = format!("https://{address}/fleet");

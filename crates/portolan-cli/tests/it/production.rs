@@ -1,21 +1,19 @@
 //! The options of `portolan serve` for production.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::Path;
-use std::process::Command;
 
+use portolan::core::well_known::CLUSTER;
+use portolan::prelude::build;
+use portolan_harness::{Authority, Delta, connect, exchange};
 use portolan_types::envoy::config::core::v3::Node;
 use portolan_types::prost_types;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType};
 use serde_json::Value;
 use tempfile::TempDir;
 use tonic::Code;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::operate::{eventually, portolan, serve};
-use crate::serve::{Client, Server, write};
+use crate::serve::{Server, write};
 
 const SECRET: &str = r#"{"@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret",
     "name": "key", "generic_secret": {"secret": {"inline_string": "s"}}}"#;
@@ -27,15 +25,12 @@ fn directory() -> TempDir {
 }
 
 fn get(url: &str, path: &str) -> String {
-    let mut connection = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
-    write!(
-        connection,
-        "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"
+    exchange(
+        url.trim_start_matches("http://"),
+        &format!("GET {path}"),
+        &[],
+        "",
     )
-    .unwrap();
-    let mut response = String::new();
-    connection.read_to_string(&mut response).unwrap();
-    response
 }
 
 /// Starts a server that cannot listen, so it ends even if it accepts the options. Returns its error.
@@ -109,34 +104,31 @@ fn invalid_options_are_errors_that_name_their_flag() {
 async fn the_json_log_metrics_and_probes_work_and_sighup_ends_nothing() {
     let directory = directory();
     fs::write(directory.path().join("secret.json"), SECRET).unwrap();
-    let server = Server::start_with(
+    let mut server = Server::start_with(
         directory.path(),
         &["--metrics", "0", "--log-format", "json"],
     );
-    let text = |part: &str| {
-        let line: Value = serde_json::from_str(server.seen(part).as_str()).unwrap();
+    let text = |server: &mut Server, part: &str| {
+        let line: Value = serde_json::from_str(server.program.find(part).as_str()).unwrap();
         assert!(
             line["timestamp"].is_string() && line["level"].is_string(),
             "{line}"
         );
         line["message"].as_str().unwrap().to_owned()
     };
-    assert!(text("the files contain secrets").contains("--client-identity"));
-    let url = text("metrics and probes are at")
+    assert!(text(&mut server, "the files contain secrets").contains("--client-identity"));
+    let url = text(&mut server, "metrics and probes are at")
         .rsplit(' ')
         .next()
         .unwrap()
         .to_owned();
-    let mut client = Client::connect(&server, "edge").await;
-    assert_eq!(client.next().await, ["web"]);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["web"]);
 
-    let hangup = Command::new("kill")
-        .args(["-HUP", &server.process.id().to_string()])
-        .status();
-    assert!(hangup.unwrap().success());
-    text("SIGHUP");
+    server.program.signal("HUP");
+    text(&mut server, "SIGHUP");
     write(directory.path(), "all.yaml", &["web", "api"]);
-    assert_eq!(client.next().await, ["api"]);
+    assert_eq!(client.accept_names().await, ["api"]);
     for path in ["/livez", "/readyz"] {
         assert!(get(&url, path).starts_with("HTTP/1.1 200"), "{path}");
     }
@@ -153,13 +145,13 @@ async fn with_a_store_the_server_starts_although_the_files_are_invalid() {
     let store = state.path().join("state.db");
     let options = ["--store", store.to_str().unwrap()];
     let (server, url) = serve(directory.path(), &options);
-    assert_eq!(Client::connect(&server, "edge").await.next().await, ["web"]);
+    assert_eq!(server.client("edge").await.accept_names().await, ["web"]);
     eventually(&url, &["history", "edge"], "served");
     drop(server);
 
     fs::write(directory.path().join("all.yaml"), "- name: [").unwrap();
     let (server, url) = serve(directory.path(), &options);
-    assert_eq!(Client::connect(&server, "edge").await.next().await, ["web"]);
+    assert_eq!(server.client("edge").await.accept_names().await, ["web"]);
     assert_eq!(
         eventually(&url, &["status"], "A stored snapshot is served").0,
         1
@@ -177,41 +169,22 @@ async fn a_broken_folder_gets_its_stored_snapshot_beside_valid_ones() {
     let store = state.path().join("state.db");
     let options = ["--store", store.to_str().unwrap()];
     let (server, url) = serve(directory.path(), &options);
-    assert_eq!(Client::connect(&server, "edge").await.next().await, ["web"]);
+    assert_eq!(server.client("edge").await.accept_names().await, ["web"]);
     eventually(&url, &["history", "edge"], "served");
     drop(server);
 
     fs::create_dir_all(directory.path().join("edge")).unwrap();
     fs::write(directory.path().join("edge/own.yaml"), "- name: [").unwrap();
     let (server, url) = serve(directory.path(), &options);
-    assert_eq!(Client::connect(&server, "edge").await.next().await, ["web"]);
+    assert_eq!(server.client("edge").await.accept_names().await, ["web"]);
     eventually(&url, &["status"], "edge/own.yaml:1:");
 }
 
 #[tokio::test]
 async fn a_certificate_opens_only_its_own_group() {
     let directory = directory();
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    authority
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, "authority");
-    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
-    let issue = |names: Vec<SanType>| {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
-        params.subject_alt_names = names;
-        (
-            params.signed_by(&key, &authority).unwrap().pem(),
-            key.serialize_pem(),
-        )
-    };
-    let file = |name: &str, text: &str| {
-        fs::write(directory.path().join(name), text).unwrap();
-        directory.path().join(name).to_str().unwrap().to_owned()
-    };
-    let (cert, key) = issue(vec![SanType::DnsName("localhost".try_into().unwrap())]);
-    let [cert, key, ca] = [(".cert", cert), (".key", key), (".ca", authority.pem())]
-        .map(|(name, text)| file(name, &text));
+    let authority = Authority::default();
+    let ([cert, key], ca) = (authority.issue_files("localhost"), authority.file());
     let pattern = "spiffe://example.org/{group}/*";
     let options = [
         "--tls-cert",
@@ -233,16 +206,16 @@ async fn a_certificate_opens_only_its_own_group() {
         (&["shop/bank/1"], "shop/bank", false),
         (&["shop/1", "bank/1"], "shop", false),
     ] {
-        let uri =
-            |path: &&str| SanType::URI(format!("spiffe://example.org/{path}").try_into().unwrap());
-        let (cert, key) = issue(paths.iter().map(uri).collect());
-        let tls = ClientTlsConfig::new()
-            .domain_name("localhost")
-            .identity(Identity::from_pem(cert, key));
-        let tls = tls.ca_certificate(Certificate::from_pem(authority.pem()));
-        let endpoint = Endpoint::from_shared(format!("https://{}", server.address)).unwrap();
-        let channel = endpoint.tls_config(tls).unwrap().connect_lazy();
-        let first = match Client::on(channel, &paths.concat(), group).await {
+        let uris: Vec<_> = paths
+            .iter()
+            .map(|path| format!("spiffe://example.org/{path}"))
+            .collect();
+        let identity = authority.issue(&Vec::from_iter(uris.iter().map(String::as_str)));
+        let channel = authority
+            .endpoint(&server.address, Some(&identity))
+            .connect_lazy();
+        let node = build::node(paths.concat(), group);
+        let first = match Delta::open_as(channel, node, &[CLUSTER]).await {
             Ok(mut client) => client.responses.message().await.map(drop),
             Err(status) => Err(status),
         };
@@ -281,12 +254,10 @@ async fn a_step_selects_nodes_whose_metadata_is_a_boolean() {
         metadata: Some(metadata),
         ..Node::default()
     };
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
-    let mut client = Client::as_node(endpoint.connect_lazy(), node)
-        .await
-        .unwrap();
-    assert_eq!(client.next().await, ["web"]);
+    let channel = connect(&server.address).await.unwrap();
+    let mut client = Delta::open_as(channel, node, &[CLUSTER]).await.unwrap();
+    assert_eq!(client.accept_names().await, ["web"]);
     write(directory.path(), "all.yaml", &["web", "api"]);
-    assert_eq!(client.next().await, ["api"]);
+    assert_eq!(client.accept_names().await, ["api"]);
     eventually(&url, &["status"], "1 ACKed");
 }

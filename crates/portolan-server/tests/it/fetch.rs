@@ -63,13 +63,13 @@ async fn a_repeated_call_with_a_version_settles_its_publication() {
     let source = TestSource::with_clusters(&[("a", b"1")]);
     let xds = server(&source);
     let version = fetch(&xds, CLUSTERS, &clusters("n")).await.version_info;
-    assert_eq!(source.state().settled, []);
+    assert_eq!(source.state().settled, [0_u64; 0]);
     fetch(&xds, CLUSTERS, &with_version(&version)).await;
     let settled = std::mem::take(&mut source.state().settled);
     assert!(!settled.is_empty() && settled.iter().all(|generation| *generation == 1));
     source.publish(&[("a", b"2")]);
     fetch(&xds, CLUSTERS, &with_version(&version)).await;
-    assert_eq!(source.state().settled, []);
+    assert_eq!(source.state().settled, [0_u64; 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,89 +3,22 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
 use portolan_core::Peer;
+use portolan_core::well_known::CLUSTER;
+use portolan_harness::{Authority, Sotw, TestError};
 use portolan_server::transport::Incoming;
 use portolan_server::{Callbacks, StreamInfo, XdsServer, XdsServerBuilder};
-use portolan_types::envoy::service::discovery::v3::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::transport::server::TcpIncoming;
-use tonic::transport::{
-    Certificate, Channel, ClientTlsConfig, Endpoint, Error, Identity, ServerTlsConfig,
-};
+use tonic::transport::{Endpoint, Error, ServerTlsConfig};
 use tonic::{Code, Status};
 
-use crate::client::{bodies, clusters};
-use crate::loopback::{TOO_LONG, requests};
+use crate::client::bodies;
+use crate::loopback::TOO_LONG;
 use crate::own_node_only::OwnNodeOnly;
 use crate::source::TestSource;
-
-/// A certificate with its private key.
-pub(crate) struct Owned {
-    der: Bytes,
-    pub(crate) identity: Identity,
-}
-
-pub(crate) struct Authority {
-    pub(crate) issuer: Issuer<'static, KeyPair>,
-    pub(crate) certificate: Certificate,
-}
-
-impl Authority {
-    pub(crate) fn new() -> Self {
-        let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let certificate = params.self_signed(&key).unwrap();
-        Self {
-            issuer: Issuer::new(params, key),
-            certificate: Certificate::from_pem(certificate.pem()),
-        }
-    }
-
-    pub(crate) fn issue(&self, name: &str) -> Owned {
-        let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new([name.to_owned()]).unwrap();
-        let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        Owned {
-            der: Bytes::copy_from_slice(certificate.der()),
-            identity: Identity::from_pem(certificate.pem(), key.serialize_pem()),
-        }
-    }
-
-    pub(crate) fn server_tls(&self) -> ServerTlsConfig {
-        ServerTlsConfig::new()
-            .identity(self.issue("localhost").identity)
-            .client_ca_root(self.certificate.clone())
-    }
-
-    pub(crate) async fn connect(
-        &self,
-        address: SocketAddr,
-        identity: Option<Identity>,
-    ) -> Result<AggregatedDiscoveryServiceClient<Channel>, Error> {
-        let channel = self.channel(address, identity).await?;
-        Ok(AggregatedDiscoveryServiceClient::new(channel))
-    }
-
-    pub(crate) async fn channel(
-        &self,
-        address: SocketAddr,
-        identity: Option<Identity>,
-    ) -> Result<Channel, Error> {
-        let mut tls = ClientTlsConfig::new()
-            .ca_certificate(self.certificate.clone())
-            .domain_name("localhost");
-        if let Some(identity) = identity {
-            tls = tls.identity(identity);
-        }
-        let endpoint = Endpoint::new(format!("https://{address}"))?.tls_config(tls)?;
-        timeout(TOO_LONG, endpoint.connect()).await.unwrap()
-    }
-}
 
 /// The peers that opened streams.
 #[derive(Debug, Default)]
@@ -112,32 +45,26 @@ fn serve(xds: &XdsServer, tls: ServerTlsConfig) -> (SocketAddr, JoinHandle<Resul
     )
 }
 
-/// Opens a stream with this node, and returns the bodies of the first response.
-pub(crate) async fn first(
-    client: &mut AggregatedDiscoveryServiceClient<Channel>,
-    node: &str,
-) -> Result<Vec<Vec<u8>>, Status> {
-    let (requests, receiver) = requests();
-    requests.send(clusters(node)).await.unwrap();
-    let opened = client.stream_aggregated_resources(receiver).await?;
-    let response = timeout(TOO_LONG, opened.into_inner().message()).await;
-    let response = response.unwrap()?.unwrap();
+/// Connects as this node, and returns the bodies of the first response.
+pub(crate) async fn first(server: Endpoint, node: &str) -> Result<Vec<Vec<u8>>, TestError> {
+    let channel = timeout(TOO_LONG, server.connect()).await.unwrap()?;
+    let response = Sotw::open(channel, node, &[CLUSTER]).await?.next().await?;
     Ok(bodies(&response).into_iter().map(<[u8]>::to_vec).collect())
 }
 
 async fn assert_known(peers: &Peers, authority: &Authority, address: SocketAddr) {
-    let web = authority.issue("web.example");
-    let client = authority.connect(address, Some(web.identity)).await;
-    assert_eq!(first(&mut client.unwrap(), "n").await.unwrap(), [b"1"]);
+    let web = authority.issue(&["web.example"]);
+    let server = authority.endpoint(address, Some(&web));
+    assert_eq!(first(server, "n").await.unwrap(), [b"1"]);
     let peer = peers.0.lock().unwrap().pop().unwrap();
-    assert_eq!(peer.certificates(), [web.der]);
+    assert_eq!(peer.certificates(), [web.der().0.to_vec()]);
     assert_eq!(peer.identity(), Some("web.example"));
     assert!(peer.address().unwrap().ip().is_loopback());
 }
 
 #[tokio::test]
 async fn the_certificates_of_a_peer_are_those_of_its_connection() {
-    let authority = Authority::new();
+    let authority = Authority::default();
     let peers = Arc::new(Peers::default());
     let xds = builder().with_callbacks(peers.clone()).build();
     let (address, server) = serve(&xds, authority.server_tls());
@@ -158,18 +85,15 @@ async fn the_certificates_of_a_peer_are_those_of_its_connection() {
 
 #[tokio::test]
 async fn a_client_without_a_certificate_cannot_open_a_stream() {
-    let (authority, other_authority) = (Authority::new(), Authority::new());
+    let (authority, other_authority) = (Authority::default(), Authority::default());
     let peers = Arc::new(Peers::default());
     let xds = builder().with_callbacks(peers.clone()).build();
     let (address, server) = serve(&xds, authority.server_tls());
-    let forged = other_authority.issue("web.example").identity;
-    for identity in [None, Some(forged)] {
-        // In TLS 1.3, a client can consider itself connected before the server has checked its certificate.
-        let denied = match authority.connect(address, identity).await {
-            Ok(mut client) => first(&mut client, "n").await.is_err(),
-            Err(_) => true,
-        };
-        assert!(denied);
+    let forged = other_authority.issue(&["web.example"]);
+    for identity in [None, Some(&forged)] {
+        first(authority.endpoint(address, identity), "n")
+            .await
+            .unwrap_err();
     }
     assert!(peers.0.lock().unwrap().is_empty());
     server.abort();
@@ -177,13 +101,12 @@ async fn a_client_without_a_certificate_cannot_open_a_stream() {
 
 #[tokio::test]
 async fn a_peer_has_no_certificates_if_the_server_does_not_request_them() {
-    let authority = Authority::new();
+    let authority = Authority::default();
     let peers = Arc::new(Peers::default());
     let xds = builder().with_callbacks(peers.clone()).build();
-    let tls = ServerTlsConfig::new().identity(authority.issue("localhost").identity);
+    let tls = ServerTlsConfig::new().identity(authority.issue(&["localhost"]).for_tonic());
     let (address, server) = serve(&xds, tls);
-    let mut client = authority.connect(address, None).await.unwrap();
-    first(&mut client, "n").await.unwrap();
+    first(authority.endpoint(address, None), "n").await.unwrap();
     let peer = peers.0.lock().unwrap().pop().unwrap();
     assert!(peer.certificates().is_empty());
     assert!(peer.address().unwrap().ip().is_loopback());
@@ -192,7 +115,7 @@ async fn a_peer_has_no_certificates_if_the_server_does_not_request_them() {
 
 #[tokio::test]
 async fn the_documented_admission_accepts_only_the_node_id_in_the_certificate() {
-    let authority = Authority::new();
+    let authority = Authority::default();
     let xds = builder().with_admission(OwnNodeOnly).build();
     let tls = authority.server_tls().client_auth_optional(true);
     let (address, server) = serve(&xds, tls);
@@ -205,11 +128,12 @@ async fn the_documented_admission_accepts_only_the_node_id_in_the_certificate() 
         ),
         (None, "a.example", Some("the client has no certificate")),
     ] {
-        let identity = certificate.map(|name| authority.issue(name).identity);
-        let mut client = authority.connect(address, identity).await.unwrap();
-        match (first(&mut client, node).await, denied) {
+        let identity = certificate.map(|name| authority.issue(&[name]));
+        let endpoint = authority.endpoint(address, identity.as_ref());
+        match (first(endpoint, node).await, denied) {
             (Ok(bodies), None) => assert_eq!(bodies, [b"1"]),
-            (Err(status), Some(reason)) => {
+            (Err(error), Some(reason)) => {
+                let status = error.downcast::<Status>().unwrap();
                 assert_eq!(status.code(), Code::PermissionDenied);
                 assert_eq!(status.message(), reason);
             }

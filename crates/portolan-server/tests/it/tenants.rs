@@ -7,6 +7,7 @@ use std::task::Waker;
 use portolan_core::{
     Announced, Node, Peer, Resource, Snapshot, Source, StreamError, TypeUrl, View, well_known,
 };
+use portolan_harness::Authority;
 use portolan_server::transport::Incoming;
 use portolan_server::{Method, XdsServer, reflection};
 use tokio::task::JoinHandle;
@@ -19,7 +20,6 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 
 use crate::client::Client;
-use crate::mtls::Authority;
 use crate::own_node_only::OwnNodeOnly;
 use crate::schema::{MethodPath, methods};
 use crate::services::next;
@@ -79,7 +79,7 @@ struct Bed {
 
 impl Bed {
     async fn start() -> Self {
-        let authority = Authority::new();
+        let authority = Authority::default();
         let xds = XdsServer::builder(Arc::new(PerNode::new()))
             .with_admission(OwnNodeOnly)
             .build();
@@ -91,8 +91,8 @@ impl Bed {
         let server = transport.add_routes(routes).serve_with_incoming(incoming);
         let server = tokio::spawn(server);
         let connect = async |id: &str| {
-            let identity = authority.issue(id).identity;
-            authority.channel(address, Some(identity)).await.unwrap()
+            let endpoint = authority.endpoint(address, Some(&authority.issue(&[id])));
+            endpoint.connect().await.unwrap()
         };
         let channels = [connect(TENANTS[0]).await, connect(TENANTS[1]).await];
         Self { channels, server }

@@ -6,15 +6,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use portolan_core::well_known::CLUSTER;
+use portolan_harness::{Authority, Identity, Sotw};
 use portolan_server::XdsServer;
 use portolan_server::transport::{Incoming, Tls, TlsFiles};
 use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::client::{bodies, clusters};
-use crate::loopback::{TOO_LONG, requests};
-use crate::mtls::{Authority, first};
+use crate::client::bodies;
+use crate::mtls::first;
 use crate::source::TestSource;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -27,10 +28,10 @@ struct Files {
 
 impl Files {
     fn new() -> Self {
-        let dir = TempDir::new().unwrap();
-        let authority = Authority::new();
-        fs::write(dir.path().join("ca"), authority.certificate.as_ref()).unwrap();
-        Self { dir, authority }
+        Self {
+            dir: TempDir::new().unwrap(),
+            authority: Authority::default(),
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -39,12 +40,11 @@ impl Files {
 
     /// Writes a new certificate with its key.
     fn renew(&self, not_after: SystemTime) {
-        let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         params.not_after = not_after.into();
-        let certificate = params.signed_by(&key, &self.authority.issuer).unwrap();
-        fs::write(self.path("certificate"), certificate.pem()).unwrap();
-        fs::write(self.path("key"), key.serialize_pem()).unwrap();
+        let identity = self.authority.issue_with(&params);
+        fs::write(self.path("certificate"), identity.chain()).unwrap();
+        fs::write(self.path("key"), identity.key()).unwrap();
     }
 
     fn names(&self) -> TlsFiles {
@@ -70,24 +70,19 @@ async fn a_renewed_certificate_applies_to_new_connections_and_leaves_streams_ope
     let tls = files.names().load().unwrap();
     let address = serve(&source, tls.clone());
 
-    let mut client = files.authority.connect(address, None).await.unwrap();
-    let (requests, receiver) = requests();
-    requests.send(clusters("n")).await.unwrap();
-    let stream = client.stream_aggregated_resources(receiver).await.unwrap();
-    let mut stream = stream.into_inner();
-    let response = timeout(TOO_LONG, stream.message()).await.unwrap();
-    assert_eq!(bodies(&response.unwrap().unwrap()), [b"1"]);
+    let server = files.authority.endpoint(address, None);
+    let channel = server.connect().await.unwrap();
+    let mut stream = Sotw::open(channel, "n", &[CLUSTER]).await.unwrap();
+    assert_eq!(bodies(&stream.next().await.unwrap()), [b"1"]);
 
     assert!(!tls.reload().unwrap());
     files.renew(soon + HOUR);
     assert!(tls.reload().unwrap());
     assert!(tls.expires() > soon);
-    let mut new_client = files.authority.connect(address, None).await.unwrap();
-    assert_eq!(first(&mut new_client, "n").await.unwrap(), [b"1"]);
+    assert_eq!(first(server, "n").await.unwrap(), [b"1"]);
 
     source.publish(&[("a", b"2")]);
-    let response = timeout(TOO_LONG, stream.message()).await.unwrap();
-    assert_eq!(bodies(&response.unwrap().unwrap()), [b"2"]);
+    assert_eq!(bodies(&stream.next().await.unwrap()), [b"2"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -111,12 +106,12 @@ async fn invalid_files_are_reported_and_the_previous_ones_remain_in_use() {
     let tls = files.names().load().unwrap();
     let expires = tls.expires();
 
-    let another_key = KeyPair::generate().unwrap().serialize_pem();
+    let another = Identity::localhost();
     let expired = || files.renew(SystemTime::now() - HOUR);
     let faults: [(&dyn Fn(), &str, &str); 4] = [
         (&expired, "certificate", "the certificate has expired"),
         (
-            &|| fs::write(files.path("key"), &another_key).unwrap(),
+            &|| fs::write(files.path("key"), another.key()).unwrap(),
             "key",
             "KeyMismatch",
         ),
@@ -145,23 +140,14 @@ async fn invalid_files_are_reported_and_the_previous_ones_remain_in_use() {
 async fn a_client_ca_requires_client_certificates() {
     let files = Files::new();
     files.renew(SystemTime::now() + HOUR);
-    let tls = files.names().with_client_ca(files.path("ca"));
+    let tls = files.names().with_client_ca(files.authority.file());
     let source = Arc::new(TestSource::with_clusters(&[("a", b"1")]));
     let address = serve(&source, tls.load().unwrap());
 
-    let identity = files.authority.issue("web.example").identity;
-    let mut client = files
-        .authority
-        .connect(address, Some(identity))
-        .await
-        .unwrap();
-    assert_eq!(first(&mut client, "n").await.unwrap(), [b"1"]);
-    // A client can consider itself connected before the server has checked its certificate.
-    let denied = match files.authority.connect(address, None).await {
-        Ok(mut client) => first(&mut client, "n").await.is_err(),
-        Err(_) => true,
-    };
-    assert!(denied);
+    let identity = files.authority.issue(&["web.example"]);
+    let server = |identity| files.authority.endpoint(address, identity);
+    assert_eq!(first(server(Some(&identity)), "n").await.unwrap(), [b"1"]);
+    first(server(None), "n").await.unwrap_err();
 }
 
 #[tokio::test]

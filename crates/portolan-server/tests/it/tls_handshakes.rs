@@ -1,14 +1,14 @@
 //! Protocols, resumption, refused certificates and log lines of the server's own TLS.
 
 use std::fmt::Debug;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::{fs, io};
 
+use portolan_harness::Authority;
 use portolan_server::XdsServer;
 use portolan_server::transport::{Incoming, Serve, TlsFiles};
-use rcgen::{CertificateParams, CertifiedIssuer, KeyPair, SanType, date_time_ymd};
-use tempfile::TempDir;
+use rcgen::{CertificateParams, SanType, date_time_ymd};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -29,9 +29,8 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// A server that requires client certificates.
 struct Server {
-    authority: CertifiedIssuer<'static, KeyPair>,
+    authority: Authority,
     address: SocketAddr,
-    _files: TempDir,
 }
 
 impl Server {
@@ -40,32 +39,18 @@ impl Server {
     }
 
     fn start_with(
-        mut authority: CertificateParams,
+        authority: CertificateParams,
         configure: impl FnOnce(Serve, &XdsServer) -> Serve,
     ) -> Self {
-        authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let authority =
-            CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
-        let key = KeyPair::generate().unwrap();
-        let own = CertificateParams::new(["localhost".to_owned()]).unwrap();
-        let files = TempDir::new().unwrap();
-        let write = |name: &str, content: String| {
-            fs::write(files.path().join(name), content).unwrap();
-            files.path().join(name)
-        };
-        let certificate = write("crt", own.signed_by(&key, &authority).unwrap().pem());
-        let tls = TlsFiles::new(certificate, write("key", key.serialize_pem()))
-            .with_client_ca(write("ca", authority.pem()));
+        let authority = Authority::with(authority);
+        let [certificate, key] = authority.issue_files("localhost");
+        let tls = TlsFiles::new(certificate, key).with_client_ca(authority.file());
         let incoming = Incoming::bind("127.0.0.1:0").unwrap();
         let address = incoming.local_addr().unwrap();
         let xds = XdsServer::builder(Arc::new(TestSource::default())).build();
         let serve = configure(xds.serve(incoming).with_tls(tls.load().unwrap()), &xds);
         tokio::spawn(serve.until(std::future::pending::<()>()));
-        Self {
-            authority,
-            address,
-            _files: files,
-        }
+        Self { authority, address }
     }
 
     /// A client that resumes its sessions if the server allows it.
@@ -76,17 +61,13 @@ impl Server {
         certificate: &CertificateParams,
     ) -> TlsConnector {
         let mut roots = RootCertStore::empty();
-        roots.add(self.authority.der().clone()).unwrap();
-        let key = KeyPair::generate().unwrap();
-        let certificate = certificate.signed_by(&key, &self.authority).unwrap();
+        roots.add(self.authority.der()).unwrap();
+        let (certificate, key) = self.authority.issue_with(certificate).der();
         let mut config = ClientConfig::builder_with_provider(ring::default_provider().into())
             .with_protocol_versions(&[version])
             .unwrap()
             .with_root_certificates(roots)
-            .with_client_auth_cert(
-                vec![certificate.into()],
-                key.serialize_der().try_into().unwrap(),
-            )
+            .with_client_auth_cert(vec![certificate], key)
             .unwrap();
         config.alpn_protocols = vec![protocol.into()];
         Arc::new(config).into()

@@ -9,12 +9,8 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
 use portolan::translator::{BoxError, Feed, ModelSource, WaitScope};
-use portolan::types::envoy::config::core::v3::Node;
-use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
-use portolan::types::envoy::service::discovery::v3::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
-use tokio::sync::mpsc;
+use portolan_harness::Delta;
 use tokio::time::{advance, sleep, timeout};
-use tokio_stream::wrappers::ReceiverStream;
 
 fn translate(
     clusters: &Vec<&str>,
@@ -35,28 +31,16 @@ async fn a_change_is_measured_until_its_ack_and_a_reconnect_is_not() {
     let plane = ControlPlane::builder(NodeId::default(), translate).start();
     plane.publish(vec!["a"]).await.unwrap();
     for change in [vec!["a", "b"], vec!["a", "b", "c"]] {
-        let (requests, outbound) = mpsc::channel(4);
-        let mut ads = AggregatedDiscoveryServiceClient::new(plane.xds().ads());
-        let opened = ads.delta_aggregated_resources(ReceiverStream::new(outbound));
-        let mut responses = opened.await.unwrap().into_inner();
-        let request = |nonce: String| DeltaDiscoveryRequest {
-            node: Some(Node {
-                id: "n".to_owned(),
-                ..Node::default()
-            }),
-            type_url: CLUSTER.to_string(),
-            response_nonce: nonce,
-            ..DeltaDiscoveryRequest::default()
-        };
-        requests.send(request(String::new())).await.unwrap();
-        let first = responses.message().await.unwrap().unwrap();
-        requests.send(request(first.nonce)).await.unwrap();
+        let mut client = Delta::open(plane.xds().ads(), "n", &[CLUSTER])
+            .await
+            .unwrap();
+        client.accept().await.unwrap();
         let settled = plane
             .publisher()
             .wait(WaitScope::all(), Duration::from_secs(60));
         let (_, _) = tokio::join!(
             settled,
-            timeout(Duration::from_secs(1), responses.message())
+            timeout(Duration::from_secs(1), client.responses.message())
         );
 
         let exists = metrics
@@ -64,15 +48,15 @@ async fn a_change_is_measured_until_its_ack_and_a_reconnect_is_not() {
             .contains("portolan_change_to_settled_seconds_count");
         assert!(exists, "a rate needs a sample from before the first change");
         plane.publish(change).await.unwrap();
-        let second = responses.message().await.unwrap().unwrap();
+        let second = client.next().await.unwrap();
         advance(Duration::from_secs(7)).await;
-        requests.send(request(second.nonce)).await.unwrap();
+        client.ack(&second);
         let settled = plane
             .publisher()
             .wait(WaitScope::all(), Duration::from_secs(60));
         let (_, _) = tokio::join!(
             settled,
-            timeout(Duration::from_secs(1), responses.message())
+            timeout(Duration::from_secs(1), client.responses.message())
         );
     }
     let metrics = metrics.render();

@@ -23,14 +23,11 @@ use portolan::prelude::*;
 use portolan::server::{AdmissionRequest, StreamInfo, TurnInfo};
 use portolan::steering::{RolloutPlan, Steering, Step};
 use portolan::translator::NodeOutcome;
-use portolan::types::envoy::config::core::v3::Node;
-use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
-use portolan::types::envoy::service::discovery::v3::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
 use portolan::{ControlPlaneBuilder, TokioClock};
+use portolan_harness::Delta;
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
-use tokio_stream::wrappers::UnboundedReceiverStream;
 use tower::ServiceExt as _;
 
 /// The port of each service. A service without one has only a cluster.
@@ -62,34 +59,17 @@ async fn client(
     (url, name): (TypeUrl, &str),
     acks: usize,
 ) -> mpsc::UnboundedReceiver<String> {
-    let (requests, outbound) = mpsc::unbounded_channel();
-    let first = DeltaDiscoveryRequest {
-        node: Some(Node {
-            id: id.to_owned(),
-            ..Node::default()
-        }),
-        type_url: url.to_string(),
-        resource_names_subscribe: vec![name.to_owned()],
-        ..DeltaDiscoveryRequest::default()
-    };
-    requests.send(first).unwrap();
-    let mut ads = AggregatedDiscoveryServiceClient::new(plane.xds().ads());
-    let opened = ads.delta_aggregated_resources(UnboundedReceiverStream::new(outbound));
-    let (mut responses, mut count) = (opened.await.unwrap().into_inner(), 0);
+    let mut stream = Delta::open(plane.xds().ads(), id, &[]).await.unwrap();
+    stream.subscribe(&url, &[name]);
     let (names, received) = mpsc::unbounded_channel();
     tokio::spawn(async move {
-        while let Ok(Some(response)) = responses.message().await {
-            response
-                .resources
-                .into_iter()
-                .for_each(|it| drop(names.send(it.name)));
-            count += 1;
-            if count <= acks {
-                drop(requests.send(DeltaDiscoveryRequest {
-                    type_url: response.type_url,
-                    response_nonce: response.nonce,
-                    ..DeltaDiscoveryRequest::default()
-                }));
+        let mut acks = 0..acks;
+        while let Ok(Some(response)) = stream.responses.message().await {
+            for resource in &response.resources {
+                drop(names.send(resource.name.clone()));
+            }
+            if acks.next().is_some() {
+                stream.ack(&response);
             }
         }
     });

@@ -339,7 +339,7 @@ async fn nodes(target: Target) -> Outcome {
         let ids = 0..target.scaled(1_000);
         let ids = ids.map(move |stream| format!("small-{connection}-{stream}"));
         // From the address of the well-behaved clients.
-        let channel = crate::bystander::connect(target.address).await?;
+        let channel = portolan_tests::connect(target.address).await?;
         streams.spawn(async move { open_all(&channel, ids).await });
     }
     let streams: Result<Vec<_>, _> = streams.join_all().await.into_iter().collect();

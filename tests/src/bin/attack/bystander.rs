@@ -7,12 +7,11 @@ use portolan::core::TypeUrl;
 use portolan::core::well_known::{ENDPOINT, LISTENER, VIRTUAL_HOST};
 use portolan::types::envoy::config::core::v3::Node;
 use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
-use portolan_tests::{Delta, TestError};
+use portolan_tests::{Delta, TestError, connect};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
-use tonic::transport::{Channel, Endpoint};
 
 use crate::server::{Server, Source};
 
@@ -92,12 +91,6 @@ pub(crate) fn summary(times: &[Duration]) -> String {
         millis(times.len() / 2),
         millis(times.len() - 1)
     )
-}
-
-pub(crate) async fn connect(address: SocketAddr) -> Result<Channel, TestError> {
-    Ok(Endpoint::try_from(format!("http://{address}"))?
-        .connect()
-        .await?)
 }
 
 /// Measures `request` at least once.

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use portolan_tests::TestError;
+use portolan_tests::{Runner, Selection, TestError, note};
 use tokio::time::{Instant, sleep};
 
 use crate::attacks::{Attack, Target};
@@ -30,15 +30,14 @@ struct Args {
     /// Use the full numbers of streams and names, for a longer time.
     #[arg(long)]
     full: bool,
-    /// Run only attacks with this text in their name.
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    only: String,
     /// Run all attacks once per minute beside 5,000 streams, and check that the memory does not grow.
     #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u32).range(4..))]
     soak: Option<u32>,
     /// Be the attacked server.
     #[arg(long, hide = true)]
     serve: bool,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 /// The most memory that a server may need besides the attack, in MiB.
@@ -49,32 +48,30 @@ const MAX_LOG: u64 = 512;
 
 fn main() -> Result<ExitCode, TestError> {
     let args = Args::parse();
-    match args.serve {
-        true => server::serve().map(|()| ExitCode::SUCCESS),
-        false => attack(&args),
+    if args.serve {
+        return server::serve().map(|()| ExitCode::SUCCESS);
     }
-}
-
-/// The attackers have one thread, so that they leave processors to the server.
-#[tokio::main(flavor = "current_thread")]
-async fn attack(args: &Args) -> Result<ExitCode, TestError> {
+    let mut runner = Runner::new(&args.selection);
     if let Some(minutes) = args.soak {
-        return soak::run(minutes).await.map(|()| ExitCode::SUCCESS);
+        runner.add_blocking("soak", move || soak(minutes));
+        return Ok(runner.finish(1));
     }
-    println!("                       new node        open stream             memory");
-    println!("                median  slowest    median  slowest      peak    after      log");
-    let mut failed = 0;
-    for attack in attacks::ALL.iter().filter(|a| a.name.contains(&args.only)) {
-        let result = run(attack, args.full).await;
-        if let Err(error) = result {
-            failed += 1;
-            println!("  FAIL {}: {error}", attack.name);
-        }
+    note("                       new node        open stream             memory");
+    note("                median  slowest    median  slowest      peak    after      log");
+    for attack in attacks::ALL {
+        runner.add_blocking(attack.name, move || run(attack, args.full));
     }
-    Ok(ExitCode::from(u8::from(failed > 0)))
+    Ok(runner.finish(1))
 }
 
-/// Attacks a new server, and prints a line of the table.
+#[tokio::main(flavor = "current_thread")]
+async fn soak(minutes: u32) -> Result<(), TestError> {
+    soak::run(minutes).await
+}
+
+/// Attacks a new server, and notes a line of the table. The attackers have one thread, so that they leave processors to
+/// the server.
+#[tokio::main(flavor = "current_thread")]
 async fn run(attack: &Attack, full: bool) -> Result<(), TestError> {
     let (percent, time) = match full {
         true => (100, Duration::from_secs(8)),
@@ -92,13 +89,13 @@ async fn run(attack: &Attack, full: bool) -> Result<(), TestError> {
     sleep(time / 4).await;
     let others = others.finish().await?;
     let ((left, peak), log) = (server.memory()?, server.logged()?);
-    println!(
+    note(format!(
         "  {:<12} {}   {} {peak:>5} MiB {left:>4} MiB {log:>4} KiB  {}",
         attack.name,
         summary(&others.new_nodes),
         summary(&others.open_stream),
         attack.about,
-    );
+    ));
     outcome?;
     let memory = BASE_MEMORY + attack.memory * percent as u64 / 100;
     if peak > memory || log > MAX_LOG {

@@ -8,14 +8,14 @@ use std::time::Duration;
 use portolan::core::well_known::LISTENER;
 use portolan::types::Any;
 use portolan::types::envoy::config::listener::v3::Listener;
-use portolan_tests::{Delta, Sotw, TestError};
+use portolan_tests::{Delta, Sotw, TestError, connect, ensure};
 use prost::Message;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::transport::Channel;
 
 use crate::attacks::{self, Target};
-use crate::bystander::{Bystanders, connect, summary};
+use crate::bystander::{Bystanders, summary};
 use crate::server::{Server, Source};
 
 const ARENAS: &str = "MALLOC_ARENA_MAX";
@@ -70,10 +70,7 @@ pub(crate) async fn run(minutes: u32) -> Result<(), TestError> {
     let mean = |from: usize| memory[from..][..quarter].iter().sum::<u64>() / quarter as u64;
     let (early, late) = (mean(quarter), mean(memory.len() - quarter));
     println!("memory in the second and the last quarter: {early} MiB, {late} MiB");
-    match late * 100 <= early * (100 + MAX_GROWTH) {
-        true => Ok(()),
-        false => Err("the memory grows".into()),
-    }
+    ensure(late * 100 <= early * (100 + MAX_GROWTH), "the memory grows")
 }
 
 /// Starts all attacks at once, in their short form. Each publication must reach all streams.

@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use portolan::prelude::*;
 use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
-use portolan_tests::{Envoy, TestError, eventually, free_address};
+use portolan_tests::{Authority, Envoy, Runner, TestError, ensure, eventually, free_address};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use crate::authority::Authority;
 use crate::gateway::{self, listener};
-use crate::{Args, Report, TIMEOUT, ensure};
+use crate::{Args, TIMEOUT};
 
 /// The name in the server's certificate if it has TLS, and the flags.
 ///
@@ -50,38 +49,47 @@ const BALANCED: &[(&str, &str)] = &[
     ("xds.example", "--replica 127.0.0.1:PORT --host xds.example"),
 ];
 
-struct Stage<'a> {
-    args: &'a Args,
+struct Stage {
+    args: &'static Args,
     authority: Authority,
     resources: TempDir,
 }
 
-pub(crate) async fn run(args: &Args, report: &mut Report) -> Result<(), TestError> {
-    let stage = Stage {
-        args,
-        authority: Authority::new()?,
-        resources: TempDir::new()?,
-    };
-    let cluster =
-        r#"{"@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster", "name": "hello"}"#;
-    fs::write(stage.resources.path().join("hello.json"), cluster)?;
+pub(crate) fn add(runner: &mut Runner, args: &'static Args) {
     for (name, flags) in DIRECT {
-        report.add(
-            &format!("bootstrap {flags}"),
-            stage.direct(*name, flags).await,
-        );
+        let case = format!("bootstrap {flags}");
+        runner.add(case, async move || {
+            Stage::new(args)?.direct(*name, flags).await
+        });
     }
     for (host, flags) in BALANCED {
         let case = format!("bootstrap {flags}, behind a load balancer for {host}");
-        report.add(&case, stage.balanced(host, flags).await);
+        runner.add(case, async move || {
+            Stage::new(args)?.balanced(host, flags).await
+        });
     }
     let case = "a replica with the certificate of another replica is refused";
-    report.add(case, stage.wrong_certificate().await);
-    report.add("REST with TLS and HTTP/1.1", stage.rest().await);
-    Ok(())
+    runner.add(case, async move || {
+        Stage::new(args)?.wrong_certificate().await
+    });
+    runner.add("REST with TLS and HTTP/1.1", async move || {
+        Stage::new(args)?.rest().await
+    });
 }
 
-impl Stage<'_> {
+impl Stage {
+    fn new(args: &'static Args) -> Result<Self, TestError> {
+        let resources = TempDir::new()?;
+        let cluster =
+            r#"{"@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster", "name": "hello"}"#;
+        fs::write(resources.path().join("hello.json"), cluster)?;
+        Ok(Self {
+            args,
+            authority: Authority::default(),
+            resources,
+        })
+    }
+
     async fn direct(&self, name: Option<&str>, flags: &str) -> Result<(), TestError> {
         let options = match flags.contains("--cert") {
             true => vec!["--client-ca".to_owned(), self.authority.file()],
@@ -127,7 +135,7 @@ impl Stage<'_> {
         })
         .await?;
         let resources = envoy.resources().await?;
-        ensure(resources.active.is_empty(), resources)
+        ensure(resources.active.is_empty(), format!("{resources:?}"))
     }
 
     async fn rest(&self) -> Result<(), TestError> {
@@ -155,8 +163,8 @@ impl Stage<'_> {
             .args(["serve", "--listen", "127.0.0.1:0"])
             .args(options);
         if let Some(name) = name {
-            let issued = self.authority.issue(name)?;
-            command.args(["--tls-cert", &issued.certificate, "--tls-key", &issued.key]);
+            let [certificate, key] = self.authority.issue_files(name);
+            command.args(["--tls-cert", &certificate, "--tls-key", &key]);
         }
         command.arg(self.resources.path()).kill_on_drop(true);
         let mut process = command
@@ -177,12 +185,12 @@ impl Stage<'_> {
 
     /// Starts an Envoy with the bootstrap for these flags.
     async fn envoy(&self, flags: &str, server: SocketAddr) -> Result<Envoy, TestError> {
-        let client = self.authority.issue("proxy.example")?;
+        let [certificate, key] = self.authority.issue_files("proxy.example");
         let down = format!("127.0.0.2:{}=65535", server.port());
         let flags = flags.split(' ').map(|word| match word {
             "CA" => self.authority.file(),
-            "CERT" => client.certificate.clone(),
-            "KEY" => client.key.clone(),
+            "CERT" => certificate.clone(),
+            "KEY" => key.clone(),
             "DOWN" => down.clone(),
             _ => word.replace("PORT", &server.port().to_string()),
         });

@@ -3,8 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use axum::Router;
-use axum::extract::Request;
+use hyper::Response;
 use portolan::prelude::*;
 use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
@@ -12,12 +11,12 @@ use portolan::types::envoy::config::listener::v3::Listener;
 use portolan::types::envoy::config::route::v3::Route;
 use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use portolan_files::to_yaml;
-use portolan_tests::{Envoy, TestError, eventually};
+use portolan_tests::{Backend, Envoy, TestError, ensure, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-use crate::{TIMEOUT, ensure};
+use crate::TIMEOUT;
 
 /// A free port of the loopback address.
 pub(crate) const LOCAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -34,7 +33,7 @@ pub(crate) async fn start(envoy: &Path, resources: StaticResources) -> Result<En
     let envoy = Envoy::start_yaml(envoy, &to_yaml(&bootstrap)?).await?;
     eventually("the listeners", TIMEOUT, || async {
         let state = &envoy.json("/server_info").await?["state"];
-        ensure(state == "LIVE", state)
+        ensure(state == "LIVE", state.to_string())
     })
     .await?;
     Ok(envoy)
@@ -51,22 +50,15 @@ pub(crate) fn listener(name: &str, manager: &HttpConnectionManager) -> Listener 
 }
 
 /// Starts a backend that responds with the path and the headers of the request.
-pub(crate) async fn echo() -> Result<SocketAddr, TestError> {
-    let describe = async |request: Request| {
-        let headers = [("x-backend", "echo"), ("x-cache", "backend")];
-        (
-            headers,
-            format!("{} {:?}", request.uri(), request.headers()),
-        )
-    };
-    serve(Router::new().fallback(describe)).await
-}
-
-pub(crate) async fn serve(routes: Router) -> Result<SocketAddr, TestError> {
-    let listener = TcpListener::bind(LOCAL).await?;
-    let address = listener.local_addr()?;
-    tokio::spawn(axum::serve(listener, routes).into_future());
-    Ok(address)
+pub(crate) async fn echo() -> Result<Backend, TestError> {
+    Backend::answering(|request| {
+        let response = Response::builder()
+            .header("x-backend", "echo")
+            .header("x-cache", "backend");
+        let body = format!("{} {:?}", request.uri(), request.headers());
+        response.body(body).expect("the headers are valid")
+    })
+    .await
 }
 
 /// Sends a request from the address `from`. `target` is its method and path, and each header ends with a line break.

@@ -4,7 +4,6 @@
 //! cargo xtask interop
 //! ```
 
-mod authority;
 mod bootstraps;
 mod gateway;
 mod rules;
@@ -15,7 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use portolan_tests::TestError;
+use portolan_tests::{Runner, Selection};
 
 /// Only reached if a case fails.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,39 +28,19 @@ struct Args {
     /// The command `portolan`.
     #[arg(long, value_name = "PATH")]
     portolan: PathBuf,
+    #[command(flatten)]
+    selection: Selection,
 }
 
-/// Counts and prints the results.
-#[derive(Default)]
-struct Report {
-    cases: usize,
-    failed: usize,
-}
-
-impl Report {
-    fn add(&mut self, name: &str, result: Result<(), TestError>) {
-        self.cases += 1;
-        self.failed += usize::from(result.is_err());
-        match result {
-            Ok(()) => println!("ok      {name}"),
-            Err(error) => println!("FAILED  {name}: {error}"),
-        }
-    }
-}
-
-fn ensure(is_right: bool, found: impl std::fmt::Debug) -> Result<(), TestError> {
-    is_right
-        .then_some(())
-        .ok_or_else(|| format!("{found:?}").into())
-}
-
-#[tokio::main]
-async fn main() -> Result<ExitCode, TestError> {
-    let args = Args::parse();
-    let mut report = Report::default();
-    rules::run(&args.envoy, &mut report).await?;
-    upstreams::run(&args.envoy, &mut report).await?;
-    bootstraps::run(&args, &mut report).await?;
-    println!("{} cases, {} failed", report.cases, report.failed);
-    Ok(ExitCode::from(u8::from(report.failed > 0)))
+fn main() -> ExitCode {
+    let args: &Args = Box::leak(Box::new(Args::parse()));
+    let mut runner = Runner::new(&args.selection);
+    runner.add("access rules and rate limits", async || {
+        rules::run(&args.envoy).await
+    });
+    runner.add("TLS and ejection of upstreams", async || {
+        upstreams::run(&args.envoy).await
+    });
+    bootstraps::add(&mut runner, args);
+    runner.finish(1)
 }

@@ -1,23 +1,21 @@
 //! Requests that must not get around an access rule or a rate limit of the builders.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::Path;
 
-use axum::Router;
 use bytes::Bytes;
+use hyper::Response;
 use portolan::prelude::*;
 use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
 use portolan::types::envoy::config::listener::v3::Listener;
 use portolan::types::envoy::config::route::v3::route_match::{ConnectMatcher, PathSpecifier};
 use portolan::types::envoy::extensions::filters::http::rbac::v3::RbacPerRoute;
-use portolan_tests::{Envoy, TestError};
-use tokio::net::TcpListener;
+use portolan_tests::{Backend, Envoy, TestError, ensure};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
-use tokio_stream::wrappers::TcpListenerStream;
 
-use crate::gateway::{self, LOCAL, listener, manager, send};
-use crate::{Report, TIMEOUT, ensure};
+use crate::TIMEOUT;
+use crate::gateway::{self, listener, manager, send};
 
 /// A client in the allowed range, and one outside of it.
 const OFFICE: Ipv4Addr = Ipv4Addr::new(127, 9, 0, 1);
@@ -66,13 +64,14 @@ const DISGUISES: [&str; 8] = [
     "/public/..\\admin",
 ];
 
-pub(crate) async fn run(envoy: &Path, report: &mut Report) -> Result<(), TestError> {
+pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
     let (limits, mut calls) = rate_limit_service().await?;
+    let web = gateway::echo().await?;
     let resources = StaticResources {
         listeners: listeners(),
         clusters: vec![
-            build::static_cluster("web", [gateway::echo().await?]),
-            build::static_cluster("limits", [limits]).with_http2(),
+            build::static_cluster("web", [web.address()]),
+            build::static_cluster("limits", [limits.address()]).with_http2(),
         ],
         ..StaticResources::default()
     };
@@ -80,7 +79,7 @@ pub(crate) async fn run(envoy: &Path, report: &mut Report) -> Result<(), TestErr
     for &(name, from, target, headers, expected) in STATUSES {
         let response = send(envoy.listener(name).await?, from, target, headers).await?;
         let case = format!("{name}: {target} from {from} with {headers:?} gets {expected}");
-        report.add(&case, ensure(response.0 == expected, response));
+        ensure(response.0 == expected, format!("{case}: {response:?}"))?;
     }
     for name in ["paths", "jwt"] {
         let server = envoy.listener(name).await?;
@@ -89,23 +88,20 @@ pub(crate) async fn run(envoy: &Path, report: &mut Report) -> Result<(), TestErr
             let is_denied = matches!(response.0, 401 | 403);
             let is_redirected = response.0 == 307 && response.1.contains("location: /admin\r");
             let case = format!("{name}: {path} does not reach the backend");
-            report.add(&case, ensure(is_denied || is_redirected, response));
+            ensure(is_denied || is_redirected, format!("{case}: {response:?}"))?;
         }
     }
     for (name, expected) in [("limit", OTHER), ("limit behind a hop", OFFICE)] {
         send(envoy.listener(name).await?, OTHER, "GET /", FOR_OFFICE).await?;
         let call = timeout(TIMEOUT, calls.recv()).await?.ok_or("no call")?;
         let is_right = call.ends_with(expected.to_string().as_bytes());
-        report.add(
-            &format!("{name}: the descriptor has {expected}"),
-            ensure(is_right, call),
-        );
+        ensure(
+            is_right,
+            format!("{name}: the descriptor lacks {expected}: {call:?}"),
+        )?;
     }
-    let unchanged = forwarded_headers_remain(&envoy).await;
-    report.add("a range leaves x-forwarded-* unchanged", unchanged);
-    let changed = headers_change(&envoy).await;
-    report.add("setters replace and remove headers", changed);
-    Ok(())
+    forwarded_headers_remain(&envoy).await?;
+    headers_change(&envoy).await
 }
 
 fn listeners() -> Vec<Listener> {
@@ -166,20 +162,17 @@ fn listeners() -> Vec<Listener> {
 }
 
 /// Starts a gRPC server that passes on its requests, and answers them with an error.
-async fn rate_limit_service() -> Result<(SocketAddr, UnboundedReceiver<Bytes>), TestError> {
+async fn rate_limit_service() -> Result<(Backend, UnboundedReceiver<Bytes>), TestError> {
     let (sender, calls) = unbounded_channel();
-    let record = move |call: Bytes| async move {
-        let _ = sender.send(call);
-        [("content-type", "application/grpc"), ("grpc-status", "12")]
-    };
-    let listener = TcpListener::bind(LOCAL).await?;
-    let address = listener.local_addr()?;
-    let routes = Router::new().fallback(record);
-    let server = tonic::transport::Server::builder().add_routes(routes.into());
-    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-    Ok((address, calls))
+    let service = Backend::answering(move |call| {
+        let _ = sender.send(call.body().clone());
+        let response = Response::builder().header("grpc-status", "12");
+        response.body(String::new()).expect("the header is valid")
+    });
+    Ok((service.await?, calls))
 }
 
+/// A range leaves `x-forwarded-*` unchanged.
 async fn forwarded_headers_remain(envoy: &Envoy) -> Result<(), TestError> {
     let headers = "x-forwarded-for: 192.0.2.1\nx-forwarded-proto: https\n";
     let (_, response) = send(envoy.listener("range").await?, OFFICE, "GET /", headers).await?;
@@ -193,10 +186,11 @@ async fn forwarded_headers_remain(envoy: &Envoy) -> Result<(), TestError> {
     )
 }
 
+/// The setters replace and remove headers.
 async fn headers_change(envoy: &Envoy) -> Result<(), TestError> {
     let headers = "x-tenant: forged\nx-user: forged\nx-debug: forged\n";
     let (_, response) = send(envoy.listener("headers").await?, OTHER, "GET /", headers).await?;
     let has = |text| response.contains(text);
     let is_set = has(r#""x-tenant": "shop""#) && has("x-cache: proxy\r");
-    ensure(is_set && !has("forged") && !has("backend"), &response)
+    ensure(is_set && !has("forged") && !has("backend"), &*response)
 }

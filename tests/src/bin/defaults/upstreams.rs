@@ -1,19 +1,16 @@
 //! Clusters of the builders verify the names of their endpoints, and eject broken ones.
 
-use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use axum::Router;
-use axum::http::StatusCode;
+use hyper::{Response, StatusCode};
 use portolan::prelude::*;
 use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
 use portolan::types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
-use portolan_tests::{Envoy, TestError, eventually, free_address};
+use portolan_tests::{Authority, Backend, Envoy, TestError, ensure, eventually, free_address};
 
-use crate::authority::Authority;
+use crate::TIMEOUT;
 use crate::gateway::{self, listener, manager, send};
-use crate::{Report, TIMEOUT, ensure};
 
 /// The name in the certificate of an endpoint, and another name of the same kind.
 const NAMES: [(&str, &str); 4] = [
@@ -23,11 +20,17 @@ const NAMES: [(&str, &str); 4] = [
     ("spiffe://example.org/web", "spiffe://example.org/api"),
 ];
 
-pub(crate) async fn run(envoy: &Path, report: &mut Report) -> Result<(), TestError> {
-    let authority = Authority::new()?;
-    let good = [gateway::echo().await?, gateway::echo().await?];
-    let broken = Router::new().fallback(StatusCode::INTERNAL_SERVER_ERROR);
-    let three = good.into_iter().chain([gateway::serve(broken).await?]);
+pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
+    let authority = Authority::default();
+    let good = [Backend::start("a").await?, Backend::start("b").await?];
+    let good = good.each_ref().map(Backend::address);
+    let broken = Backend::answering(|_| {
+        let mut response = Response::default();
+        *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+        response
+    })
+    .await?;
+    let three = good.into_iter().chain([broken.address()]);
     let mut resources = StaticResources {
         clusters: vec![
             build::static_cluster("web", good),
@@ -69,13 +72,9 @@ pub(crate) async fn run(envoy: &Path, report: &mut Report) -> Result<(), TestErr
     let envoy = gateway::start(envoy, resources).await?;
     for (case, path, status) in cases {
         let response = get(&envoy, &path).await?;
-        report.add(&case, ensure(response.0 == status, response));
+        ensure(response.0 == status, format!("{case}: {response:?}"))?;
     }
-    report.add(
-        "one broken endpoint of three is ejected",
-        ejects(&envoy).await,
-    );
-    Ok(())
+    ejects(&envoy).await
 }
 
 /// Adds a listener with a certificate for `name`, which the same Envoy then uses as an endpoint.
@@ -84,8 +83,8 @@ async fn add_tls_endpoint(
     authority: &Authority,
     name: &str,
 ) -> Result<SocketAddr, TestError> {
-    let issued = authority.issue(name)?;
-    let (chain, key) = (fs::read(issued.certificate)?, fs::read(issued.key)?);
+    let issued = authority.issue(&[name]);
+    let (chain, key) = (issued.chain().to_owned(), issued.key().to_owned());
     resources
         .secrets
         .push(build::tls_certificate(name, chain, key));
@@ -120,12 +119,12 @@ async fn get(envoy: &Envoy, path: &str) -> Result<(u16, String), TestError> {
     send(server, Ipv4Addr::LOCALHOST, &format!("GET {path}"), "").await
 }
 
-/// Without an ejection, every third request fails.
+/// One broken endpoint of three is ejected. Without an ejection, every third request fails.
 async fn ejects(envoy: &Envoy) -> Result<(), TestError> {
     let ten_succeed = || async {
         for _ in 0..10 {
             let response = get(envoy, "/three").await?;
-            ensure(response.0 == 200, response)?;
+            ensure(response.0 == 200, response.1)?;
         }
         Ok::<_, TestError>(())
     };

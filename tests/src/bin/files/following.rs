@@ -7,7 +7,7 @@ use std::time::Duration;
 use portolan::core::Snapshot;
 use portolan::resources::build;
 use portolan_files::{Reader, SubscriptionFiles, merge};
-use portolan_tests::{Backend, TestError, eventually, free_address, get};
+use portolan_tests::{Backend, TestError, ensure, eventually, free_address, get, note};
 use tempfile::TempDir;
 
 use crate::{TIMEOUT, start};
@@ -66,9 +66,7 @@ pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
     let answers = |body: &'static str| async move {
         let reply = get(listener, "/").await?;
         let is_right = reply.status == 200 && reply.body == body;
-        is_right
-            .then_some(())
-            .ok_or_else(|| TestError::from(format!("{reply:?}")))
+        ensure(is_right, format!("{reply:?}"))
     };
     let first = eventually("the first files", TIMEOUT, || answers("blue")).await;
     first.map_err(|error| format!("{error}\n{}", envoy.log()))?;
@@ -91,12 +89,12 @@ pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
     let is_removed = || async {
         let clusters = envoy.resources().await?.active;
         let is_removed = clusters.iter().eq(["second"]);
-        is_removed
-            .then_some(())
-            .ok_or_else(|| TestError::from(format!("{clusters:?}")))
+        ensure(is_removed, format!("{clusters:?}"))
     };
     eventually("the removal of the first cluster", TIMEOUT, is_removed).await?;
-    println!("Envoy follows written files: {requests} requests during two changes, none failed");
+    note(format!(
+        "Envoy follows written files: {requests} requests during two changes, none failed"
+    ));
     Ok(())
 }
 

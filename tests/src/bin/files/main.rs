@@ -11,13 +11,14 @@ mod render;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
 use portolan::resources::build::BootstrapExt as _;
 use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan_files::to_yaml;
-use portolan_tests::{Envoy, TestError};
+use portolan_tests::{Envoy, Runner, Selection, TestError};
 
 /// Only reached if a case fails.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,13 +35,20 @@ struct Args {
     /// The number of generated files.
     #[arg(long, default_value_t = 600)]
     files: u64,
+    #[command(flatten)]
+    selection: Selection,
 }
 
-#[tokio::main]
-async fn main() -> Result<(), TestError> {
-    let args = Args::parse();
-    following::run(&args.envoy).await?;
-    reading::run(&args.envoy, args.seed..args.seed + args.files).await
+fn main() -> ExitCode {
+    let args: &Args = Box::leak(Box::new(Args::parse()));
+    let mut runner = Runner::new(&args.selection);
+    runner.add("Envoy follows written files", async || {
+        following::run(&args.envoy).await
+    });
+    runner.add("files are read as Envoy reads them", async || {
+        reading::run(&args.envoy, args.seed..args.seed + args.files).await
+    });
+    runner.finish(1)
 }
 
 async fn start(envoy: &Path, bootstrap: Bootstrap) -> Result<Envoy, TestError> {

@@ -12,7 +12,7 @@ use portolan::resources::build;
 use portolan::types::FILE_DESCRIPTOR_SET;
 use portolan::types::envoy::config::core::v3::config_source::ConfigSourceSpecifier;
 use portolan_files::{FileFormat, Problem, Reader, SubscriptionFiles, merge};
-use portolan_tests::{Envoy, TestError, eventually};
+use portolan_tests::{Envoy, TestError, ensure, eventually, note};
 use prost_reflect::DescriptorPool;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -94,7 +94,9 @@ pub(crate) async fn run(envoy: &Path, seeds: Range<u64>) -> Result<(), TestError
         }
     }
     let (all, compared) = (seeds.count(), expected.len());
-    println!("{all} generated files: {compared} accepted by Envoy and compared, {wrong} wrong");
+    note(format!(
+        "{all} generated files: {compared} accepted by Envoy and compared, {wrong} wrong"
+    ));
     match wrong {
         0 if 4 * compared < all => Err("Envoy rejects too many generated files".into()),
         0 => Ok(()),
@@ -139,9 +141,7 @@ impl Reference {
     async fn await_attempt(&self, before: u64) -> Result<(), TestError> {
         let is_read = || async {
             let is_read = self.attempts().await? > before;
-            is_read
-                .then_some(())
-                .ok_or_else(|| TestError::from("not read"))
+            ensure(is_read, "not read")
         };
         Ok(eventually("the file", TIMEOUT, is_read).await?)
     }

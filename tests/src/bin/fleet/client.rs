@@ -1,13 +1,8 @@
 use std::net::SocketAddr;
 
 use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
-use portolan::types::envoy::service::discovery::v3::{
-    DeltaDiscoveryRequest, DeltaDiscoveryResponse,
-};
-use portolan::types::google::rpc;
+use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryResponse;
 use portolan_tests::{Delta, TestError};
-use tonic::Code;
-use tonic::transport::Endpoint;
 
 /// The start of the names of clusters that clients NACK.
 pub(crate) const INVALID: &str = "invalid";
@@ -20,17 +15,11 @@ const PER_CONNECTION: usize = 50;
 /// change is a publication of its own. The streams remain open until the program ends.
 pub(crate) async fn connect(server: SocketAddr, nodes: &[String]) -> Result<(), TestError> {
     for nodes in nodes.chunks(PER_CONNECTION) {
-        let endpoint = Endpoint::from_shared(format!("http://{server}"))?;
-        let channel = endpoint.connect().await?;
+        let channel = portolan_tests::connect(server).await?;
         for node in nodes {
             let mut stream = Delta::open(channel.clone(), node, &[CLUSTER, LISTENER]).await?;
-            for type_url in [ENDPOINT, ROUTE] {
-                stream.requests.send(DeltaDiscoveryRequest {
-                    type_url: type_url.to_string(),
-                    resource_names_subscribe: vec!["*".to_owned()],
-                    ..DeltaDiscoveryRequest::default()
-                })?;
-            }
+            stream.subscribe(&ENDPOINT, &["*"]);
+            stream.subscribe(&ROUTE, &["*"]);
             let first = stream.next().await?;
             answer(&stream, &first);
             tokio::spawn(follow(stream));
@@ -51,23 +40,8 @@ fn answer(stream: &Delta, response: &DeltaDiscoveryResponse) {
     }
     let mut names = response.resources.iter().map(|resource| &resource.name);
     if let Some(name) = names.clone().find(|name| name.starts_with(INVALID)) {
-        nack(stream, response, name);
+        stream.nack(response, &format!("cluster {name} is not valid"));
     } else if !names.any(|name| name.starts_with(SLOW)) {
         stream.ack(response);
     }
-}
-
-fn nack(stream: &Delta, response: &DeltaDiscoveryResponse, name: &str) {
-    let error = rpc::Status {
-        code: Code::InvalidArgument.into(),
-        message: format!("cluster {name} is not valid"),
-        ..rpc::Status::default()
-    };
-    // After the server has ended the stream, it no longer receives requests.
-    let _ = stream.requests.send(DeltaDiscoveryRequest {
-        type_url: response.type_url.clone(),
-        response_nonce: response.nonce.clone(),
-        error_detail: Some(error),
-        ..DeltaDiscoveryRequest::default()
-    });
 }

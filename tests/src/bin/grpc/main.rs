@@ -6,21 +6,18 @@
 //! cargo xtask clients             # the matrix of all implementations
 //! ```
 
-mod backend;
 mod client;
 mod matrix;
 mod peer;
 mod relay;
 mod scenario;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Parser;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use portolan_tests::{Runner, Selection, note};
 
 use crate::client::Program;
 use crate::scenario::Change;
@@ -55,9 +52,8 @@ struct Args {
     /// The number of runs of each scenario.
     #[arg(long, value_name = "N", default_value_t = 1)]
     runs: usize,
-    /// Run only scenarios with this text in their name.
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    only: String,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 /// The cluster of the clients' nodes.
@@ -72,73 +68,41 @@ const LATENCIES: [Duration; 2] = [Duration::ZERO, Duration::from_millis(25)];
 /// The maximum number of clients that run concurrently.
 const AT_ONCE: usize = 4;
 
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
     let args = Args::parse();
-    let permits = Arc::new(Semaphore::new(AT_ONCE));
-    let mut running = JoinSet::new();
-    for (name, program, latency, change) in all(&args) {
-        let (permits, peer) = (Arc::clone(&permits), args.peer.clone());
-        running.spawn(async move {
-            let _permit = permits.acquire_owned().await;
-            let started = Instant::now();
-            let result = match peer {
-                Some(peer) => peer::run(&peer, &program, latency, change).await,
-                None => scenario::run(&program, latency, change).await,
-            };
-            (name, started.elapsed(), result)
-        });
-    }
-    let (mut ran, mut failed) = (0, 0);
-    while let Some(ended) = running.join_next().await {
-        let (name, took, result) = ended.expect("a scenario does not panic");
-        ran += 1;
-        let took = took.as_millis();
-        match result {
-            Ok(calls) => println!("  ok    {took:>5} ms  {name}: {calls} calls"),
-            Err(error) => {
-                failed += 1;
-                println!("  FAIL  {took:>5} ms  {name}: {error}");
-            }
+    let (mut runner, programs) = (Runner::new(&args.selection), programs(&args));
+    let matrix = matrix::Matrix::new(&programs);
+    for _ in 0..args.runs {
+        for program in programs.iter().filter(|_| !args.matrix) {
+            add_changes(&mut runner, program, args.peer.as_deref());
         }
+        matrix.add(&mut runner, args.matrix);
     }
-    let matrix = matrix::Matrix::run(&programs(&args), &args).await;
+    let code = runner.finish(AT_ONCE);
     print!("{matrix}");
-    let (ran, failed) = (ran + matrix.runs(), failed + matrix.unexpected());
-    println!("{ran} runs, {failed} failed");
-    match (ran, failed) {
-        (1.., 0) => ExitCode::SUCCESS,
-        (0, _) => {
-            eprintln!(
-                "error: there is no client, or nothing is called {:?}",
-                args.only
-            );
-            ExitCode::FAILURE
-        }
-        _ => ExitCode::FAILURE,
-    }
+    code
 }
 
-/// All runs, by name.
-fn all(args: &Args) -> Vec<(String, Program, Duration, Change)> {
-    let mut all = Vec::new();
-    for program in programs(args) {
-        for latency in LATENCIES {
-            for change in Change::ALL {
-                let name = format!(
-                    "{}, {} ms, {}",
-                    program.name,
-                    latency.as_millis(),
-                    change.name()
-                );
-                if !args.matrix && name.contains(&args.only) {
-                    let run = (name, program.clone(), latency, change);
-                    all.extend(std::iter::repeat_n(run, args.runs));
-                }
-            }
+fn add_changes(runner: &mut Runner, program: &Program, peer: Option<&Path>) {
+    for latency in LATENCIES {
+        for change in Change::ALL {
+            let name = format!(
+                "{}, {} ms, {}",
+                program.name,
+                latency.as_millis(),
+                change.name()
+            );
+            let (program, peer) = (program.clone(), peer.map(Path::to_owned));
+            runner.add(name.clone(), async move || {
+                let calls = match peer {
+                    Some(peer) => peer::run(&peer, &program, latency, change).await?,
+                    None => scenario::run(&program, latency, change).await?,
+                };
+                note(format!("{name}: {calls} calls"));
+                Ok(())
+            });
         }
     }
-    all
 }
 
 fn programs(args: &Args) -> Vec<Program> {

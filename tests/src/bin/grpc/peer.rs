@@ -4,9 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use portolan::core::Snapshot;
-use portolan_tests::{Peer, TestError};
+use portolan_tests::{Backend, Peer, TestError};
 
-use crate::backend::Backend;
 use crate::client::Program;
 use crate::relay::Relay;
 use crate::scenario::{AWAY, Change, fill, finish, start};

@@ -5,9 +5,8 @@ use std::time::Duration;
 use portolan::core::SnapshotBuilder;
 use portolan::resources::{AddTyped, build};
 use portolan_files::{GrpcBootstrap, GrpcServer};
-use portolan_tests::{TestControlPlane, TestError};
+use portolan_tests::{Backend, TestControlPlane, TestError};
 
-use crate::backend::Backend;
 use crate::client::{Client, Program};
 use crate::relay::Relay;
 use crate::{GROUP, TARGET};
@@ -104,7 +103,7 @@ pub(crate) fn fill(
 ) -> Result<(), TestError> {
     let all = build::virtual_host("all", ["*"], [build::prefix_route("", cluster)]);
     out.add(&build::eds_cluster(cluster))?
-        .add(&build::assignment(cluster, [backend.address]))?
+        .add(&build::assignment(cluster, [backend.address()]))?
         .add(&build::route_configuration("routes", [all]))?
         .add(&build::api_listener(
             TARGET,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use portolan::core::SnapshotBuilder;
 use portolan::resources::{AddTyped, build};
 use portolan_tests::{
-    Backend, Bootstrap, Envoy, Recorded, TestControlPlane, TestError, eventually, get,
+    Backend, Bootstrap, Envoy, Recorded, TestControlPlane, TestError, ensure, eventually, get,
 };
 
 const GROUP: &str = "fleet";
@@ -72,10 +72,10 @@ async fn all_answer(envoys: &[Envoy], by: &str) -> Result<(), TestError> {
     for envoy in envoys {
         eventually(&format!("answered by {by}"), PATIENCE, || async {
             let reply = get(envoy.listener("ingress").await?, "/").await?;
-            match reply.status == 200 && reply.body == by {
-                true => Ok(()),
-                false => Err::<(), TestError>(format!("{reply:?}").into()),
-            }
+            ensure(
+                reply.status == 200 && reply.body == by,
+                format!("{reply:?}"),
+            )
         })
         .await?;
     }

@@ -14,15 +14,9 @@ mod world;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::time::Instant;
 
 use clap::Parser;
-use portolan_tests::Bootstrap;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
-
-use crate::scenario::{Results, report};
+use portolan_tests::{Bootstrap, Runner, Selection};
 
 /// Runs a real Envoy against this project's control plane.
 #[derive(Debug, Parser)]
@@ -30,9 +24,8 @@ struct Args {
     /// The Envoy to run.
     #[arg(long, value_name = "PATH")]
     envoy: PathBuf,
-    /// Run only checks with this text in their name.
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    only: String,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 /// The maximum number of concurrent Envoys, except in a fleet. More would slow each other down.
@@ -47,70 +40,21 @@ const VARIANTS: [Bootstrap; 6] = [
     Bootstrap::DELTA.per_type(),
 ];
 
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
     let args = Args::parse();
-    let mut results = Results::default();
+    let (envoy, mut runner): (&Path, _) =
+        (Box::leak(args.envoy.into()), Runner::new(&args.selection));
     for variant in VARIANTS {
-        if variant.name().contains(&args.only) {
-            println!("{}", variant.name());
-            results.add(scenario::run(&args.envoy, variant).await);
-        }
+        let name = format!("steps of one Envoy over {}", variant.name());
+        runner.add(name, async move || scenario::run(envoy, variant).await);
     }
-    println!("other types");
-    for (name, bootstrap, check) in types::ALL {
-        if name.contains(&args.only) {
-            let started = Instant::now();
-            let result = types::run(&args.envoy, bootstrap, check).await;
-            report(&mut results, name, started, result);
-        }
+    types::add(&mut runner, envoy, types::PROMPT_CHECKS);
+    for variant in [Bootstrap::SOTW, Bootstrap::DELTA] {
+        let name = format!("a fleet over {}", variant.name());
+        runner.add(name, async move || fleet::run(envoy, variant).await);
     }
-    println!("at once");
-    concurrently(&args.envoy, &args.only, &mut results).await;
-    println!("twenty at once");
-    for bootstrap in [Bootstrap::SOTW, Bootstrap::DELTA] {
-        let name = format!("a fleet on {}", bootstrap.name());
-        if name.contains(&args.only) {
-            let started = Instant::now();
-            let result = fleet::run(&args.envoy, bootstrap).await;
-            report(&mut results, &name, started, result);
-        }
-    }
-    let Results { ran, failed } = results;
-    println!("{ran} steps, {failed} failed");
-    match (ran, failed) {
-        (1.., 0) => ExitCode::SUCCESS,
-        (0, _) => {
-            eprintln!("error: nothing is called {:?}", args.only);
-            ExitCode::FAILURE
-        }
-        _ => ExitCode::FAILURE,
-    }
-}
-
-/// Runs independent checks concurrently. They mostly wait.
-async fn concurrently(envoy: &Path, only: &str, results: &mut Results) {
-    let lasting =
-        types::LASTING.map(|(name, bootstrap, check)| (name.to_owned(), bootstrap, check));
-    let in_each_mux = types::IN_EACH_MUX.into_iter().flat_map(|(name, check)| {
-        let muxes = VARIANTS.into_iter().filter(|variant| !variant.per_type);
-        muxes.map(move |mux| (format!("{name}, {}", mux.name()), mux, check))
-    });
-    let permits = Arc::new(Semaphore::new(AT_ONCE));
-    let mut running = JoinSet::new();
-    for (name, bootstrap, check) in in_each_mux.chain(lasting) {
-        if name.contains(only) {
-            let (envoy, permits) = (envoy.to_owned(), Arc::clone(&permits));
-            running.spawn(async move {
-                let _permit = permits.acquire_owned().await;
-                let started = Instant::now();
-                let result = types::run(&envoy, bootstrap, check).await;
-                (name, started, result)
-            });
-        }
-    }
-    while let Some(ended) = running.join_next().await {
-        let (name, started, result) = ended.expect("a check does not panic");
-        report(results, &name, started, result);
-    }
+    // These cases have short time limits, so each runs alone.
+    runner.run(1);
+    types::add(&mut runner, envoy, types::LASTING_CHECKS);
+    runner.finish(AT_ONCE)
 }

@@ -1,8 +1,8 @@
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use portolan_tests::{
-    Backend, Bootstrap, Envoy, TestControlPlane, TestError, eventually, free_address, get,
+    Backend, Bootstrap, Envoy, TestControlPlane, TestError, ensure, eventually, free_address, get,
 };
 
 use crate::steps;
@@ -10,20 +10,6 @@ use crate::world::World;
 
 /// The cluster of the Envoy's node.
 const GROUP: &str = "interop";
-
-/// The numbers of passed and failed steps.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Results {
-    pub(crate) ran: usize,
-    pub(crate) failed: usize,
-}
-
-impl Results {
-    pub(crate) fn add(&mut self, other: Self) {
-        self.ran += other.ran;
-        self.failed += other.failed;
-    }
-}
 
 /// An Envoy, its control plane, and its backends.
 pub(crate) struct Scenario {
@@ -36,53 +22,15 @@ pub(crate) struct Scenario {
 }
 
 /// Runs all steps with one Envoy. Each step continues from the state after the previous one.
-pub(crate) async fn run(envoy: &Path, variant: Bootstrap) -> Results {
-    let mut results = Results::default();
-    let started = Instant::now();
-    let scenario = Scenario::start(envoy, variant).await;
-    let scenario = report(
-        &mut results,
-        "start to first proxied 200",
-        started,
-        scenario,
-    );
-    let Some(mut scenario) = scenario else {
-        return results;
-    };
+pub(crate) async fn run(envoy: &Path, variant: Bootstrap) -> Result<(), TestError> {
+    let mut scenario = Scenario::start(envoy, variant).await?;
     for (name, step) in steps::ALL {
-        let started = Instant::now();
-        let result = step(&mut scenario).await;
-        if report(&mut results, name, started, result).is_none() {
-            eprintln!("{}", scenario.envoy.log());
-            for event in scenario.plane.recorder().since(0) {
-                eprintln!("    {event:?}");
-            }
-            return results;
+        if let Err(error) = step(&mut scenario).await {
+            let (log, trace) = (scenario.envoy.log(), scenario.plane.recorder().trace());
+            return Err(format!("{name}: {error}\n{log}{trace}").into());
         }
     }
-    results
-}
-
-/// Counts a step, and prints its result.
-pub(crate) fn report<T>(
-    results: &mut Results,
-    name: &str,
-    started: Instant,
-    result: Result<T, TestError>,
-) -> Option<T> {
-    let took = started.elapsed().as_millis();
-    results.ran += 1;
-    match result {
-        Ok(value) => {
-            println!("  ok    {took:>5} ms  {name}");
-            Some(value)
-        }
-        Err(error) => {
-            results.failed += 1;
-            println!("  FAIL  {took:>5} ms  {name}: {error}");
-            None
-        }
-    }
+    Ok(())
 }
 
 impl Scenario {
@@ -138,10 +86,10 @@ impl Scenario {
     pub(crate) async fn settles(&self) -> Result<(), TestError> {
         eventually("nothing warming", Duration::from_secs(3), || async {
             let resources = self.envoy.resources().await?;
-            match resources.warming.is_empty() {
-                true => Ok::<_, TestError>(()),
-                false => Err(format!("warming: {:?}", resources.warming).into()),
-            }
+            ensure(
+                resources.warming.is_empty(),
+                format!("warming: {:?}", resources.warming),
+            )
         })
         .await?;
         Ok(())

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use portolan_tests::{Recorded, TestError, eventually};
+use portolan_tests::{Recorded, TestError, ensure, eventually};
 
 use crate::scenario::Scenario;
 use crate::world::ClusterSpec;
@@ -42,7 +42,7 @@ async fn endpoints_change(s: &mut Scenario) -> Result<(), TestError> {
     let mark = s.plane.recorder().mark();
     s.publish()?;
     s.answers("/", "two", SOON).await?;
-    check(
+    ensure(
         s.plane.recorder().responses("CDS", mark) == 0,
         "clusters did not change, yet were sent",
     )
@@ -101,7 +101,7 @@ async fn settings_change(s: &mut Scenario) -> Result<(), TestError> {
     s.answers("/", "two", SOON).await?;
     tokio::time::sleep(QUIET).await;
     let sent = s.plane.recorder().responses("EDS", mark);
-    check(sent == 1, &format!("endpoints were sent {sent} times"))
+    ensure(sent == 1, format!("endpoints were sent {sent} times"))
 }
 
 /// Envoy withholds the ACK of clusters while any of them warms. The control plane must not wait for it.
@@ -111,10 +111,10 @@ async fn change_while_warming(s: &mut Scenario) -> Result<(), TestError> {
         .insert("cold", ClusterSpec::without_assignment());
     s.publish()?;
     eventually("cold warming", SOON, || async {
-        match s.envoy.resources().await?.warming.contains("cold") {
-            true => Ok::<_, TestError>(()),
-            false => Err("not warming".into()),
-        }
+        ensure(
+            s.envoy.resources().await?.warming.contains("cold"),
+            "not warming",
+        )
     })
     .await?;
     s.world
@@ -124,7 +124,7 @@ async fn change_while_warming(s: &mut Scenario) -> Result<(), TestError> {
     s.publish()?;
     s.answers("/c", "one", Duration::from_secs(1)).await?;
     let warms = s.envoy.resources().await?.warming.contains("cold");
-    check(warms, "the cold cluster should still be warming")?;
+    ensure(warms, "the cold cluster should still be warming")?;
 
     s.world.clusters.remove("cold");
     s.world.clusters.remove("c");
@@ -154,15 +154,15 @@ async fn rejection(s: &mut Scenario) -> Result<(), TestError> {
             .ok_or("none")
     })
     .await?;
-    check(
+    ensure(
         nack.0 == "CDS" && nack.1.contains("bad"),
-        &format!("NACKs: {nack:?}"),
+        format!("NACKs: {nack:?}"),
     )?;
     tokio::time::sleep(QUIET).await;
     let sent = recorder.responses("CDS", mark);
-    check(
+    ensure(
         sent == 1,
-        &format!("the NACKed clusters were sent {sent} times"),
+        format!("the NACKed clusters were sent {sent} times"),
     )?;
     s.answers("/", "two", SOON).await?;
 
@@ -198,16 +198,16 @@ async fn restart(s: &mut Scenario) -> Result<(), TestError> {
     s.answers("/", "two", SOON).await?;
     tokio::time::sleep(QUIET).await;
     let again = recorder.resources("CDS", mark) + recorder.resources("LDS", mark);
-    check(
+    ensure(
         again == 0,
-        &format!("{again} unchanged resources were sent again"),
+        format!("{again} unchanged resources were sent again"),
     )?;
     // On a stream of its own, the endpoints may belong to a cluster that warms, so they are re-sent.
     if s.variant.delta && !s.variant.per_type {
         let all = recorder.resources("RDS", mark) + recorder.resources("EDS", mark);
-        check(
+        ensure(
             all == 0,
-            &format!("{all} unchanged routes and assignments were sent again"),
+            format!("{all} unchanged routes and assignments were sent again"),
         )?;
     }
 
@@ -216,11 +216,4 @@ async fn restart(s: &mut Scenario) -> Result<(), TestError> {
         .insert("a", ClusterSpec::of([s.one.address()]));
     s.publish()?;
     s.answers("/", "one", SOON).await
-}
-
-fn check(good: bool, otherwise: &str) -> Result<(), TestError> {
-    match good {
-        true => Ok(()),
-        false => Err(otherwise.into()),
-    }
 }

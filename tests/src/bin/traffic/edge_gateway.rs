@@ -2,27 +2,21 @@
 
 use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use portolan::core::node_hash::NodeLocality;
 use portolan::prelude::*;
 use portolan::server::{SafeTimes, Transitions};
-use portolan_tests::{Bootstrap, Envoy, TestError, eventually, free_address};
+use portolan_tests::load::{Answer, Load, Mix, Server, request};
+use portolan_tests::{Backend, Bootstrap, Envoy, TestError, eventually, free_address, trusting};
 use tokio::time::sleep;
-use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use self::services::{Certificate, DOMAIN, Endpoints, Gateway, ZONES};
 use self::translate::translate;
 use crate::Bench;
 use crate::lab::Counts;
-use crate::load::{Answer, Load, Mix, Server, request};
 use crate::mode::{DRAIN_SECONDS, GRACE};
 use crate::tally::Tally;
-use crate::upstream::Upstream;
 
 #[path = "../../../../examples/src/bin/edge_gateway/services.rs"]
 mod services;
@@ -44,16 +38,16 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Counts the lost requests while all requests move to the canary, the certificate is renewed, and a service is removed.
 pub(crate) async fn run(bench: &Bench, bootstrap: Bootstrap) -> Result<Tally, TestError> {
-    let stable = Upstream::start("stable", None).await?;
-    let canary = Upstream::start("canary", None).await?;
+    let stable = Backend::start("stable").await?;
+    let canary = Backend::start("canary").await?;
     let mut gateway = Gateway::new()?;
     gateway.address = free_address().await?;
     for service in gateway.services.values_mut() {
-        service.endpoints = local(stable.address);
+        service.endpoints = local(stable.address());
         // There is no issuer of JWTs.
         service.is_public = true;
         if let Some((_, endpoints)) = &mut service.canary {
-            *endpoints = local(canary.address);
+            *endpoints = local(canary.address());
         }
     }
     let renewed = Certificate::new()?;
@@ -133,20 +127,11 @@ fn local(upstream: SocketAddr) -> Endpoints {
 
 /// The gateway, for clients that trust these certificates.
 fn server(address: SocketAddr, trusted: &[&Certificate]) -> Result<Server, TestError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in trusted {
-        roots.add(CertificateDer::from_pem_slice(
-            certificate.chain.as_bytes(),
-        )?)?;
-    }
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let trusted: Vec<_> = trusted.iter().map(|one| &*one.chain).collect();
     Ok(Server {
         address,
         host: DOMAIN.to_owned(),
-        tls: Some(Arc::new(config)),
+        tls: Some(trusting(&trusted)?),
     })
 }
 
@@ -154,7 +139,7 @@ fn server(address: SocketAddr, trusted: &[&Certificate]) -> Result<Server, TestE
 async fn answers(server: &Server, path: &str, status: u16, body: &str) -> Result<(), TestError> {
     let expected = Answer::Response(status, body.to_owned());
     eventually(path, TIMEOUT, || async {
-        match request(server, path).await {
+        match request(server, path).await.answer {
             answer if answer == expected => Ok(()),
             answer => Err(TestError::from(format!("{answer:?}"))),
         }

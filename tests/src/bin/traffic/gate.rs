@@ -1,9 +1,6 @@
 //! The short form for CI. Its result does not depend on the speed of the machine.
 
-use std::fmt::{self, Display};
-use std::process::ExitCode;
-
-use portolan_tests::{Bootstrap, TestError};
+use portolan_tests::{Bootstrap, Runner, TestError, ensure, note};
 
 use crate::mode::Mode;
 use crate::tally::{Pace, Tally};
@@ -24,83 +21,44 @@ enum Expected {
     Losses,
 }
 
-/// Runs each scenario in both variants concurrently.
-pub(crate) async fn run(bench: &Bench) -> ExitCode {
-    let mut verdicts = Vec::new();
+/// Adds each scenario in both variants, which can run concurrently.
+pub(crate) fn add(runner: &mut Runner, bench: &'static Bench) {
+    let variants = [("sotw", Bootstrap::SOTW), ("delta", Bootstrap::DELTA)];
     for (name, mode, expected) in RUNS {
-        let Some(scenario) = scenarios::ALL.iter().find(|s| s.name == name) else {
-            eprintln!("error: there is no scenario {name}");
-            return ExitCode::FAILURE;
-        };
-        let both = tokio::join!(
-            bench.run(scenario, Bootstrap::SOTW, mode),
-            bench.run(scenario, Bootstrap::DELTA, mode),
-        );
-        verdicts.extend(report(name, mode, expected, both));
-    }
-    let both = tokio::join!(
-        edge_gateway::run(bench, Bootstrap::SOTW),
-        edge_gateway::run(bench, Bootstrap::DELTA),
-    );
-    verdicts.extend(report(
-        edge_gateway::NAME,
-        Mode::Safe,
-        Expected::Nothing,
-        both,
-    ));
-    if verdicts.contains(&Verdict::Wrong) {
-        ExitCode::FAILURE
-    } else {
-        ExitCode::SUCCESS
-    }
-}
-
-/// Prints the results in SotW and delta.
-fn report(
-    name: &str,
-    mode: Mode,
-    expected: Expected,
-    (sotw, delta): (Result<Tally, TestError>, Result<Tally, TestError>),
-) -> [Verdict; 2] {
-    [("sotw", sotw), ("delta", delta)].map(|(protocol, result)| {
-        let line = format!("{name:<22} {:<8} {protocol:<14}", mode.name());
-        match result {
-            Ok(tally) => {
-                let verdict = judge(&tally, expected);
-                println!("{line} {verdict:<7} {tally}{}", Pace(&tally));
-                verdict
-            }
-            Err(error) => {
-                println!("{line} wrong   {error}");
-                Verdict::Wrong
-            }
+        for (variant, bootstrap) in variants {
+            let case = format!("{name} {variant} {}", mode.name());
+            runner.add(case.clone(), async move || {
+                let scenario = scenarios::ALL.iter().find(|s| s.name == name);
+                let scenario = scenario.ok_or("there is no such scenario")?;
+                report(
+                    &case,
+                    &bench.run(scenario, bootstrap, mode).await?,
+                    expected,
+                )
+            });
         }
-    })
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Right,
-    Wrong,
-}
-
-impl Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Right => "right",
-            Self::Wrong => "wrong",
-        })
+    }
+    for (variant, bootstrap) in variants {
+        let case = format!("{} {variant} Safe", edge_gateway::NAME);
+        runner.add(case.clone(), async move || {
+            let tally = edge_gateway::run(bench, bootstrap).await?;
+            report(&case, &tally, Expected::Nothing)
+        });
     }
 }
 
-fn judge(tally: &Tally, expected: Expected) -> Verdict {
-    let is_right = match expected {
+fn report(case: &str, tally: &Tally, expected: Expected) -> Result<(), TestError> {
+    note(format!("{case:<30} {tally}{}", Pace(tally)));
+    ensure(
+        is_right(tally, expected),
+        format!("expected {expected:?}, but lost {tally}"),
+    )
+}
+
+fn is_right(tally: &Tally, expected: Expected) -> bool {
+    match expected {
         Expected::Nothing => tally.failed + tally.wrong() == 0 && tally.total > tally.unanswered,
         Expected::Losses => tally.failed > 0,
-    };
-    match is_right {
-        true => Verdict::Right,
-        false => Verdict::Wrong,
     }
 }
 
@@ -108,7 +66,7 @@ fn judge(tally: &Tally, expected: Expected) -> Verdict {
 mod tests {
     use super::*;
     use crate::lab::Counts;
-    use crate::load::{Answer, Kind, Outcome, Record};
+    use portolan_tests::load::{Answer, Kind, Outcome, Record};
 
     fn tally(status: u16, due: f64) -> Tally {
         let now = std::time::Instant::now();
@@ -132,23 +90,23 @@ mod tests {
     #[test]
     fn the_verdict_does_not_depend_on_the_load() {
         let cases = [
-            (503, 1.0, Verdict::Wrong, Verdict::Right),
-            (503, 9.0, Verdict::Wrong, Verdict::Right),
-            (200, 1.0, Verdict::Right, Verdict::Wrong),
-            (200, 9.0, Verdict::Right, Verdict::Wrong),
+            (503, 1.0, false, true),
+            (503, 9.0, false, true),
+            (200, 1.0, true, false),
+            (200, 9.0, true, false),
         ];
         for (status, due, safe, ordered) in cases {
             let tally = tally(status, due);
-            assert_eq!(judge(&tally, Expected::Nothing), safe);
-            assert_eq!(judge(&tally, Expected::Losses), ordered);
+            assert_eq!(is_right(&tally, Expected::Nothing), safe);
+            assert_eq!(is_right(&tally, Expected::Losses), ordered);
         }
     }
 
     #[test]
     fn a_run_without_answers_or_with_a_wrong_one_fails() {
-        assert_eq!(judge(&Tally::default(), Expected::Nothing), Verdict::Wrong);
+        assert!(!is_right(&Tally::default(), Expected::Nothing));
         let mut misrouted = tally(200, 1.0);
         misrouted.misrouted = 1;
-        assert_eq!(judge(&misrouted, Expected::Nothing), Verdict::Wrong);
+        assert!(!is_right(&misrouted, Expected::Nothing));
     }
 }

@@ -5,16 +5,14 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use portolan_tests::{Bootstrap, Envoy, TestError, free_address, get};
+use portolan_tests::load::{Answer, Load, Mix, Record, request};
+use portolan_tests::{Backend, Bootstrap, Envoy, Forwarder, TestError, free_address, get};
 use tokio::time::sleep;
 
 use crate::cluster::{ClusterSpec, Waits};
-use crate::link::Link;
-use crate::load::{Answer, Kind, Load, Mix, Record, request};
 use crate::mode::DRAIN_SECONDS;
 use crate::plane::Plane;
 use crate::tally::{Permitted, Tally};
-use crate::upstream::Upstream;
 use crate::world::{ListenerSpec, TableSpec, World};
 
 /// The ID of the Envoy's node.
@@ -39,10 +37,10 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 /// The setup of one run of a scenario. At first each path is served by its own cluster on the upstream `one`.
 pub(crate) struct Lab {
     pub(crate) plane: Plane,
-    pub(crate) link: Link,
+    pub(crate) link: Forwarder,
     pub(crate) world: World,
-    pub(crate) one: Upstream,
-    pub(crate) two: Upstream,
+    pub(crate) one: Backend,
+    pub(crate) two: Backend,
     envoy: Envoy,
     paths: &'static [&'static str],
     pub(crate) mix: Mix,
@@ -72,11 +70,11 @@ impl Lab {
         paths: &'static [&'static str],
         mix: Mix,
     ) -> Result<Self, TestError> {
-        let one = Upstream::start("one", None).await?;
-        let two = Upstream::start("two", None).await?;
-        let link = Link::to(plane.address()).await?;
+        let one = Backend::start("one").await?;
+        let two = Backend::start("two").await?;
+        let link = Forwarder::to(plane.address()).await?;
         let bootstrap = bootstrap.with_workers(4, DRAIN_SECONDS);
-        let envoy = Envoy::start(envoy, bootstrap, NODE, GROUP, link.address).await?;
+        let envoy = Envoy::start(envoy, bootstrap, NODE, GROUP, link.address()).await?;
         let mut lab = Self {
             plane,
             link,
@@ -93,7 +91,7 @@ impl Lab {
         };
         let table = TableSpec::new(paths.iter().map(|path| (String::from(*path), first(path))));
         for path in paths {
-            let cluster = ClusterSpec::new(lab.one.address);
+            let cluster = ClusterSpec::new(lab.one.address());
             lab.world.clusters.insert(first(path), cluster);
         }
         lab.world.tables.insert(TABLE.to_owned(), table);
@@ -148,18 +146,10 @@ impl Lab {
             .last()
             .is_some_and(|last| matches!(last.answer, Answer::Response(500.., _)))
         {
-            let started = Instant::now();
-            if started > deadline {
+            if Instant::now() > deadline {
                 return Err(format!("no request failed within {TIMEOUT:?}").into());
             }
-            let answer = request(&server, path).await;
-            self.probes.push(Record {
-                kind: Kind::New,
-                path: path.into(),
-                started,
-                ended: Instant::now(),
-                answer,
-            });
+            self.probes.push(request(&server, path).await);
         }
         Ok(())
     }
@@ -236,9 +226,9 @@ impl Lab {
     }
 
     fn name(&self, cluster: &ClusterSpec) -> &'static str {
-        match cluster.upstream == self.one.address {
-            true => self.one.name,
-            false => self.two.name,
+        match cluster.upstream == self.one.address() {
+            true => "one",
+            false => "two",
         }
     }
 

@@ -12,8 +12,6 @@ mod cluster;
 mod edge_gateway;
 mod gate;
 mod lab;
-mod link;
-mod load;
 mod mesh;
 mod mode;
 mod name_server;
@@ -22,17 +20,16 @@ mod report;
 mod scenarios;
 mod steering;
 mod tally;
-mod upstream;
 mod world;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use portolan_tests::{Bootstrap, TestError};
+use portolan_tests::load::Mix;
+use portolan_tests::{Bootstrap, Runner, Selection, TestError};
 
 use crate::lab::Lab;
-use crate::load::Mix;
 use crate::mode::Mode;
 use crate::plane::Plane;
 use crate::report::Report;
@@ -48,9 +45,6 @@ struct Args {
     /// The program of `benches/peers/go`, for comparison.
     #[arg(long, value_name = "PATH")]
     peer: Option<PathBuf>,
-    /// Run only scenarios with this text in their name, protocol or mode. If given several times, all must match.
-    #[arg(long, value_name = "TEXT")]
-    only: Vec<String>,
     /// The number of runs of each scenario; their counts are added. Runs without losses but with too little load are
     /// repeated, at most as often.
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -61,9 +55,6 @@ struct Args {
     /// Run only the three scenarios of the README, in SotW, with `Safe` and with the peer.
     #[arg(long)]
     headline: bool,
-    /// List the scenarios without running them.
-    #[arg(long)]
-    list: bool,
     /// Run a few scenarios, and check their results.
     #[arg(long)]
     gate: bool,
@@ -79,6 +70,9 @@ struct Args {
     /// Show the messages of runs that lost requests.
     #[arg(long)]
     trace: bool,
+    // The name of a run consists of its scenario, its protocol and its mode.
+    #[command(flatten)]
+    selection: Selection,
 }
 
 const HEADLINE: [&str; 3] = ["move_and_retire", "thirty_moves", "endpoints_late"];
@@ -91,34 +85,39 @@ const PROTOCOLS: [(&str, Bootstrap); 4] = [
     ("unified delta", Bootstrap::DELTA.unified_mux()),
 ];
 
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
     let args = Args::parse();
     if !args.replica.is_empty() {
-        return steering::exit(steering::serve(&args.replica).await);
+        return replica(&args.replica);
     }
-    let Some(envoy) = args.envoy.clone().filter(|_| !args.list) else {
-        for scenario in scenarios::ALL {
-            println!("{:<22} {}", scenario.name, scenario.about);
-        }
-        return ExitCode::SUCCESS;
-    };
-    if args.steering {
-        return steering::exit(steering::run(&envoy).await);
-    }
-    if let Some(groups) = args.mesh {
-        return steering::exit(Box::pin(mesh::run(&envoy, groups.into())).await);
-    }
-    let bench = Bench {
-        envoy,
+    let bench: &Bench = Box::leak(Box::new(Bench {
+        envoy: args.envoy.clone().unwrap_or_default(),
         peer: args.peer.clone(),
         mix: Mix::of(args.rate),
         trace: args.trace,
-    };
-    match args.gate {
-        true => Box::pin(gate::run(&bench)).await,
-        false => all(&bench, &args).await,
+    }));
+    let mut runner = Runner::new(&args.selection);
+    if args.steering {
+        runner.add("steering", async || steering::run(&bench.envoy).await);
+    } else if let Some(groups) = args.mesh {
+        runner.add("mesh", async move || {
+            mesh::run(&bench.envoy, groups.into()).await
+        });
+    } else if args.gate {
+        gate::add(&mut runner, bench);
+    } else if args.selection.is_list() {
+        for scenario in scenarios::ALL {
+            println!("{:<22} {}", scenario.name, scenario.about);
+        }
+    } else {
+        return all(bench, &args);
     }
+    runner.finish(2)
+}
+
+#[tokio::main]
+async fn replica(arguments: &[String]) -> ExitCode {
+    steering::exit(steering::serve(arguments).await)
 }
 
 /// The common parts of all runs.
@@ -154,6 +153,8 @@ impl Bench {
     }
 }
 
+/// Measures the selected scenarios, and prints a table.
+#[tokio::main]
 async fn all(bench: &Bench, args: &Args) -> ExitCode {
     let mut report = Report::default();
     for scenario in scenarios::ALL {
@@ -163,9 +164,7 @@ async fn all(bench: &Bench, args: &Args) -> ExitCode {
                 let is_headline = HEADLINE.contains(&scenario.name)
                     && bootstrap == Bootstrap::SOTW
                     && matches!(mode, Mode::Safe | Mode::GoControlPlane);
-                bench.can(*mode)
-                    && (is_headline || !args.headline)
-                    && args.only.iter().all(|text| name.contains(text))
+                bench.can(*mode) && (is_headline || !args.headline) && args.selection.has(&name)
             };
             let modes = Mode::ALL.into_iter().filter(is_selected);
             let mut modes: Vec<_> = modes.map(|mode| (mode, 0)).collect();

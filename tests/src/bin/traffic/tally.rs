@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 use std::time::{Duration, Instant};
 
 use crate::lab::Counts;
-use crate::load::{Answer, Outcome};
+use portolan_tests::load::{Answer, Outcome};
 
 /// Failures with shorter pauses than this belong to one outage.
 const APART: Duration = Duration::from_millis(100);
@@ -191,7 +191,7 @@ fn pause(outcome: &Outcome) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::load::{Kind, Record};
+    use portolan_tests::load::{Kind, Record};
 
     fn outcome(answers: impl IntoIterator<Item = (u64, Answer)>, due: f64) -> Outcome {
         let start = Instant::now();

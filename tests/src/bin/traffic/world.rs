@@ -25,15 +25,10 @@ use portolan::types::envoy::extensions::filters::network::http_connection_manage
     HttpConnectionManager, LocalReplyConfig,
 };
 use portolan::types::envoy::r#type::v3::FractionalPercent;
+use portolan_tests::load::{LOCAL_REPLY, RETRY};
 use portolan_tests::{TestError, scope, scoped_routes};
 
 use crate::cluster::ClusterSpec;
-
-/// The beginning of responses that Envoy itself sends. Its flags and the details follow.
-pub(crate) const LOCAL_REPLY: &str = "by Envoy: ";
-
-/// The header of requests that Envoy must retry if they fail.
-pub(crate) const RETRY: &str = "x-retry";
 
 /// The published configuration, which the scenarios change.
 #[derive(Clone, Debug, Default)]

@@ -2,7 +2,6 @@
 
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use portolan::prelude::*;
@@ -10,31 +9,23 @@ use portolan::types::Any;
 use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan::types::envoy::service::discovery::v3::DiscoveryResponse;
 use portolan_files::to_yaml;
-use portolan_tests::{Identity, TestError};
+use portolan_tests::{Envoy, Identity, Runner, TestError};
 use tempfile::TempDir;
 
-/// Validates all bootstraps. Returns their number, and the errors.
-pub(crate) fn validate_all(envoy: &Path) -> Result<(usize, Vec<String>), TestError> {
+/// Adds a case for each bootstrap. Returns the files that these cases need.
+pub(crate) fn add(runner: &mut Runner, envoy: &'static Path) -> Result<TempDir, TestError> {
     let files = TempDir::new()?;
-    let bootstraps = bootstraps(files.path())?;
-    let mut errors = Vec::new();
-    for (name, bootstrap) in &bootstraps {
-        let config = files.path().join("envoy.yaml");
-        std::fs::write(&config, to_yaml(bootstrap)?)?;
-        let mut validate = Command::new(envoy);
-        validate.args(["--mode", "validate", "--log-level", "error", "-c"]);
-        let output = validate.arg(config).output()?;
-        if !output.status.success() {
-            let reason = String::from_utf8_lossy(&output.stderr);
-            errors.push(format!("bootstrap, {name}: {reason}"));
-        }
+    for (name, bootstrap) in bootstraps(files.path())? {
+        runner.add(format!("bootstrap: {name}"), async move || {
+            Envoy::validate_yaml(envoy, &to_yaml(&bootstrap)?).await
+        });
     }
-    Ok((bootstraps.len(), errors))
+    Ok(files)
 }
 
 /// `directory` receives the files to which the bootstraps refer.
 fn bootstraps(directory: &Path) -> Result<Vec<(&'static str, Bootstrap)>, TestError> {
-    let identity = Identity::new()?;
+    let identity = Identity::localhost();
     let write = |name: &str, content: &str| {
         let path = directory.join(name);
         std::fs::write(&path, content)?;

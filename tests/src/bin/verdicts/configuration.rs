@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use portolan::core::well_known::{ENDPOINT, VIRTUAL_HOST};
 use portolan::core::{Resource, ResourceTypes, Snapshot, TypeUrl};
+use portolan_tests::Identity;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 
@@ -114,12 +115,8 @@ fn type_of(kind: &str) -> TypeUrl {
 
 /// Replaces `@CHAIN` and `@KEY` by a certificate and its key, in a form that the text format and YAML have in common.
 pub(crate) fn with_certificate(text: &str) -> String {
-    static CERTIFICATE: LazyLock<(String, String)> = LazyLock::new(|| {
-        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
-        let made = made.expect("a key can be made");
-        (made.cert.pem(), made.signing_key.serialize_pem())
-    });
-    let (chain, key) = &*CERTIFICATE;
+    static IDENTITY: LazyLock<Identity> = LazyLock::new(Identity::localhost);
+    let (chain, key) = (IDENTITY.chain(), IDENTITY.key());
     let certificate = format!("{{ inline_string: {chain:?} }}");
     let key = format!("{{ inline_string: {key:?} }}");
     text.replace("@CHAIN", &certificate).replace("@KEY", &key)

@@ -41,6 +41,7 @@ async fn connect_and_leave(plane: &Plane, number: usize, round: usize) {
             let Stream {
                 requests,
                 mut responses,
+                ..
             } = stream;
             drop(requests);
             while let Ok(Some(_)) = responses.message().await {}

@@ -8,11 +8,9 @@ use portolan::core::{NodeId, SnapshotBuilder, StreamError};
 use portolan::resources::{AddTyped, build};
 use portolan::server::transport::Incoming;
 use portolan::server::{Admission, AdmissionRequest};
-use portolan_tests::{Sotw, TestError};
+use portolan_tests::{Authority, Sotw, TestError};
 use tonic::body::Body;
-use tonic::transport::{
-    Certificate, Channel, ClientTlsConfig, Endpoint, Identity, ServerTlsConfig,
-};
+use tonic::transport::Channel;
 use tower::ServiceExt;
 
 const CSDS: &str = "/envoy.service.status.v3.ClientStatusDiscoveryService";
@@ -40,21 +38,7 @@ async fn start(operator: Option<&'static str>) -> Result<(Vec<Channel>, impl Siz
         .with_admission(OwnNode)
         .start();
     plane.publish(()).await?;
-    let (mut trusted, mut identities) = (String::new(), Vec::new());
-    for name in ["localhost", "victim", "tenant", "operator"] {
-        let key = rcgen::KeyPair::generate()?;
-        let mut params = rcgen::CertificateParams::new([name.to_owned()])?;
-        params
-            .distinguished_name
-            .push(rcgen::DnType::CommonName, name);
-        let certificate = params.self_signed(&key)?.pem();
-        trusted += &certificate;
-        identities.push(Identity::from_pem(certificate, key.serialize_pem()));
-    }
-    let trusted = Certificate::from_pem(trusted);
-    let tls = ServerTlsConfig::new()
-        .identity(identities.remove(0))
-        .client_ca_root(trusted.clone());
+    let authority = Authority::default();
     let mut admin = plane.admin();
     if operator.is_some() {
         admin = admin.with_operators(move |peer| peer.identity() == operator);
@@ -66,22 +50,14 @@ async fn start(operator: Option<&'static str>) -> Result<(Vec<Channel>, impl Siz
         .merge(admin.routes());
     let routes = routes.merge(portolan_rest::routes(plane.xds()));
     let incoming = Incoming::bind("127.0.0.1:0")?;
-    let endpoint = Endpoint::try_from(format!("https://{}", incoming.local_addr()?))?;
+    let address = incoming.local_addr()?;
     let serve = plane.serve(incoming).with_routes(routes.into());
-    let serve = serve.with_transport(plane.xds().transport().tls_config(tls)?);
+    let serve = serve.with_transport(plane.xds().transport().tls_config(authority.server_tls())?);
     tokio::spawn(serve.until(std::future::pending::<()>()));
-    let tls = ClientTlsConfig::new()
-        .ca_certificate(trusted)
-        .domain_name("localhost");
     let mut channels = Vec::new();
-    for identity in identities {
-        channels.push(
-            endpoint
-                .clone()
-                .tls_config(tls.clone().identity(identity))?
-                .connect()
-                .await?,
-        );
+    for name in ["victim", "tenant", "operator"] {
+        let endpoint = authority.endpoint(address, Some(&authority.issue(&[name])));
+        channels.push(endpoint.connect().await?);
     }
     let mut victim = Sotw::open(channels[0].clone(), "victim", &[CLUSTER]).await?;
     victim.next().await?;

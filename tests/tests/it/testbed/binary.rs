@@ -2,11 +2,12 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
+use portolan_tests::Delta;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
-use crate::testbed::client::{Adapter, CDS, Change, Delta, connect, request};
+use crate::testbed::client::{Adapter, CDS, Change, change, connect, open, request};
 
 /// Longer than any step takes.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -66,16 +67,22 @@ async fn the_binary_serves_resources_set_by_commands_and_by_the_adapter_until_qu
     let adapter = process.address("listening adapter ").await;
 
     assert_eq!(process.command("set test-id 1 CDS=A CDS=B").await, "ok");
-    let mut client = Delta::open(xds).await;
-    client.subscribe(CDS, &["*"]);
-    assert_eq!(client.accept(CDS).await, Change::new("1", &["A", "B"], &[]));
+    let mut client: Delta = open(xds).await;
+    client.subscribe(&CDS.type_url(), &["*"]);
+    assert_eq!(
+        change(&mut client, CDS).await,
+        Change::new("1", &["A", "B"], &[])
+    );
 
     let mut adapter = Adapter::new(connect(adapter).await);
     adapter
         .update_resource(request(CDS, "B", "2"))
         .await
         .unwrap();
-    assert_eq!(client.accept(CDS).await, Change::new("2", &["B"], &[]));
+    assert_eq!(
+        change(&mut client, CDS).await,
+        Change::new("2", &["B"], &[])
+    );
 
     assert_eq!(process.command("quit").await, "ok");
     assert_eq!(process.ended().await, Some(0));

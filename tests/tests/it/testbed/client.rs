@@ -1,35 +1,24 @@
 //! A harness: it controls the testbed by the adapter, and is an xDS client.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
+use portolan_core::TypeUrl;
 use portolan_testkit::testbed::Testbed;
+use portolan_tests::{Delta, Request, Sotw, Stream};
 use portolan_types::Any;
 use portolan_types::envoy::config::cluster::v3::Cluster;
-use portolan_types::envoy::config::core::v3::Node;
 use portolan_types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan_types::envoy::config::listener::v3::Listener;
 use portolan_types::envoy::config::route::v3::RouteConfiguration;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::Secret;
-use portolan_types::envoy::service::discovery::v3::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
-use portolan_types::envoy::service::discovery::v3::{
-    DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryRequest, DiscoveryResponse,
-};
 use portolan_types::prost::Name;
-use tokio::sync::mpsc;
-use tokio::time::timeout;
-use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::Streaming;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use crate::testbed::generated::ResourceRequest;
 use crate::testbed::generated::SetStateRequest;
 use crate::testbed::generated::adapter_client::AdapterClient;
 
 pub(crate) const NODE: &str = "test-id";
-
-/// Longer than any step takes.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A type that the testbed can create.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +31,10 @@ pub(crate) struct Type {
 impl Type {
     pub(crate) fn url(self) -> String {
         (self.message)("").type_url
+    }
+
+    pub(crate) fn type_url(self) -> TypeUrl {
+        self.url().as_str().into()
     }
 
     /// A resource with only a name, as harnesses set it.
@@ -91,8 +84,7 @@ pub(crate) async fn start() -> (Testbed, Adapter) {
 }
 
 pub(crate) async fn connect(address: SocketAddr) -> Channel {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
-    endpoint.connect().await.unwrap()
+    portolan_tests::connect(address).await.unwrap()
 }
 
 pub(crate) fn state<const N: usize>(version: &str, resources: [Any; N]) -> SetStateRequest {
@@ -112,83 +104,20 @@ pub(crate) fn request(of: Type, name: &str, version: &str) -> ResourceRequest {
     }
 }
 
-fn node() -> Option<Node> {
-    Some(Node {
-        id: NODE.to_owned(),
-        ..Node::default()
-    })
+/// Opens a stream of [`NODE`] without subscriptions.
+pub(crate) async fn open<Q: Request>(address: SocketAddr) -> Stream<Q> {
+    Stream::open(connect(address).await, NODE, &[])
+        .await
+        .unwrap()
 }
 
-/// An aggregated SotW stream.
-pub(crate) struct Sotw {
-    requests: mpsc::UnboundedSender<DiscoveryRequest>,
-    responses: Streaming<DiscoveryResponse>,
-}
-
-impl Sotw {
-    pub(crate) async fn open(address: SocketAddr) -> Self {
-        let (requests, receiver) = mpsc::unbounded_channel();
-        let mut client = AggregatedDiscoveryServiceClient::new(connect(address).await);
-        let outbound = UnboundedReceiverStream::new(receiver);
-        let call = client.stream_aggregated_resources(outbound);
-        let responses = timeout(TIMEOUT, call).await.unwrap().unwrap().into_inner();
-        Self {
-            requests,
-            responses,
-        }
-    }
-
-    pub(crate) fn subscribe(&self, of: Type, names: &[&str]) {
-        let request = DiscoveryRequest {
-            node: node(),
-            type_url: of.url(),
-            resource_names: names.iter().map(|&name| name.to_owned()).collect(),
-            ..DiscoveryRequest::default()
-        };
-        self.requests.send(request).unwrap();
-    }
-
-    /// ACKs a response, or NACKs it if there is an error.
-    pub(crate) fn answer(&self, to: &DiscoveryResponse, names: &[&str], error: Option<&str>) {
-        let version = match error {
-            None => to.version_info.clone(),
-            Some(_) => String::new(),
-        };
-        let request = DiscoveryRequest {
-            type_url: to.type_url.clone(),
-            version_info: version,
-            response_nonce: to.nonce.clone(),
-            resource_names: names.iter().map(|&name| name.to_owned()).collect(),
-            error_detail: error.map(|message| portolan_types::google::rpc::Status {
-                code: 3,
-                message: message.to_owned(),
-                ..Default::default()
-            }),
-            ..DiscoveryRequest::default()
-        };
-        self.requests.send(request).unwrap();
-    }
-
-    pub(crate) async fn receive(&mut self) -> DiscoveryResponse {
-        let response = timeout(TIMEOUT, self.responses.message()).await;
-        response.expect("a response in time").unwrap().unwrap()
-    }
-
-    /// Receives and ACKs the next response. Returns its version, and the names in it.
-    pub(crate) async fn accept(&mut self, of: Type, names: &[&str]) -> (String, Vec<String>) {
-        let response = self.receive().await;
-        assert_eq!(response.type_url, of.url());
-        self.answer(&response, names, None);
-        let mut found: Vec<_> = response.resources.iter().map(|r| of.name_of(r)).collect();
-        found.sort_unstable();
-        (response.version_info, found)
-    }
-}
-
-/// An aggregated delta stream.
-pub(crate) struct Delta {
-    requests: mpsc::UnboundedSender<DeltaDiscoveryRequest>,
-    responses: Streaming<DeltaDiscoveryResponse>,
+/// Receives and ACKs the next response, which must have this type. Returns its version, and the names in it.
+pub(crate) async fn full(client: &mut Sotw, of: Type) -> (String, Vec<String>) {
+    let response = client.accept().await.unwrap();
+    assert_eq!(response.type_url, of.url());
+    let mut found: Vec<_> = response.resources.iter().map(|r| of.name_of(r)).collect();
+    found.sort_unstable();
+    (response.version_info, found)
 }
 
 /// The content of a delta response.
@@ -210,50 +139,19 @@ impl Change {
     }
 }
 
-impl Delta {
-    pub(crate) async fn open(address: SocketAddr) -> Self {
-        let (requests, receiver) = mpsc::unbounded_channel();
-        let mut client = AggregatedDiscoveryServiceClient::new(connect(address).await);
-        let outbound = UnboundedReceiverStream::new(receiver);
-        let call = client.delta_aggregated_resources(outbound);
-        let responses = timeout(TIMEOUT, call).await.unwrap().unwrap().into_inner();
-        Self {
-            requests,
-            responses,
-        }
+/// Receives and ACKs the next response, which must have this type.
+pub(crate) async fn change(client: &mut Delta, of: Type) -> Change {
+    let response = client.accept().await.unwrap();
+    assert_eq!(response.type_url, of.url());
+    let mut resources = Vec::new();
+    for resource in response.resources {
+        assert_eq!(of.name_of(&resource.resource.unwrap()), resource.name);
+        resources.push(resource.name);
     }
-
-    pub(crate) fn subscribe(&self, of: Type, names: &[&str]) {
-        let request = DeltaDiscoveryRequest {
-            node: node(),
-            type_url: of.url(),
-            resource_names_subscribe: names.iter().map(|&name| name.to_owned()).collect(),
-            ..DeltaDiscoveryRequest::default()
-        };
-        self.requests.send(request).unwrap();
-    }
-
-    /// Receives and ACKs the next response.
-    pub(crate) async fn accept(&mut self, of: Type) -> Change {
-        let response = timeout(TIMEOUT, self.responses.message()).await;
-        let response = response.expect("a response in time").unwrap().unwrap();
-        assert_eq!(response.type_url, of.url());
-        let ack = DeltaDiscoveryRequest {
-            type_url: response.type_url,
-            response_nonce: response.nonce,
-            ..DeltaDiscoveryRequest::default()
-        };
-        self.requests.send(ack).unwrap();
-        let mut resources = Vec::new();
-        for resource in response.resources {
-            assert_eq!(of.name_of(&resource.resource.unwrap()), resource.name);
-            resources.push(resource.name);
-        }
-        resources.sort_unstable();
-        Change {
-            version: response.system_version_info,
-            resources,
-            removed: response.removed_resources,
-        }
+    resources.sort_unstable();
+    Change {
+        version: response.system_version_info,
+        resources,
+        removed: response.removed_resources,
     }
 }

@@ -1,8 +1,9 @@
 use bytes::Bytes;
+use portolan_tests::Sotw;
 use portolan_types::Any;
 use tonic::{Code, Status};
 
-use crate::testbed::client::{CDS, EDS, Sotw, TYPES, request, start, state};
+use crate::testbed::client::{CDS, EDS, TYPES, full, open, request, start, state};
 use crate::testbed::generated::{ClearStateRequest, ResourceRequest};
 
 /// Asserts that the call failed with this status.
@@ -111,10 +112,10 @@ async fn an_invalid_state_changes_nothing() {
     let expected = r#"resources[1]: node "test-id": CDS resource that does not decode: "#;
     assert!(status.message().starts_with(expected), "{status}");
 
-    let mut client = Sotw::open(testbed.xds_address()).await;
-    client.subscribe(CDS, &[]);
+    let mut client: Sotw = open(testbed.xds_address()).await;
+    client.subscribe(&CDS.type_url(), &[]);
     assert_eq!(
-        client.accept(CDS, &[]).await,
+        full(&mut client, CDS).await,
         ("1".to_owned(), vec!["A".to_owned()])
     );
 }

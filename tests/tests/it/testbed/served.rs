@@ -1,3 +1,4 @@
+use portolan_tests::{Delta, Sotw};
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan_types::envoy::config::listener::v3::Listener;
@@ -10,7 +11,8 @@ use portolan_types::envoy::service::route::v3::route_discovery_service_client::R
 use portolan_types::prost::Name;
 
 use crate::testbed::client::{
-    CDS, Change, Delta, EDS, LDS, NODE, RDS, SDS, Sotw, TYPES, connect, request, start, state,
+    CDS, Change, EDS, LDS, NODE, RDS, SDS, TYPES, change, connect, full, open, request, start,
+    state,
 };
 use crate::testbed::generated::ClearStateRequest;
 
@@ -24,10 +26,10 @@ async fn encoded_resources_of_any_type_are_served_unchanged() {
         SDS.url()
     );
     assert_eq!(testbed.answer(&line).line(), "ok");
-    let mut client = Sotw::open(testbed.xds_address()).await;
+    let mut client: Sotw = open(testbed.xds_address()).await;
     for (of, name, body) in [(CDS, "a", &cluster[..]), (SDS, "b", b"\x0a\x01b")] {
-        client.subscribe(of, &[name]);
-        let response = client.receive().await;
+        client.subscribe(&of.type_url(), &[name]);
+        let response = client.next().await.unwrap();
         assert_eq!(response.version_info, "v1");
         assert_eq!(response.resources.len(), 1);
         assert_eq!(&response.resources[0].value[..], body);
@@ -41,10 +43,10 @@ async fn a_delta_client_is_sent_only_what_changed() {
     for of in TYPES {
         let resources = ["A", "B", "C"].map(|name| of.named(name));
         adapter.set_state(state("1", resources)).await.unwrap();
-        let mut client = Delta::open(testbed.xds_address()).await;
-        client.subscribe(of, &["A", "B", "C", "D"]);
+        let mut client: Delta = open(testbed.xds_address()).await;
+        client.subscribe(&of.type_url(), &["A", "B", "C", "D"]);
         // B and C are sent too. D does not exist, which is reported for some types.
-        let first = client.accept(of).await;
+        let first = change(&mut client, of).await;
         assert_eq!((first.version.as_str(), first.resources.len()), ("1", 3));
 
         let updated = adapter
@@ -52,21 +54,21 @@ async fn a_delta_client_is_sent_only_what_changed() {
             .await
             .unwrap();
         assert!(updated.into_inner().success);
-        assert_eq!(client.accept(of).await, Change::new("2", &["A"], &[]));
+        assert_eq!(change(&mut client, of).await, Change::new("2", &["A"], &[]));
 
         let added = adapter.add_resource(request(of, "D", "2")).await.unwrap();
         assert!(added.into_inner().success);
-        assert_eq!(client.accept(of).await, Change::new("2", &["D"], &[]));
+        assert_eq!(change(&mut client, of).await, Change::new("2", &["D"], &[]));
 
         let removed = adapter
             .remove_resource(request(of, "B", "3"))
             .await
             .unwrap();
         assert!(removed.into_inner().success);
-        assert_eq!(client.accept(of).await, Change::new("3", &[], &["B"]));
+        assert_eq!(change(&mut client, of).await, Change::new("3", &[], &["B"]));
 
         adapter.add_resource(request(of, "B", "3")).await.unwrap();
-        assert_eq!(client.accept(of).await, Change::new("3", &["B"], &[]));
+        assert_eq!(change(&mut client, of).await, Change::new("3", &["B"], &[]));
     }
     testbed.stop().await.unwrap();
 }
@@ -77,14 +79,14 @@ async fn a_sotw_client_is_sent_all_resources_of_full_state_types_and_changes_of_
     for of in TYPES {
         let resources = ["A", "B", "C"].map(|name| of.named(name));
         adapter.set_state(state("1", resources)).await.unwrap();
-        let mut client = Sotw::open(testbed.xds_address()).await;
+        let mut client: Sotw = open(testbed.xds_address()).await;
         let names = ["A", "B", "D"];
-        client.subscribe(of, &names);
+        client.subscribe(&of.type_url(), &names);
         let expect = |version: &str, names: &[&str]| {
             let names: Vec<_> = names.iter().map(|&name| name.to_owned()).collect();
             (version.to_owned(), names)
         };
-        assert_eq!(client.accept(of, &names).await, expect("1", &["A", "B"]));
+        assert_eq!(full(&mut client, of).await, expect("1", &["A", "B"]));
 
         // Listeners and clusters are full-state types; of the others only changes are sent.
         let is_full = ["LDS", "CDS"].contains(&of.service);
@@ -93,11 +95,11 @@ async fn a_sotw_client_is_sent_all_resources_of_full_state_types_and_changes_of_
             .await
             .unwrap();
         let changed: &[_] = if is_full { &["A", "B"] } else { &["A"] };
-        assert_eq!(client.accept(of, &names).await, expect("2", changed));
+        assert_eq!(full(&mut client, of).await, expect("2", changed));
 
         adapter.add_resource(request(of, "D", "2")).await.unwrap();
         let changed: &[_] = if is_full { &["A", "B", "D"] } else { &["D"] };
-        assert_eq!(client.accept(of, &names).await, expect("2", changed));
+        assert_eq!(full(&mut client, of).await, expect("2", changed));
     }
     testbed.stop().await.unwrap();
 }
@@ -107,16 +109,16 @@ async fn a_sotw_response_omits_a_removed_resource() {
     let (testbed, mut adapter) = start().await;
     let resources = [CDS.named("A"), CDS.named("B")];
     adapter.set_state(state("1", resources)).await.unwrap();
-    let mut client = Sotw::open(testbed.xds_address()).await;
-    client.subscribe(CDS, &[]);
-    client.accept(CDS, &[]).await;
+    let mut client: Sotw = open(testbed.xds_address()).await;
+    client.subscribe(&CDS.type_url(), &[]);
+    full(&mut client, CDS).await;
     // An empty version keeps the label.
     adapter
         .remove_resource(request(CDS, "A", ""))
         .await
         .unwrap();
     assert_eq!(
-        client.accept(CDS, &[]).await,
+        full(&mut client, CDS).await,
         ("1".to_owned(), vec!["B".to_owned()])
     );
 }
@@ -125,21 +127,21 @@ async fn a_sotw_response_omits_a_removed_resource() {
 async fn a_type_without_resources_has_the_label_and_can_get_some() {
     let (testbed, mut adapter) = start().await;
     adapter.set_state(state("7", [])).await.unwrap();
-    let mut sotw = Sotw::open(testbed.xds_address()).await;
+    let mut sotw: Sotw = open(testbed.xds_address()).await;
     for of in [CDS, LDS] {
-        sotw.subscribe(of, &[]);
-        assert_eq!(sotw.accept(of, &[]).await, ("7".to_owned(), vec![]));
+        sotw.subscribe(&of.type_url(), &[]);
+        assert_eq!(full(&mut sotw, of).await, ("7".to_owned(), vec![]));
         adapter.add_resource(request(of, "A", "7")).await.unwrap();
         assert_eq!(
-            sotw.accept(of, &[]).await,
+            full(&mut sotw, of).await,
             ("7".to_owned(), vec!["A".to_owned()])
         );
     }
-    let mut delta = Delta::open(testbed.xds_address()).await;
+    let mut delta: Delta = open(testbed.xds_address()).await;
     for of in [RDS, EDS] {
         adapter.add_resource(request(of, "A", "8")).await.unwrap();
-        delta.subscribe(of, &["A"]);
-        assert_eq!(delta.accept(of).await, Change::new("8", &["A"], &[]));
+        delta.subscribe(&of.type_url(), &["A"]);
+        assert_eq!(change(&mut delta, of).await, Change::new("8", &["A"], &[]));
     }
 }
 
@@ -150,21 +152,24 @@ async fn a_label_alone_sends_nothing() {
         .set_state(state("1", [CDS.named("A")]))
         .await
         .unwrap();
-    let mut client = Delta::open(testbed.xds_address()).await;
-    client.subscribe(CDS, &["*"]);
-    client.accept(CDS).await;
+    let mut client: Delta = open(testbed.xds_address()).await;
+    client.subscribe(&CDS.type_url(), &["*"]);
+    change(&mut client, CDS).await;
     adapter
         .set_state(state("2", [CDS.named("A")]))
         .await
         .unwrap();
     // A response to the label would have arrived first.
-    client.subscribe(LDS, &["*"]);
-    assert_eq!(client.accept(LDS).await, Change::new("2", &[], &[]));
+    client.subscribe(&LDS.type_url(), &["*"]);
+    assert_eq!(change(&mut client, LDS).await, Change::new("2", &[], &[]));
     adapter
         .update_resource(request(CDS, "A", "2"))
         .await
         .unwrap();
-    assert_eq!(client.accept(CDS).await, Change::new("2", &["A"], &[]));
+    assert_eq!(
+        change(&mut client, CDS).await,
+        Change::new("2", &["A"], &[])
+    );
 }
 
 #[tokio::test]
@@ -182,14 +187,14 @@ async fn a_node_without_a_state_gets_no_response_until_it_has_one() {
     let cleared = adapter.clear_state(clear()).await.unwrap().into_inner();
     assert_eq!(cleared.response, r#"node "test-id" had no state"#);
 
-    let mut client = Sotw::open(testbed.xds_address()).await;
-    client.subscribe(CDS, &[]);
+    let mut client: Sotw = open(testbed.xds_address()).await;
+    client.subscribe(&CDS.type_url(), &[]);
     adapter
         .set_state(state("2", [CDS.named("B")]))
         .await
         .unwrap();
     assert_eq!(
-        client.accept(CDS, &[]).await,
+        full(&mut client, CDS).await,
         ("2".to_owned(), vec!["B".to_owned()])
     );
 }
@@ -204,10 +209,10 @@ async fn a_node_is_served_its_own_state() {
         .set_state(state("1", [CDS.named("A")]))
         .await
         .unwrap();
-    let mut client = Sotw::open(testbed.xds_address()).await;
-    client.subscribe(CDS, &[]);
+    let mut client: Sotw = open(testbed.xds_address()).await;
+    client.subscribe(&CDS.type_url(), &[]);
     assert_eq!(
-        client.accept(CDS, &[]).await,
+        full(&mut client, CDS).await,
         ("1".to_owned(), vec!["A".to_owned()])
     );
 }
@@ -216,18 +221,18 @@ async fn a_node_is_served_its_own_state() {
 async fn commands_and_adapter_share_one_state_and_status_shows_nacks() {
     let (testbed, mut adapter) = start().await;
     assert_eq!(testbed.answer("set test-id 1 CDS=A").line(), "ok");
-    let mut client = Sotw::open(testbed.xds_address()).await;
-    client.subscribe(CDS, &[]);
-    client.accept(CDS, &[]).await;
+    let mut client: Sotw = open(testbed.xds_address()).await;
+    client.subscribe(&CDS.type_url(), &[]);
+    full(&mut client, CDS).await;
     adapter
         .update_resource(request(CDS, "A", "2"))
         .await
         .unwrap();
-    let second = client.receive().await;
-    client.answer(&second, &[], Some("no such thing"));
+    let second = client.next().await.unwrap();
+    client.nack(&second, "no such thing");
     // The server has handled the NACK once it answers the next request.
-    client.subscribe(LDS, &[]);
-    client.accept(LDS, &[]).await;
+    client.subscribe(&LDS.type_url(), &[]);
+    full(&mut client, LDS).await;
 
     let status = testbed.answer("status test-id");
     let status: serde_json::Value =

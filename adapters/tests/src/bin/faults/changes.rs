@@ -1,22 +1,15 @@
-//! Changes the model. Each generation has a new backend. It moves `/web` to a new cluster, removes the old cluster, and
-//! replaces one of the two endpoints of `/api`. A transition would not delay the route if both were replaced.
+//! Changes the model. Each generation has a new backend with its number as the name.
+//! It moves `/web` to a new cluster, removes the old cluster, and replaces one of the two endpoints of `/api`.
+//! A transition would not delay the route if both were replaced.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::Empty;
-use hyper::Response;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use portolan_adapter_examples::local::EtcdCluster;
 use portolan_adapter_examples::services::Service;
-use portolan_adapter_tests::TestError;
+use portolan_harness::{Backend, TestError};
 use portolan_replicas::rank;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::servers::Servers;
@@ -29,7 +22,7 @@ pub(crate) struct Changes {
     pub(crate) groups: Vec<String>,
     etcd: Arc<EtcdCluster>,
     /// The endpoint of `/api` that stays. It answers with generation 0.
-    constant: SocketAddr,
+    constant: Backend,
     /// The generation of each group in etcd.
     written: watch::Sender<Vec<usize>>,
 }
@@ -41,11 +34,8 @@ impl Changes {
         let owners = replicas.iter().cycle().take(count);
         let groups =
             owners.filter_map(|owner| names.find(|name| rank(&replicas, name)[0] == owner));
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let constant = listener.local_addr()?;
-        tokio::spawn(serve(listener, 0));
         let changes = Self {
-            constant,
+            constant: Backend::start("0").await?,
             groups: groups.collect(),
             etcd: Arc::clone(&servers.etcd),
             written: watch::Sender::new(vec![0; count]),
@@ -72,17 +62,16 @@ impl Changes {
     }
 
     async fn write(&self, generation: usize, groups: &[usize]) -> Result<(), TestError> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let port = listener.local_addr()?.port();
-        let backend = tokio::spawn(serve(listener, generation));
+        let backend = Backend::start(&generation.to_string()).await?;
+        let port = backend.address().port();
         let mut written = self.written.subscribe();
         tokio::spawn(async move {
             drop(written.wait_for(|written| written[0] > generation).await);
             sleep(GRACE).await;
-            backend.abort();
+            drop(backend);
         });
         let mut api = Service::local("api", "/api", port);
-        api.endpoints.push(self.constant);
+        api.endpoints.push(self.constant.address());
         let services = [
             Service::local(format!("web-{generation}"), "/web", port),
             api,
@@ -95,17 +84,5 @@ impl Changes {
         }
         self.written.send_replace(generations);
         Ok(())
-    }
-}
-
-async fn serve(listener: TcpListener, generation: usize) {
-    let respond = service_fn(move |_| async move {
-        Response::builder()
-            .header("generation", generation)
-            .body(Empty::<bytes::Bytes>::new())
-    });
-    let mut connections = JoinSet::new();
-    while let Ok((stream, _)) = listener.accept().await {
-        connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), respond));
     }
 }

@@ -1,7 +1,7 @@
 //! The Envoys and the simulated nodes. Their owners alternate.
 
 use portolan_adapter_examples::local::{Holdings, SimulatedNode, until};
-use portolan_adapter_tests::{Bootstrap, Envoy, TestError};
+use portolan_harness::{Bootstrap, Envoy, TestError};
 use portolan_replicas::{Replica, bootstrap_cluster};
 
 use crate::Args;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use portolan_adapter_examples::replica;
-use portolan_adapter_tests::TestError;
+use portolan_harness::TestError;
 use tokio::time::{Instant, sleep};
 
 use crate::changes::Changes;

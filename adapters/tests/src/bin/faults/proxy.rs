@@ -1,24 +1,23 @@
 //! An Envoy under load.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
-use portolan_adapter_tests::{Envoy, TestError, eventually, get};
+use portolan_harness::load::{Answer, Load, Mix, Record};
+use portolan_harness::{Envoy, TestError, eventually, get};
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval, timeout};
 
 const PATHS: [&str; 2] = ["/web", "/api"];
 const PATIENCE: Duration = Duration::from_secs(120);
+
+/// A request that takes longer counts as lost.
+const TOO_LATE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Proxy {
     pub(crate) name: String,
     pub(crate) tally: watch::Receiver<Tally>,
     envoy: Envoy,
+    _load: Load,
 }
 
 #[derive(Debug, Default)]
@@ -40,8 +39,18 @@ impl Proxy {
             }
         });
         let (sender, tally) = watch::channel(Tally::default());
-        tokio::spawn(send(address.await?, rate, sender));
-        Ok(Self { name, tally, envoy })
+        let mix = Mix {
+            rate,
+            new_rate: 0,
+            slow: false,
+        };
+        let count = move |record| sender.send_modify(|tally| tally.count(&record));
+        Ok(Self {
+            _load: Load::observed(&address.await?.into(), &PATHS, mix, count),
+            name,
+            tally,
+            envoy,
+        })
     }
 
     /// Waits until the ADS stream is open to the replica with this port.
@@ -62,35 +71,23 @@ impl Proxy {
     }
 }
 
-/// Sends one request at a time, without retries.
-async fn send(address: SocketAddr, rate: u32, tally: watch::Sender<Tally>) {
-    let client = Client::builder(TokioExecutor::new())
-        .retry_canceled_requests(false)
-        .build_http::<Empty<Bytes>>();
-    let mut ticks = interval(Duration::from_secs(1) / rate);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    for (index, path) in PATHS.into_iter().enumerate().cycle() {
-        ticks.tick().await;
-        let result: Result<usize, TestError> = async {
-            let request = client.get(format!("http://{address}{path}").parse()?);
-            let (head, body) = timeout(Duration::from_secs(10), request)
-                .await??
-                .into_parts();
-            let body = body.collect().await?.to_bytes();
-            match head.headers.get("generation") {
-                Some(generation) => Ok(generation.to_str()?.parse()?),
-                None => Err(format!("{} {body:?}", head.status).into()),
+impl Tally {
+    fn count(&mut self, record: &Record) {
+        let Record { path, answer, .. } = record;
+        let is_late = record.ended - record.started > TOO_LATE;
+        let generation = match answer {
+            Answer::Response(200, name) if !is_late => name.parse().ok(),
+            _ => None,
+        };
+        self.requests += 1;
+        match generation {
+            // The constant endpoint says nothing about the other one.
+            Some(0) => {}
+            Some(generation) => self.generations[usize::from(&**path != PATHS[0])] = generation,
+            None => {
+                let reason = format!("{path}: {answer:?}{}", if is_late { ", late" } else { "" });
+                *self.lost.entry(reason).or_default() += 1;
             }
         }
-        .await;
-        tally.send_modify(|tally| {
-            tally.requests += 1;
-            match result {
-                // The constant endpoint says nothing about the other one.
-                Ok(0) => {}
-                Ok(generation) => tally.generations[index] = generation,
-                Err(error) => *tally.lost.entry(format!("{path}: {error}")).or_default() += 1,
-            }
-        });
     }
 }

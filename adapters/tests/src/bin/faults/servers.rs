@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use portolan_adapter_examples::local::{EtcdCluster, free_ports};
 use portolan_adapter_examples::replica::Options;
-use portolan_adapter_tests::{Network, TestError};
+use portolan_harness::{Forwarder, TestError};
 use portolan_replicas::Replica;
 use tempfile::TempDir;
 use tokio::process::Child;
@@ -34,7 +34,7 @@ pub(crate) struct Servers {
 
 struct Process {
     options: Options,
-    network: Network,
+    network: Forwarder,
     log: File,
     child: Child,
 }
@@ -45,7 +45,7 @@ impl Servers {
         let logs = TempDir::with_prefix("portolan-replicas-")?;
         let mut replicas = Vec::new();
         for port in [free_ports(), free_ports()] {
-            let network = Network::to(&etcd.ports).await?;
+            let network = Forwarder::to_ports(&etcd.ports).await?;
             let options = Options {
                 etcd: network.urls(),
                 port,

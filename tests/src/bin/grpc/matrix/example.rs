@@ -1,10 +1,9 @@
 //! The resources of the example `proxyless_grpc`.
 
-use portolan_tests::TestError;
+use portolan_tests::{Backend, TestError};
 
 use self::service::{Service, translate};
 use super::stage::Stage;
-use crate::backend::Backend;
 use crate::client::Program;
 
 #[path = "../../../../../examples/src/bin/proxyless_grpc/service.rs"]
@@ -16,11 +15,11 @@ pub(super) async fn run(program: &Program) -> Result<(), TestError> {
     let mut service = Service {
         name: crate::TARGET,
         stable: [
-            ("west", vec![stage.one.address]),
-            ("east", vec![stage.two.address]),
+            ("west", vec![stage.one.address()]),
+            ("east", vec![stage.two.address()]),
         ]
         .into(),
-        canary: [("east", vec![canary.address])].into(),
+        canary: [("east", vec![canary.address()])].into(),
         canary_percent: 0,
     };
     let publish = |service: &Service| stage.plane.publish(|out| translate(service, "west", out));

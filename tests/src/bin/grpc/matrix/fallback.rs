@@ -2,7 +2,7 @@
 
 use portolan::resources::build;
 use portolan_files::{GrpcBootstrap, GrpcServer};
-use portolan_tests::{Identity, TestError, TlsProxy};
+use portolan_tests::{Forwarder, Identity, TestError};
 use tempfile::TempDir;
 
 use super::stage::Stage;
@@ -18,8 +18,8 @@ pub(super) async fn plain(program: &Program) -> Result<(), TestError> {
 }
 
 pub(super) async fn with_tls(program: &Program) -> Result<(), TestError> {
-    let (stage, identity) = (Stage::start().await?, Identity::new()?);
-    let proxy = TlsProxy::start(stage.plane.address(), &identity).await?;
+    let (stage, identity) = (Stage::start().await?, Identity::localhost());
+    let proxy = Forwarder::with_tls(stage.plane.address(), &identity).await?;
     let files = TempDir::new()?;
     let (ca, key) = (files.path().join("ca.pem"), files.path().join("key.pem"));
     std::fs::write(&ca, identity.chain())?;

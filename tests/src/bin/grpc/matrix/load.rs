@@ -46,7 +46,7 @@ fn route(stage: &Stage, used: &str, idle: &str) -> Result<(), TestError> {
     stage.plane.publish(|out| {
         for (cluster, backend) in [("a", &stage.one), ("b", &stage.two)] {
             out.add(&build::eds_cluster(cluster).with_load_reports())?
-                .add(&build::assignment(cluster, [backend.address]))?;
+                .add(&build::assignment(cluster, [backend.address()]))?;
         }
         let routes = [
             build::prefix_route("/idle/", idle),

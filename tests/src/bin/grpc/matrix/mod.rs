@@ -10,14 +10,11 @@ mod stage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use portolan_tests::TestError;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use portolan_tests::{Runner, TestError};
 
 use crate::client::Program;
-use crate::{AT_ONCE, Args};
 
 type Scenario = fn(&Program) -> Pin<Box<dyn Future<Output = Result<(), TestError>> + Send + '_>>;
 
@@ -77,10 +74,12 @@ const NO_FALLBACK: &str = "uses only the first control plane";
 
 /// The results. Displayed as a Markdown table.
 pub(crate) struct Matrix {
-    clients: Vec<&'static str>,
+    programs: Vec<Program>,
     /// By the indices of scenario and client.
-    cells: BTreeMap<(usize, usize), Vec<Outcome>>,
+    cells: Arc<Mutex<Cells>>,
 }
+
+type Cells = BTreeMap<(usize, usize), Vec<Outcome>>;
 
 /// From best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,71 +90,52 @@ enum Outcome {
 }
 
 impl Matrix {
-    pub(crate) async fn run(programs: &[Program], args: &Args) -> Self {
-        let permits = Arc::new(Semaphore::new(AT_ONCE));
-        let mut running = JoinSet::new();
+    pub(crate) fn new(programs: &[Program]) -> Self {
+        Self {
+            programs: programs.to_vec(),
+            cells: Arc::default(),
+        }
+    }
+
+    /// Adds a case for each cell. An unsupported scenario lasts until its timeout, which is too long for the gate.
+    pub(crate) fn add(&self, runner: &mut Runner, with_unsupported: bool) {
         for (row, (title, scenario)) in SCENARIOS.into_iter().enumerate() {
-            for (column, program) in programs.iter().enumerate() {
-                let name = format!("{}, {title}", program.name);
+            for (column, program) in self.programs.iter().cloned().enumerate() {
                 let known = UNSUPPORTED
                     .iter()
                     .find(|entry| (entry.0, entry.1) == (program.name, title));
-                let reason = known.map(|entry| entry.2);
-                // An unsupported scenario lasts until its timeout, which is too long for the gate.
-                if !name.contains(&args.only) || (reason.is_some() && !args.matrix) {
+                if known.is_some() && !with_unsupported {
                     continue;
                 }
-                let run = (name, program.clone(), Arc::clone(&permits));
-                for (name, program, permits) in std::iter::repeat_n(run, args.runs) {
-                    running.spawn(async move {
-                        let _permit = permits.acquire().await;
-                        (
-                            (row, column),
-                            judge(&name, scenario(&program).await, reason),
-                        )
-                    });
-                }
+                let cells = Arc::clone(&self.cells);
+                runner.add(format!("{}, {title}", program.name), async move || {
+                    let outcome = match (scenario(&program).await, known) {
+                        (Ok(()), None) => Ok(Outcome::Passed),
+                        (Err(_), Some((.., reason))) => Ok(Outcome::Unsupported(reason)),
+                        (Ok(()), Some(_)) => Err("passes, but is listed as unsupported".into()),
+                        (Err(error), None) => Err(error),
+                    };
+                    let mut cells = cells.lock().unwrap_or_else(PoisonError::into_inner);
+                    let cell = cells.entry((row, column)).or_default();
+                    cell.push(*outcome.as_ref().unwrap_or(&Outcome::Unexpected));
+                    outcome.map(drop)
+                });
             }
         }
-        let mut cells = BTreeMap::<_, Vec<_>>::new();
-        for (cell, outcome) in running.join_all().await {
-            cells.entry(cell).or_default().push(outcome);
-        }
-        let clients = programs.iter().map(|program| program.name).collect();
-        Self { clients, cells }
     }
-
-    pub(crate) fn runs(&self) -> usize {
-        self.cells.values().map(Vec::len).sum()
-    }
-
-    pub(crate) fn unexpected(&self) -> usize {
-        let outcomes = self.cells.values().flatten();
-        outcomes
-            .filter(|outcome| **outcome == Outcome::Unexpected)
-            .count()
-    }
-}
-
-fn judge(name: &str, result: Result<(), TestError>, unsupported: Option<&'static str>) -> Outcome {
-    match (result, unsupported) {
-        (Ok(()), None) => return Outcome::Passed,
-        (Err(_), Some(reason)) => return Outcome::Unsupported(reason),
-        (Ok(()), Some(_)) => println!("  FAIL  {name}: passes, but is listed as unsupported"),
-        (Err(error), None) => println!("  FAIL  {name}: {error}"),
-    }
-    Outcome::Unexpected
 }
 
 impl fmt::Display for Matrix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "| {:25} | {} |", "scenario", self.clients.join(" | "))?;
-        writeln!(f, "|---|{}", "---|".repeat(self.clients.len()))?;
+        let cells = self.cells.lock().unwrap_or_else(PoisonError::into_inner);
+        let clients: Vec<_> = self.programs.iter().map(|program| program.name).collect();
+        writeln!(f, "| {:25} | {} |", "scenario", clients.join(" | "))?;
+        writeln!(f, "|---|{}", "---|".repeat(clients.len()))?;
         let mut notes = BTreeSet::new();
         for (row, (title, _)) in SCENARIOS.iter().enumerate() {
             write!(f, "| {title:25} |")?;
-            for (column, client) in self.clients.iter().enumerate() {
-                let text = match self.cells.get(&(row, column)).into_iter().flatten().max() {
+            for (column, client) in clients.iter().enumerate() {
+                let text = match cells.get(&(row, column)).into_iter().flatten().max() {
                     None => "-",
                     Some(Outcome::Passed) => "ok",
                     Some(Outcome::Unexpected) => "FAIL",

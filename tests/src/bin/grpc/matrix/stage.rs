@@ -1,9 +1,8 @@
 use portolan::resources::build;
 use portolan_files::GrpcBootstrap;
-use portolan_tests::{TestControlPlane, TestError, eventually};
+use portolan_tests::{Backend, TestControlPlane, TestError, eventually};
 
 use crate::GROUP;
-use crate::backend::Backend;
 use crate::client::{Client, Program, TIMEOUT};
 use crate::scenario::fill;
 

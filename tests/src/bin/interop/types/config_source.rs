@@ -56,7 +56,7 @@ struct World {
 }
 
 pub(super) async fn check(stage: &mut Stage) -> Result<(), TestError> {
-    let identity = Identity::new()?;
+    let identity = Identity::localhost();
     let world = World {
         plain: Backend::start("plain").await?,
         secure: Backend::start_tls("secure", &identity).await?,

@@ -10,7 +10,7 @@ use portolan::types::envoy::extensions::filters::network::http_connection_manage
     HttpConnectionManager, HttpFilter, http_filter,
 };
 use portolan::types::prost::Name;
-use portolan_tests::{Envoy, TestError, get};
+use portolan_tests::{ensure, Envoy, TestError, get};
 
 use super::{Stage, soon};
 use crate::listener;
@@ -70,8 +70,8 @@ fn manager() -> HttpConnectionManager {
 
 async fn has_header(envoy: &Envoy, expected: bool) -> Result<(), TestError> {
     let reply = get(envoy.listener("http").await?, "/").await?;
-    match reply.status == 200 && reply.headers.contains_key(HEADER) == expected {
-        true => Ok(()),
-        false => Err(format!("{reply:?}").into()),
-    }
+    ensure(
+        reply.status == 200 && reply.headers.contains_key(HEADER) == expected,
+        format!("{reply:?}"),
+    )
 }

@@ -25,151 +25,61 @@ use std::time::{Duration, Instant};
 
 use portolan::core::{SnapshotBuilder, Source, TypeUrl};
 use portolan_tests::{
-    Backend, Bootstrap, Envoy, Recorded, TestControlPlane, TestError, eventually,
+    Backend, Bootstrap, Envoy, Recorded, Runner, TestControlPlane, TestError, ensure, eventually,
 };
 
-pub(crate) type Check =
-    for<'a> fn(&'a mut Stage) -> Pin<Box<dyn Future<Output = Result<(), TestError>> + Send + 'a>>;
+type Check = for<'a> fn(&'a mut Stage) -> Pin<Box<dyn Future<Output = Result<(), TestError>> + 'a>>;
 
-pub(crate) const ALL: [(&str, Bootstrap, Check); 20] = [
-    ("RTDS over ADS sotw", RUNTIME.0, |s| {
-        Box::pin(runtime::check(s))
-    }),
-    ("RTDS over ADS delta", RUNTIME.1, |s| {
-        Box::pin(runtime::check(s))
-    }),
-    ("ECDS over ADS sotw", Bootstrap::SOTW, |s| {
-        Box::pin(extension::check(s))
-    }),
-    ("ECDS over ADS delta", Bootstrap::DELTA, |s| {
-        Box::pin(extension::check(s))
-    }),
-    ("SRDS over ADS sotw", Bootstrap::SOTW, |s| {
-        Box::pin(scoped_route::check(s))
-    }),
-    ("SRDS over ADS delta", Bootstrap::DELTA, |s| {
-        Box::pin(scoped_route::check(s))
-    }),
-    ("SRDS on demand over ADS sotw", Bootstrap::SOTW, |s| {
-        Box::pin(scoped_route::check_on_demand(s))
-    }),
-    ("SRDS on demand over ADS delta", Bootstrap::DELTA, |s| {
-        Box::pin(scoped_route::check_on_demand(s))
-    }),
-    ("VHDS over ADS delta", Bootstrap::DELTA, |s| {
-        Box::pin(virtual_host::check(s))
-    }),
-    (
-        "VHDS over ADS delta, unified mux",
-        Bootstrap::DELTA.unified_mux(),
-        |s| Box::pin(virtual_host::check(s)),
-    ),
-    (
-        "VHDS over per type delta",
-        Bootstrap::DELTA.per_type(),
-        |s| Box::pin(virtual_host::check(s)),
-    ),
-    ("VHDS by alias over ADS delta", Bootstrap::DELTA, |s| {
-        Box::pin(virtual_host::check_aliases(s))
-    }),
-    (
-        "VHDS by alias over ADS delta, unified mux",
-        Bootstrap::DELTA.unified_mux(),
-        |s| Box::pin(virtual_host::check_aliases(s)),
-    ),
-    ("ODCDS over ADS delta", Bootstrap::DELTA, |s| {
-        Box::pin(on_demand_cluster::check(s))
-    }),
-    (
-        "ODCDS over ADS delta, unified mux",
-        Bootstrap::DELTA.unified_mux(),
-        |s| Box::pin(on_demand_cluster::check(s)),
-    ),
-    (
-        "ODCDS over per type delta",
-        Bootstrap::DELTA.per_type(),
-        |s| Box::pin(on_demand_cluster::check(s)),
-    ),
-    ("VHDS resolved over ADS delta", Bootstrap::DELTA, |s| {
-        Box::pin(virtual_host::check_resolved(s))
-    }),
-    (
-        "VHDS resolved over ADS delta, unified mux",
-        Bootstrap::DELTA.unified_mux(),
-        |s| Box::pin(virtual_host::check_resolved(s)),
-    ),
-    ("ODCDS resolved over ADS delta", Bootstrap::DELTA, |s| {
-        Box::pin(on_demand_cluster::check_resolved(s))
-    }),
-    (
-        "ODCDS resolved over ADS delta, unified mux",
-        Bootstrap::DELTA.unified_mux(),
-        |s| Box::pin(on_demand_cluster::check_resolved(s)),
-    ),
+/// A check with its name, and the Envoys with which it runs.
+type Row = (&'static str, &'static [Bootstrap], Check);
+
+const SOTW: Bootstrap = Bootstrap::SOTW;
+const DELTA: Bootstrap = Bootstrap::DELTA;
+const BOTH: &[Bootstrap] = &[SOTW, DELTA];
+const MUXES: &[Bootstrap] = &[SOTW, DELTA, SOTW.unified_mux(), DELTA.unified_mux()];
+const DELTA_MUXES: &[Bootstrap] = &[DELTA, DELTA.unified_mux()];
+const ALL_DELTA: &[Bootstrap] = &[DELTA, DELTA.unified_mux(), DELTA.per_type()];
+const RUNTIME: &[Bootstrap] = &[
+    SOTW.with_runtime_layer(runtime::LAYER),
+    DELTA.with_runtime_layer(runtime::LAYER),
+];
+const RUNTIME_MUXES: &[Bootstrap] = &[
+    RUNTIME[0],
+    RUNTIME[1],
+    RUNTIME[0].unified_mux(),
+    RUNTIME[1].unified_mux(),
 ];
 
-/// Checks that run in both variants with both of Envoy's muxes. The longest ones begin.
-pub(crate) const IN_EACH_MUX: [(&str, Check); 7] = [
-    ("endpoints later than the default fetch timeout", |s| {
-        Box::pin(late_endpoints::check_default_timeout(s))
-    }),
-    ("endpoints later than a short fetch timeout", |s| {
-        Box::pin(late_endpoints::check_short_timeout(s))
-    }),
-    ("one bad resource among six", |s| {
-        Box::pin(neighbour::check(s))
-    }),
-    ("secrets that rotate in turn", |s| {
-        Box::pin(secret::check(s))
-    }),
-    ("children whose ConfigSource changes", |s| {
-        Box::pin(config_source::check(s))
-    }),
-    ("changes beside a cluster that never warms", |s| {
-        Box::pin(never_warm::check(s))
-    }),
-    ("a listener whose port was taken", |s| {
-        Box::pin(port_taken::check(s))
-    }),
+/// Checks that expect some responses without a wait.
+#[rustfmt::skip]
+pub(crate) const PROMPT_CHECKS: &[Row] = &[
+    ("RTDS", RUNTIME, |s| Box::pin(runtime::check(s))),
+    ("ECDS", BOTH, |s| Box::pin(extension::check(s))),
+    ("SRDS", BOTH, |s| Box::pin(scoped_route::check(s))),
+    ("SRDS on demand", BOTH, |s| Box::pin(scoped_route::check_on_demand(s))),
+    ("VHDS", ALL_DELTA, |s| Box::pin(virtual_host::check(s))),
+    ("VHDS by alias", DELTA_MUXES, |s| Box::pin(virtual_host::check_aliases(s))),
+    ("VHDS resolved", DELTA_MUXES, |s| Box::pin(virtual_host::check_resolved(s))),
+    ("ODCDS", ALL_DELTA, |s| Box::pin(on_demand_cluster::check(s))),
+    ("ODCDS resolved", DELTA_MUXES, |s| Box::pin(on_demand_cluster::check_resolved(s))),
 ];
 
-/// Checks that take seconds. They are independent of each other, and run concurrently.
-pub(crate) const LASTING: [(&str, Bootstrap, Check); 9] = [
-    ("secrets on demand over ADS delta", Bootstrap::DELTA, |s| {
-        Box::pin(on_demand_secret::check(s))
-    }),
-    ("secrets on demand over ADS sotw", Bootstrap::SOTW, |s| {
-        Box::pin(on_demand_secret::check(s))
-    }),
-    ("REST", Bootstrap::REST, |s| Box::pin(rest::check(s))),
-    ("load reports", Bootstrap::DELTA.with_load_reports(), |s| {
-        Box::pin(load_report::check(s))
-    }),
-    ("TTL over ADS sotw", RUNTIME.0, |s| {
-        Box::pin(time_to_live::check(s))
-    }),
-    ("TTL over ADS delta", RUNTIME.1, |s| {
-        Box::pin(time_to_live::check(s))
-    }),
-    (
-        "TTL over ADS sotw, unified mux",
-        RUNTIME.0.unified_mux(),
-        |s| Box::pin(time_to_live::check(s)),
-    ),
-    (
-        "TTL over ADS delta, unified mux",
-        RUNTIME.1.unified_mux(),
-        |s| Box::pin(time_to_live::check(s)),
-    ),
-    ("TTL of virtual hosts", Bootstrap::DELTA, |s| {
-        Box::pin(virtual_host::check_lives(s))
-    }),
+/// Checks that wait for seconds, and can run concurrently. The longest ones begin.
+#[rustfmt::skip]
+pub(crate) const LASTING_CHECKS: &[Row] = &[
+    ("endpoints later than the default fetch timeout", MUXES, |s| Box::pin(late_endpoints::check_default_timeout(s))),
+    ("endpoints later than a short fetch timeout", MUXES, |s| Box::pin(late_endpoints::check_short_timeout(s))),
+    ("one bad resource among six", MUXES, |s| Box::pin(neighbour::check(s))),
+    ("secrets that rotate in turn", MUXES, |s| Box::pin(secret::check(s))),
+    ("children whose ConfigSource changes", MUXES, |s| Box::pin(config_source::check(s))),
+    ("changes beside a cluster that never warms", MUXES, |s| Box::pin(never_warm::check(s))),
+    ("a listener whose port was taken", MUXES, |s| Box::pin(port_taken::check(s))),
+    ("secrets on demand", BOTH, |s| Box::pin(on_demand_secret::check(s))),
+    ("polling", &[Bootstrap::REST], |s| Box::pin(rest::check(s))),
+    ("load reports", &[DELTA.with_load_reports()], |s| Box::pin(load_report::check(s))),
+    ("TTL", RUNTIME_MUXES, |s| Box::pin(time_to_live::check(s))),
+    ("TTL of virtual hosts", &[DELTA], |s| Box::pin(virtual_host::check_lives(s))),
 ];
-
-const RUNTIME: (Bootstrap, Bootstrap) = (
-    Bootstrap::SOTW.with_runtime_layer(runtime::LAYER),
-    Bootstrap::DELTA.with_runtime_layer(runtime::LAYER),
-);
 
 const GROUP: &str = "types";
 
@@ -189,18 +99,22 @@ const PROMPT: Duration = Duration::from_secs(1);
 /// The number of refreshes to wait for. Each comes after half of the TTL.
 const REFRESHES: usize = 3;
 
-/// Runs a check with a stage of its own.
-pub(crate) async fn run(
-    program: &Path,
-    bootstrap: Bootstrap,
-    check: Check,
-) -> Result<(), TestError> {
-    let mut stage = Stage::set(program, bootstrap).await?;
-    let result = check(&mut stage).await;
-    if result.is_err() {
-        eprintln!("{}", stage.plane.recorder().trace());
+/// Adds each check once for each of its Envoys, with a stage of its own.
+pub(crate) fn add(runner: &mut Runner, program: &'static Path, checks: &[Row]) {
+    for &(name, bootstraps, check) in checks {
+        for &bootstrap in bootstraps {
+            runner.add(
+                format!("{name} over {}", bootstrap.name()),
+                async move || {
+                    let mut stage = Stage::set(program, bootstrap).await?;
+                    let result = check(&mut stage).await;
+                    result.map_err(|error| {
+                        format!("{error}\n{}", stage.plane.recorder().trace()).into()
+                    })
+                },
+            );
+        }
     }
-    result
 }
 
 /// A control plane, the Envoy program, and a backend.
@@ -316,10 +230,7 @@ async fn back(stage: &Stage, mark: usize) -> Result<(), TestError> {
     let recorder = stage.plane.recorder();
     let opened = |e: &Recorded| matches!(e, Recorded::Opened { .. });
     soon("a new stream", || async {
-        match recorder.since(mark).iter().any(opened) {
-            true => Ok(()),
-            false => Err("none".into()),
-        }
+        ensure(recorder.since(mark).iter().any(opened), "none")
     })
     .await
 }

@@ -8,7 +8,7 @@ use portolan::types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan::types::envoy::config::endpoint::v3::lb_endpoint::HostIdentifier;
 use portolan::types::envoy::config::route::v3::{RouteConfiguration, route_match::PathSpecifier};
 use portolan::types::envoy::r#type::matcher::v3::RegexMatcher;
-use portolan_tests::{Backend, Envoy, Identity, TestError, get};
+use portolan_tests::{Backend, Envoy, Identity, TestError, ensure, get};
 
 use super::{LOOPBACK, Stage, soon};
 use crate::{listener, tls};
@@ -31,7 +31,7 @@ struct World {
 pub(super) async fn check(stage: &Stage) -> Result<(), TestError> {
     let mut world = World {
         backends: [Backend::start("0").await?, Backend::start("1").await?],
-        identities: [Identity::new()?, Identity::new()?],
+        identities: [Identity::localhost(), Identity::localhost()],
         routes_to: [0; ALL],
         is_mended: false,
     };
@@ -103,10 +103,10 @@ impl World {
                 let name = &format!("{kind}-{number}");
                 soon(&format!("{when}: {name} leads to {routes_to}"), || async {
                     let reply = get(envoy.listener(name).await?, "/").await?;
-                    match reply.status == 200 && reply.body == routes_to.to_string() {
-                        true => Ok(()),
-                        false => Err(format!("{} {:?}", reply.status, reply.body).into()),
-                    }
+                    ensure(
+                        reply.status == 200 && reply.body == routes_to.to_string(),
+                        format!("{} {:?}", reply.status, reply.body),
+                    )
                 })
                 .await?;
             }

@@ -6,7 +6,7 @@ use portolan::core::SnapshotBuilder;
 use portolan::resources::{AddTyped, build};
 use portolan::types::envoy::config::core::v3::ConfigSource;
 use portolan::types::prost_types;
-use portolan_tests::{Backend, TestError, eventually, get};
+use portolan_tests::{Backend, TestError, ensure, eventually, get};
 
 use super::{LOOPBACK, Stage, soon};
 use crate::tls;
@@ -46,20 +46,17 @@ pub(super) async fn check(stage: &Stage) -> Result<(), TestError> {
         let envoy = &envoy;
         move || async move {
             let reply = get(envoy.listener("http").await?, "/").await?;
-            match reply.status == 200 && reply.body == by {
-                true => Ok::<_, TestError>(()),
-                false => Err(format!("{} {:?}", reply.status, reply.body).into()),
-            }
+            ensure(
+                reply.status == 200 && reply.body == by,
+                format!("{} {:?}", reply.status, reply.body),
+            )
         }
     };
     soon("the first answer", answers("backend")).await?;
 
     stage.publish(|out| fill(out, "first", true))?;
     soon("a cluster that warms", || async {
-        match envoy.resources().await?.warming.contains("stuck") {
-            true => Ok(()),
-            false => Err("none".into()),
-        }
+        ensure(envoy.resources().await?.warming.contains("stuck"), "none")
     })
     .await?;
     for (cluster, by) in [

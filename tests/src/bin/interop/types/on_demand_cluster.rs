@@ -12,7 +12,7 @@ use portolan::types::envoy::config::route::v3::route_action::ClusterSpecifier;
 use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::RouteSpecifier;
 use portolan::types::prost_types;
-use portolan_tests::{Envoy, TestError, get_with};
+use portolan_tests::{ensure, Envoy, TestError, get_with};
 
 use super::resolved::{self, OnDemand};
 use super::{Stage, back, promptly, soon};
@@ -171,25 +171,22 @@ async fn gets_at_once(envoy: &Envoy, cluster: &str, status: u16) -> Result<(), T
 async fn gets(envoy: &Envoy, cluster: &str, status: u16) -> Result<(), TestError> {
     let listener = envoy.listener("http").await?;
     let reply = get_with(listener, "/", &[(HEADER, cluster)]).await?;
-    match reply.status == status {
-        true => Ok(()),
-        false => Err(format!("{reply:?}").into()),
-    }
+    ensure(reply.status == status, format!("{reply:?}"))
 }
 
 async fn has_timeout(envoy: &Envoy, name: &str, timeout: &str) -> Result<(), TestError> {
     let resources = envoy.resources().await?;
     let cluster = resources.clusters.iter().find(|c| c["name"] == name);
-    match cluster.is_some_and(|c| c["connect_timeout"] == timeout) {
-        true => Ok(()),
-        false => Err(format!("{cluster:?}").into()),
-    }
+    ensure(
+        cluster.is_some_and(|c| c["connect_timeout"] == timeout),
+        format!("{cluster:?}"),
+    )
 }
 
 async fn expect_active(envoy: &Envoy, name: &str, expected: bool) -> Result<(), TestError> {
     let resources = envoy.resources().await?;
-    match resources.active.contains(name) == expected {
-        true => Ok(()),
-        false => Err(format!("{name} active: {}", !expected).into()),
-    }
+    ensure(
+        resources.active.contains(name) == expected,
+        format!("{name} active: {}", !expected),
+    )
 }

@@ -19,7 +19,7 @@ use super::{GROUP, LOOPBACK, SOON, Stage};
 const HOST: &str = "localhost";
 
 pub(super) async fn check(stage: &mut Stage) -> Result<(), TestError> {
-    let (first, renewed) = (Identity::new()?, Identity::new()?);
+    let (first, renewed) = (Identity::localhost(), Identity::localhost());
     let cache = OnDemandCache::new(SnapshotCache::new(NodeCluster::default()), [SECRET]);
     let (writer, reader, resolutions) = cache.with_base(Snapshot::empty()).split();
     let resolving = tokio::spawn(resolutions.run(Vault(secret(&first)?), TokioClock::new()));

@@ -13,7 +13,7 @@ use portolan::core::node_hash::NodeCluster;
 use portolan::core::{
     Resource, ResourceBuilder, ResourceError, ResourceFailure, Snapshot, SnapshotBuilder, TypeUrl,
 };
-use portolan_tests::{Envoy, TestError};
+use portolan_tests::{Envoy, TestError, ensure};
 use tokio::time::sleep;
 
 use super::{GROUP, Stage, promptly, soon};
@@ -140,10 +140,10 @@ impl<K: OnDemand> Registry<K> {
     fn expect_each_once(&self) -> Result<(), TestError> {
         let resolved = self.state().resolved.clone();
         let distinct: BTreeSet<_> = resolved.iter().collect();
-        match distinct.len() == resolved.len() {
-            true => Ok(()),
-            false => Err(format!("some names were resolved again: {resolved:?}").into()),
-        }
+        ensure(
+            distinct.len() == resolved.len(),
+            format!("some names were resolved again: {resolved:?}"),
+        )
     }
 
     fn expect_running(&self, expected: bool) -> Result<(), TestError> {
@@ -155,10 +155,10 @@ impl<K: OnDemand> Registry<K> {
 
     fn expect_all_released(&self) -> Result<(), TestError> {
         let unreleased = self.state().unreleased.clone();
-        match unreleased.is_empty() {
-            true => Ok(()),
-            false => Err(format!("not released: {unreleased:?}").into()),
-        }
+        ensure(
+            unreleased.is_empty(),
+            format!("not released: {unreleased:?}"),
+        )
     }
 }
 

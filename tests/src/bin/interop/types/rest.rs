@@ -5,7 +5,7 @@ use portolan::core::SnapshotBuilder;
 use portolan::resources::build::HttpConnectionManagerExt;
 use portolan::resources::{AddTyped, build};
 use portolan::types::envoy::config::cluster::v3::Cluster;
-use portolan_tests::{Backend, Envoy, TestError, eventually, get};
+use portolan_tests::{Backend, Envoy, TestError, ensure, eventually, get};
 
 use super::{SOON, Stage, soon};
 use crate::listener;
@@ -66,8 +66,8 @@ fn fill(stage: &Stage, out: &mut SnapshotBuilder, backend: &Backend) -> Result<(
 
 async fn answers(envoy: &Envoy, expected: &str) -> Result<(), TestError> {
     let reply = get(envoy.listener("ingress").await?, "/").await?;
-    match reply.body == expected {
-        true => Ok(()),
-        false => Err(format!("{} {:?}", reply.status, reply.body).into()),
-    }
+    ensure(
+        reply.body == expected,
+        format!("{} {:?}", reply.status, reply.body),
+    )
 }

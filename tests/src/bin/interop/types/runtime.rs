@@ -5,7 +5,7 @@ use portolan::resources::AddTyped;
 use portolan::types::envoy::service::runtime::v3::Runtime;
 use portolan::types::prost_types::value::Kind;
 use portolan::types::prost_types::{Struct, Value};
-use portolan_tests::{Envoy, TestError};
+use portolan_tests::{Envoy, TestError, ensure};
 
 use super::{Stage, soon};
 
@@ -50,8 +50,5 @@ pub(super) async fn is(envoy: &Envoy, expected: &str) -> Result<(), TestError> {
     let value = runtime["entries"][KEY]["final_value"]
         .as_str()
         .unwrap_or_default();
-    match value == expected {
-        true => Ok(()),
-        false => Err(format!("{value:?}").into()),
-    }
+    ensure(value == expected, format!("{value:?}"))
 }

@@ -8,7 +8,7 @@ use portolan::types::envoy::config::core::v3::ConfigSource;
 use portolan::types::envoy::config::route::v3::ScopedRouteConfiguration;
 use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::RouteSpecifier;
-use portolan_tests::{Envoy, TestError, get_with, scope, scoped_routes};
+use portolan_tests::{ensure, Envoy, TestError, get_with, scope, scoped_routes};
 
 use super::{Stage, promptly, soon};
 use crate::listener;
@@ -81,8 +81,5 @@ pub(super) fn manager(source: ConfigSource) -> HttpConnectionManager {
 
 async fn gets(envoy: &Envoy, scope: &str, status: u16) -> Result<(), TestError> {
     let reply = get_with(envoy.listener("http").await?, "/", &[(HEADER, scope)]).await?;
-    match reply.status == status {
-        true => Ok(()),
-        false => Err(format!("{reply:?}").into()),
-    }
+    ensure(reply.status == status, format!("{reply:?}"))
 }

@@ -25,7 +25,7 @@ pub(super) async fn check(stage: &Stage) -> Result<(), TestError> {
         deleted: false,
     };
     for name in SECRETS {
-        all.presented.insert(name, Identity::new()?);
+        all.presented.insert(name, Identity::localhost());
     }
     all.publish(stage)?;
     let envoy = stage.envoy().await?;
@@ -45,7 +45,7 @@ pub(super) async fn check(stage: &Stage) -> Result<(), TestError> {
     .await?;
     all.rotate("beside a rejected one", stage, &envoy).await?;
     all.broken = false;
-    all.presented.insert("bad", Identity::new()?);
+    all.presented.insert("bad", Identity::localhost());
     all.publish(stage)?;
     all.are_presented("after the bad one was mended", &envoy)
         .await?;
@@ -64,7 +64,7 @@ impl Certificates {
     /// Two secrets change twice each, but never both in one publication.
     async fn rotate(&mut self, when: &str, stage: &Stage, envoy: &Envoy) -> Result<(), TestError> {
         for name in ["one", "two", "one", "two"] {
-            self.presented.insert(name, Identity::new()?);
+            self.presented.insert(name, Identity::localhost());
             self.publish(stage)?;
             self.are_presented(&format!("{name} rotated {when}"), envoy)
                 .await?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use portolan::core::SnapshotBuilder;
 use portolan::resources::{AddTyped, TypedResource, build};
-use portolan_tests::{Envoy, TestError, eventually};
+use portolan_tests::{Envoy, TestError, ensure, eventually};
 
 use super::{Stage, remains_refreshed, runtime, soon};
 
@@ -90,8 +90,8 @@ async fn ends(envoy: &Envoy) -> Result<(), TestError> {
 async fn holds(envoy: &Envoy, value: Option<&str>) -> Result<(), TestError> {
     runtime::is(envoy, value.unwrap_or_default()).await?;
     let active = envoy.resources().await?.active;
-    match active.contains(LASTING) && active.contains(FLEETING) == value.is_some() {
-        true => Ok(()),
-        false => Err(format!("{active:?}").into()),
-    }
+    ensure(
+        active.contains(LASTING) && active.contains(FLEETING) == value.is_some(),
+        format!("{active:?}"),
+    )
 }

@@ -13,7 +13,7 @@ use portolan::types::envoy::extensions::filters::network::http_connection_manage
     HttpConnectionManager, Rds,
 };
 use portolan::types::prost::Message;
-use portolan_tests::{Envoy, TestError, get_with};
+use portolan_tests::{ensure, Envoy, TestError, get_with};
 
 use super::resolved::{self, OnDemand};
 use super::{Stage, back, promptly, remains_refreshed, soon};
@@ -214,8 +214,5 @@ async fn gets_at_once(envoy: &Envoy, name: &str, status: u16) -> Result<(), Test
 async fn gets(envoy: &Envoy, name: &str, status: u16) -> Result<(), TestError> {
     let listener = envoy.listener("http").await?;
     let reply = get_with(listener, "/", &[("host", &domain(name))]).await?;
-    match reply.status == status {
-        true => Ok(()),
-        false => Err(format!("{reply:?}").into()),
-    }
+    ensure(reply.status == status, format!("{reply:?}"))
 }

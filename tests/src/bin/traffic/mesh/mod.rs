@@ -8,24 +8,20 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use portolan::steering::{HoldCause, Revision};
-use portolan_tests::{TestError, eventually};
+use portolan_tests::{Backend, TestError, eventually};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use self::nodes::{CANARIES, Nodes};
 use self::replicas::{Fault, Replicas};
-use crate::upstream::Upstream;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The time between the arrival of endpoints on the last node and their next change.
 const PAUSE: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(envoy: &Path, groups: usize) -> Result<(), TestError> {
-    let upstreams = [
-        Upstream::start("one", None).await?,
-        Upstream::start("two", None).await?,
-    ];
-    let replicas = Replicas::start(upstreams[0].address).await?;
+    let upstreams = [Backend::start("one").await?, Backend::start("two").await?];
+    let replicas = Replicas::start(upstreams[0].address()).await?;
     let nodes = Nodes::start(envoy, &replicas, groups).await?;
     println!(
         "{groups} groups have the first model; {} writes",
@@ -95,14 +91,14 @@ async fn changes(replicas: &Replicas, nodes: &Nodes) -> Result<(), TestError> {
 async fn move_endpoints(
     replicas: &Replicas,
     nodes: &Nodes,
-    upstreams: &[Upstream; 2],
+    upstreams: &[Backend; 2],
     stopped: watch::Receiver<bool>,
 ) -> Result<(), TestError> {
     let mut delays = Vec::new();
     while !*stopped.borrow() {
         let (upstream, began) = (&upstreams[(delays.len() + 1) % 2], Instant::now());
-        replicas.move_endpoints(upstream.address).await?;
-        nodes.have_endpoint(upstream.address).await?;
+        replicas.move_endpoints(upstream.address()).await?;
+        nodes.have_endpoint(upstream.address()).await?;
         delays.push(began.elapsed());
         sleep(PAUSE).await;
     }

@@ -7,6 +7,7 @@ use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan::prelude::build;
 use portolan::types::envoy::config::route::v3::RouteConfiguration;
 use portolan::types::envoy::service::discovery::v3::DiscoveryRequest;
+use portolan_tests::load::{Answer, Load, Mix};
 use portolan_tests::{Envoy, Sotw, TestError, eventually, get};
 use prost::Message;
 use tokio::task::JoinSet;
@@ -16,7 +17,6 @@ use super::TIMEOUT;
 use super::replicas::{Replicas, SERVICE};
 use crate::PROTOCOLS;
 use crate::lab::{INGRESS, TABLE};
-use crate::load::{Answer, Load, Mix};
 
 const ENVOYS: usize = 20;
 /// The first Envoys have the label. Each replica has two of them.

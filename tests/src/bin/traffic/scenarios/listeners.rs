@@ -31,7 +31,7 @@ pub(super) async fn added(lab: &mut Lab) -> Result<(), TestError> {
 pub(super) async fn added_early(lab: &mut Lab) -> Result<(), TestError> {
     lab.begin().await?;
     let address = add_other(lab).await?;
-    let cluster = ClusterSpec::new(lab.two.address);
+    let cluster = ClusterSpec::new(lab.two.address());
     let waiting = ClusterSpec::waiting_for(cluster.upstream, Waits::Forever);
     lab.world.clusters.insert(OTHER.to_owned(), waiting);
     lab.publish().await?;
@@ -70,7 +70,7 @@ pub(super) async fn scope_moved(lab: &mut Lab) -> Result<(), TestError> {
 
 /// Moves the ingress to another route configuration, whose cluster gets its endpoints late.
 async fn move_ingress(lab: &mut Lab) -> Result<(), TestError> {
-    let cluster = ClusterSpec::new(lab.two.address);
+    let cluster = ClusterSpec::new(lab.two.address());
     let waiting = ClusterSpec::waiting_for(cluster.upstream, Waits::Forever);
     let world = &mut lab.world;
     world.clusters.clear();
@@ -104,7 +104,7 @@ pub(super) async fn removed(lab: &mut Lab) -> Result<(), TestError> {
 
 async fn add_other(lab: &mut Lab) -> Result<SocketAddr, TestError> {
     let address = free_address().await?;
-    let cluster = ClusterSpec::new(lab.two.address);
+    let cluster = ClusterSpec::new(lab.two.address());
     lab.world.clusters.insert(OTHER.to_owned(), cluster);
     let table = TableSpec::new([("/".to_owned(), OTHER.to_owned())]);
     lab.world.tables.insert(OTHER.to_owned(), table);

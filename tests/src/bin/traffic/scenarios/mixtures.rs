@@ -36,10 +36,10 @@ pub(super) async fn filter_added(lab: &mut Lab) -> Result<(), TestError> {
 pub(super) async fn name_reused(lab: &mut Lab) -> Result<(), TestError> {
     lab.begin().await?;
     let check = Waits::Health(format!("/healthy?late_head={}", LATE.as_millis()));
-    lab.replace("b", ClusterSpec::waiting_for(lab.one.address, check));
+    lab.replace("b", ClusterSpec::waiting_for(lab.one.address(), check));
     lab.world
         .clusters
-        .insert(first("/"), ClusterSpec::new(lab.two.address));
+        .insert(first("/"), ClusterSpec::new(lab.two.address()));
     let table = lab.world.tables.get_mut(TABLE).ok_or("no routes")?;
     table.routes.insert(0, ("/api".to_owned(), first("/")));
     lab.publish().await

@@ -13,7 +13,7 @@ pub(super) async fn all_names(lab: &mut Lab) -> Result<(), TestError> {
     world.tables.clear();
     let renamed = |path: &str| format!("b{}", path.replace('/', "-"));
     for path in PATHS {
-        let cluster = ClusterSpec::new(lab.two.address);
+        let cluster = ClusterSpec::new(lab.two.address());
         world.clusters.insert(renamed(path), cluster);
     }
     let routes = PATHS

@@ -10,7 +10,7 @@ const BROKEN: Duration = Duration::from_millis(500);
 
 pub(super) async fn cluster(lab: &mut Lab) -> Result<(), TestError> {
     lab.begin().await?;
-    let cluster = ClusterSpec::new(lab.two.address);
+    let cluster = ClusterSpec::new(lab.two.address());
     let broken = ClusterSpec {
         broken: true,
         ..cluster.clone()
@@ -24,7 +24,7 @@ pub(super) async fn cluster(lab: &mut Lab) -> Result<(), TestError> {
 
 pub(super) async fn routes(lab: &mut Lab) -> Result<(), TestError> {
     lab.begin().await?;
-    lab.replace("b", ClusterSpec::new(lab.two.address));
+    lab.replace("b", ClusterSpec::new(lab.two.address()));
     set_broken(lab, true)?;
     lab.publish().await?;
     sleep(BROKEN).await;

@@ -4,7 +4,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use portolan::core::well_known::{CLUSTER, LISTENER};
-use portolan_tests::{Envoy, Sotw, TestError, eventually, get, get_with};
+use portolan_tests::load::{Answer, Load, Mix, Server};
+use portolan_tests::{Backend, Envoy, Forwarder, Sotw, TestError, eventually, get, get_with};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
@@ -16,9 +17,6 @@ use tonic::transport::Endpoint;
 use super::replica::{BAD_HOST, RELEASE};
 use crate::PROTOCOLS;
 use crate::lab::{GROUP, INGRESS};
-use crate::link::Link;
-use crate::load::{Answer, Load, Mix, Server};
-use crate::upstream::Upstream;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -33,8 +31,8 @@ const MIX: Mix = Mix {
 pub(super) struct Fleet {
     pub(super) replicas: Vec<Replica>,
     pub(super) proxies: Vec<Proxy>,
-    pub(super) upstream: Upstream,
-    links: Vec<Link>,
+    pub(super) upstream: Backend,
+    links: Vec<Forwarder>,
     program: PathBuf,
     directory: TempDir,
 }
@@ -44,14 +42,14 @@ impl Fleet {
         let mut fleet = Self {
             replicas: Vec::new(),
             proxies: Vec::new(),
-            upstream: Upstream::start("one", None).await?,
+            upstream: Backend::start("one").await?,
             links: Vec::new(),
             program: envoy.to_owned(),
             directory: TempDir::new()?,
         };
         for disk in ["a", "b"] {
             let replica = Replica::start(fleet.directory.path(), disk, "at-once").await?;
-            fleet.links.push(Link::to(replica.xds).await?);
+            fleet.links.push(Forwarder::to(replica.xds).await?);
             fleet.replicas.push(replica);
         }
         fleet.publish("valid v1").await?;
@@ -69,7 +67,7 @@ impl Fleet {
             bootstrap,
             id,
             GROUP,
-            self.links[number % 2].address,
+            self.links[number % 2].address(),
         )
         .await?;
         let listener = eventually("the listener", TIMEOUT, || envoy.listener(INGRESS)).await?;
@@ -102,7 +100,7 @@ impl Fleet {
     }
 
     pub(super) async fn publish(&mut self, release: &str) -> Result<(), TestError> {
-        self.command(&format!("{release} {}", self.upstream.address))
+        self.command(&format!("{release} {}", self.upstream.address()))
             .await
     }
 
@@ -247,7 +245,7 @@ impl Replica {
             loop {
                 // The client panics if it waits a minute for one response.
                 match timeout(Duration::from_secs(1), hostile.next()).await {
-                    Ok(Ok(response)) => hostile.nack(&response),
+                    Ok(Ok(response)) => hostile.nack(&response, ""),
                     Ok(Err(_)) => return,
                     Err(_) => {}
                 }

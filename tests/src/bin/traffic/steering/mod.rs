@@ -9,12 +9,12 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use portolan_tests::TestError;
+use portolan_tests::load::Answer;
 use tokio::time::sleep;
 
 use self::fleet::{Fleet, Proxy};
 pub(crate) use self::replica::serve;
 use self::replica::{BAD_HOST, HOSTS};
-use crate::load::Answer;
 use crate::mode::GRACE;
 
 /// In this scenario, the canaries route to a closed port.
@@ -128,7 +128,7 @@ async fn restart_without_source(fleet: &mut Fleet) -> Result<(), TestError> {
     fleet.publish("valid v6").await?;
     fleet.serves(&[0], &["v6"]).await?;
     fleet.replicas[0]
-        .command(&format!("valid v7 {}", fleet.upstream.address))
+        .command(&format!("valid v7 {}", fleet.upstream.address()))
         .await?;
     fleet.serves(&[0], &["v7", "v6"]).await?;
     // The Envoys with v7 reconnect to the disk with v6.

@@ -4,7 +4,7 @@ mod client;
 mod record;
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval_at, sleep};
 
 use self::client::Client;
-pub(crate) use self::client::Server;
-pub(crate) use self::record::{Answer, Kind, Record};
+pub use self::client::Server;
+pub use self::record::{Answer, Kind, LOCAL_REPLY, RETRY, Record};
 
 /// The delay of a slow request, wherever it is delayed.
 const SLOW: Duration = Duration::from_millis(300);
@@ -26,17 +26,19 @@ const REST: Duration = Duration::from_millis(50);
 
 /// The kinds and rates of requests.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Mix {
+pub struct Mix {
     /// Requests per second over kept connections.
-    pub(crate) rate: u32,
+    pub rate: u32,
     /// Requests per second with a new connection each.
-    pub(crate) new_rate: u32,
+    pub new_rate: u32,
     /// Whether there are slow, delayed and retried requests too.
-    pub(crate) slow: bool,
+    pub slow: bool,
 }
 
 impl Mix {
-    pub(crate) fn of(rate: u32) -> Self {
+    /// All kinds of requests, and a tenth of the rate with new connections.
+    #[must_use]
+    pub fn of(rate: u32) -> Self {
         Self {
             rate,
             new_rate: rate.div_ceil(10),
@@ -45,7 +47,7 @@ impl Mix {
     }
 
     /// Only requests with a new connection. Kept connections would stay with a draining listener and its old filters.
-    pub(crate) fn new_connections(self) -> Self {
+    pub fn new_connections(self) -> Self {
         Self {
             rate: 0,
             slow: false,
@@ -62,7 +64,7 @@ impl Mix {
         };
         let mut clients = vec![
             paced(Kind::Kept, 48.min(self.rate), self.rate),
-            paced(Kind::New, 4, self.new_rate),
+            paced(Kind::New, 4.min(self.new_rate), self.new_rate),
         ];
         if self.slow {
             clients.extend([
@@ -80,42 +82,60 @@ impl Mix {
 
 /// The traffic to one listener.
 #[derive(Debug)]
-pub(crate) struct Load {
+pub struct Load {
     mix: Mix,
     started: Instant,
     stop: watch::Sender<bool>,
-    clients: JoinSet<Vec<Record>>,
+    clients: JoinSet<()>,
+    records: Arc<Mutex<Vec<Record>>>,
 }
 
 /// The result of a load.
 #[derive(Debug)]
-pub(crate) struct Outcome {
-    pub(crate) records: Vec<Record>,
+pub struct Outcome {
+    /// All requests, unless the load had an observer.
+    pub records: Vec<Record>,
     /// The number of paced requests that were due.
-    pub(crate) due: f64,
+    pub due: f64,
     /// The period of the load.
-    pub(crate) during: Range<Instant>,
+    pub during: Range<Instant>,
 }
 
 impl Load {
     /// Starts to request these paths in turn.
-    pub(crate) fn start(server: &Server, paths: &[&str], mix: Mix) -> Self {
-        let (stop, stopped) = watch::channel(false);
-        let mut clients = JoinSet::new();
-        let names: Vec<_> = paths.iter().map(|path| Arc::from(*path)).collect();
+    #[must_use]
+    pub fn start(server: &Server, paths: &[&str], mix: Mix) -> Self {
+        let records = Arc::<Mutex<Vec<_>>>::default();
+        let shared = Arc::clone(&records);
+        let keep = move |record| {
+            shared
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push(record)
+        };
+        Self {
+            records,
+            ..Self::observed(server, paths, mix, keep)
+        }
+    }
+
+    /// Like [`start`](Self::start), but passes each finished request to `observe` instead of keeping it.
+    pub fn observed(
+        server: &Server,
+        paths: &[&str],
+        mix: Mix,
+        observe: impl Fn(Record) + Clone + Send + 'static,
+    ) -> Self {
+        let (stop, mut clients) = (watch::Sender::new(false), JoinSet::new());
+        let mut paths: Vec<_> = paths.iter().map(|path| Arc::from(*path)).collect();
         for (kind, count, period) in mix.clients() {
             for nth in 0..count {
-                let targets = paths.iter().map(|path| kind.target(path)).collect();
-                let client = Client::new(server.clone(), kind, targets);
-                let first = period.unwrap_or(SLOW) * nth / count;
-                clients.spawn(run(
-                    client,
-                    kind,
-                    names.clone(),
-                    first,
-                    period,
-                    stopped.clone(),
-                ));
+                let client = Client::new(server.clone(), kind);
+                let pace = (period.unwrap_or(SLOW) * nth / count, period);
+                let (stopped, observe) = (stop.subscribe(), observe.clone());
+                clients.spawn(run(client, paths.clone(), pace, stopped, observe));
+                // Clients begin with different paths, so that each path has requests all the time.
+                paths.rotate_left(1);
             }
         }
         Self {
@@ -123,21 +143,20 @@ impl Load {
             started: Instant::now(),
             stop,
             clients,
+            records: Arc::default(),
         }
     }
 
     /// Starts no new requests, and waits for those in flight.
-    pub(crate) async fn stop(mut self) -> Outcome {
+    pub async fn stop(self) -> Outcome {
         let stopped = Instant::now();
         let seconds = (stopped - self.started).as_secs_f64();
         let rate = f64::from(self.mix.rate) + f64::from(self.mix.new_rate);
         self.stop.send_replace(true);
-        let mut records = Vec::new();
-        while let Some(client) = self.clients.join_next().await {
-            records.extend(client.expect("a client does not panic"));
-        }
+        self.clients.join_all().await;
+        let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
         Outcome {
-            records,
+            records: std::mem::take(&mut records),
             due: rate * seconds,
             during: self.started..stopped,
         }
@@ -145,42 +164,30 @@ impl Load {
 }
 
 /// Sends one request with a new connection.
-pub(crate) async fn request(server: &Server, path: &str) -> Answer {
-    let targets = vec![Kind::New.target(path)];
-    Client::new(server.clone(), Kind::New, targets)
-        .request()
-        .await
+pub async fn request(server: &Server, path: &str) -> Record {
+    let mut client = Client::new(server.clone(), Kind::New);
+    client.request(&path.into()).await
 }
 
 async fn run(
     mut client: Client,
-    kind: Kind,
     paths: Vec<Arc<str>>,
-    first: Duration,
-    period: Option<Duration>,
+    (first, period): (Duration, Option<Duration>),
     mut stopped: watch::Receiver<bool>,
-) -> Vec<Record> {
-    let mut records = Vec::new();
+    observe: impl Fn(Record),
+) {
     let start = tokio::time::Instant::now() + first;
     let mut ticks = interval_at(start, period.unwrap_or(SLOW));
     // A client that is late skips the requests that it missed. The count shows it.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     ticks.tick().await;
-    loop {
+    for path in paths.iter().cycle() {
         if *stopped.borrow() {
-            return records;
+            return;
         }
-        let started = Instant::now();
-        let answer = client.request().await;
-        let failed = answer.is_failure();
-        records.push(Record {
-            kind,
-            // The client requests its paths in turn.
-            path: Arc::clone(&paths[records.len() % paths.len()]),
-            started,
-            ended: Instant::now(),
-            answer,
-        });
+        let record = client.request(path).await;
+        let failed = record.answer.is_failure();
+        observe(record);
         let next = async {
             match period {
                 Some(_) => drop(ticks.tick().await),
@@ -190,7 +197,7 @@ async fn run(
         };
         tokio::select! {
             () = next => {}
-            _ = stopped.changed() => return records,
+            _ = stopped.changed() => return,
         }
     }
 }

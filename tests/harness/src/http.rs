@@ -1,5 +1,7 @@
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::fmt::Display;
+use std::io::{self, Write as _};
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +16,6 @@ use crate::TestError;
 
 /// An HTTP response.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Reply {
     /// The status code.
     pub status: u16,
@@ -33,9 +34,6 @@ pub async fn get(server: SocketAddr, path: &str) -> Result<Reply, TestError> {
 }
 
 /// Like [`get`], with headers.
-///
-/// # Errors
-/// As [`get`].
 pub async fn get_with(
     server: SocketAddr,
     path: &str,
@@ -62,4 +60,22 @@ pub async fn get_with(
         })
     };
     tokio::time::timeout(Duration::from_secs(5), fetch).await?
+}
+
+/// Sends a request with a blocking socket, and returns the whole response. `target` is the method and the path.
+///
+/// # Panics
+/// If the connection fails, or the server does not close it within a minute.
+#[must_use]
+pub fn exchange(server: impl Display, target: &str, headers: &[&str], body: &str) -> String {
+    let exchange = || {
+        let mut stream = TcpStream::connect(server.to_string())?;
+        stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+        let length = format!("content-length: {}", body.len());
+        let head = [&["host: localhost", "connection: close", &length], headers].concat();
+        let request = format!("{target} HTTP/1.1\r\n{}\r\n\r\n{body}", head.join("\r\n"));
+        stream.write_all(request.as_bytes())?;
+        io::read_to_string(stream)
+    };
+    exchange().unwrap_or_else(|error| panic!("{target} at {server}: {error}"))
 }

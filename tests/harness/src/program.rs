@@ -1,4 +1,6 @@
-//! Runs an example as a process and reads its output.
+//! Runs a program and reads its output.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -10,14 +12,19 @@ use std::time::{Duration, Instant};
 /// The timeout for a line or the exit. Long, since the machine can be busy.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Program {
+/// A process whose standard output and error are read line by line. Killed when dropped.
+///
+/// The methods block, and panic after a minute.
+#[derive(Debug)]
+pub struct Program {
     process: Child,
     lines: Receiver<String>,
     seen: Vec<String>,
 }
 
 impl Program {
-    pub(crate) fn start<S: AsRef<OsStr>>(path: &str, args: impl IntoIterator<Item = S>) -> Self {
+    /// Starts the program at `path`.
+    pub fn start<S: AsRef<OsStr>>(path: &str, args: impl IntoIterator<Item = S>) -> Self {
         let mut process = Command::new(path)
             .args(args)
             .stdin(Stdio::piped())
@@ -36,7 +43,7 @@ impl Program {
     }
 
     /// Waits for a line that contains `text`.
-    pub(crate) fn expect(&mut self, text: &str) -> String {
+    pub fn expect(&mut self, text: &str) -> String {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.next_line(deadline) {
@@ -47,26 +54,42 @@ impl Program {
         }
     }
 
+    /// Like [`expect`](Self::expect), but also finds a line that was read before.
+    pub fn find(&mut self, text: &str) -> String {
+        let earlier = self.seen.iter().find(|line| line.contains(text)).cloned();
+        earlier.unwrap_or_else(|| self.expect(text))
+    }
+
     /// Writes a line to the standard input.
-    pub(crate) fn enter(&mut self, line: &str) {
+    pub fn enter(&mut self, line: &str) {
         writeln!(self.process.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
     /// The lines read so far.
-    pub(crate) fn seen(&self) -> &[String] {
+    pub fn seen(&self) -> &[String] {
         &self.seen
     }
 
+    /// Sends a signal, such as `HUP`.
+    pub fn signal(&self, name: &str) {
+        let arguments = [format!("-{name}"), self.process.id().to_string()];
+        assert!(
+            Command::new("kill")
+                .args(arguments)
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
     /// Sends SIGINT, as Ctrl-C does, and waits for a successful exit.
-    pub(crate) fn interrupt(self) {
-        let pid = self.process.id().to_string();
-        let kill = Command::new("kill").args(["-INT", &pid]).status();
-        assert!(kill.unwrap().success());
+    pub fn interrupt(self) {
+        self.signal("INT");
         self.finish();
     }
 
     /// Waits for a successful exit. Returns all lines.
-    pub(crate) fn finish(mut self) -> Vec<String> {
+    pub fn finish(mut self) -> Vec<String> {
         let deadline = Instant::now() + TIMEOUT;
         while self.next_line(deadline).is_some() {}
         while self.process.try_wait().unwrap().is_none() {
@@ -94,6 +117,8 @@ impl Program {
 impl Drop for Program {
     fn drop(&mut self) {
         let _ = self.process.kill();
+        // The next process may need its ports or its files.
+        let _ = self.process.wait();
     }
 }
 

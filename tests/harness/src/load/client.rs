@@ -1,6 +1,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use super::record::{Answer, Kind, Target};
+use super::record::{Answer, Kind, Record, Target};
 
 /// The timeout of a request: longer than any timeout of Envoy.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,11 +24,13 @@ type Connection = SendRequest<Empty<Bytes>>;
 
 /// The receiver of the requests.
 #[derive(Clone, Debug)]
-pub(crate) struct Server {
-    pub(crate) address: SocketAddr,
+pub struct Server {
+    /// Its address.
+    pub address: SocketAddr,
     /// The host in requests, which is also the name in its certificate.
-    pub(crate) host: String,
-    pub(crate) tls: Option<Arc<ClientConfig>>,
+    pub host: String,
+    /// The settings of its clients, if it has TLS.
+    pub tls: Option<Arc<ClientConfig>>,
 }
 
 impl From<SocketAddr> for Server {
@@ -46,31 +48,37 @@ impl From<SocketAddr> for Server {
 #[derive(Debug)]
 pub(super) struct Client {
     server: Server,
-    targets: Vec<Target>,
-    next: usize,
-    keeps: bool,
+    kind: Kind,
     kept: Option<Connection>,
 }
 
 impl Client {
-    pub(super) fn new(server: Server, kind: Kind, targets: Vec<Target>) -> Self {
+    pub(super) fn new(server: Server, kind: Kind) -> Self {
         Self {
             server,
-            targets,
-            next: 0,
-            keeps: kind != Kind::New,
+            kind,
             kept: None,
         }
     }
 
-    pub(super) async fn request(&mut self) -> Answer {
-        let target = &self.targets[self.next % self.targets.len()];
-        self.next += 1;
-        let request = request(&self.server, target);
+    pub(super) async fn request(&mut self, path: &Arc<str>) -> Record {
+        let started = Instant::now();
+        let answer = self.answer(path).await;
+        Record {
+            kind: self.kind,
+            path: Arc::clone(path),
+            started,
+            ended: Instant::now(),
+            answer,
+        }
+    }
+
+    async fn answer(&mut self, path: &str) -> Answer {
+        let request = request(&self.server, &self.kind.target(path));
         let kept = self.kept.take();
         match timeout(TIMEOUT, exchange(&self.server, kept, request)).await {
             Ok(Ok((status, body, connection))) => {
-                self.kept = Some(connection).filter(|_| self.keeps);
+                self.kept = Some(connection).filter(|_| self.kind != Kind::New);
                 Answer::Response(status, body)
             }
             Ok(Err(what)) => Answer::Transport(what),

@@ -2,11 +2,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::{LONG, SLOW};
-use crate::world::{LOCAL_REPLY, RETRY};
+
+/// A listener must begin the responses of Envoy itself with this text, followed by the response flags.
+pub const LOCAL_REPLY: &str = "by Envoy: ";
+
+/// The header of requests that a route must retry if they fail.
+pub const RETRY: &str = "x-retry";
 
 /// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// At a fixed pace, over a kept connection.
     Kept,
     /// At a fixed pace, with a new connection.
@@ -27,7 +32,9 @@ pub(crate) enum Kind {
 pub(super) type Target = (String, Vec<(&'static str, String)>);
 
 impl Kind {
-    pub(crate) fn is_paced(self) -> bool {
+    /// Whether the requests have a fixed rate.
+    #[must_use]
+    pub fn is_paced(self) -> bool {
         matches!(self, Self::Kept | Self::New)
     }
 
@@ -52,18 +59,22 @@ impl Kind {
 
 /// A finished request.
 #[derive(Debug)]
-pub(crate) struct Record {
-    pub(crate) kind: Kind,
+pub struct Record {
+    /// Its kind.
+    pub kind: Kind,
     /// The requested path, without its query.
-    pub(crate) path: Arc<str>,
-    pub(crate) started: Instant,
-    pub(crate) ended: Instant,
-    pub(crate) answer: Answer,
+    pub path: Arc<str>,
+    /// When it was sent.
+    pub started: Instant,
+    /// When its result was known.
+    pub ended: Instant,
+    /// Its result.
+    pub answer: Answer,
 }
 
 /// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub enum Answer {
     /// A response with its status and body.
     Response(u16, String),
     /// The connection was denied, closed or broken.
@@ -73,7 +84,9 @@ pub(crate) enum Answer {
 }
 
 impl Answer {
-    pub(crate) fn is_failure(&self) -> bool {
+    /// Whether the status is 500 or more, or the connection failed.
+    #[must_use]
+    pub fn is_failure(&self) -> bool {
         match self {
             Self::Response(status, _) => *status >= 500,
             Self::Transport(_) => true,
@@ -82,7 +95,7 @@ impl Answer {
     }
 
     /// A short name for the kind of failure: Envoy's response flags if Envoy itself responded.
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub fn failure(&self) -> Option<String> {
         match self {
             Self::Response(status, body) if *status >= 500 => {
                 let flags = body.strip_prefix(LOCAL_REPLY);

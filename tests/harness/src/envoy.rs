@@ -4,26 +4,25 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use portolan::resources::build::{self, BootstrapExt};
-use portolan::types::envoy::config::bootstrap::v3 as wire;
-use portolan::types::envoy::config::bootstrap::v3::RuntimeLayer;
-use portolan::types::envoy::config::bootstrap::v3::runtime_layer::{LayerSpecifier, RtdsLayer};
-use portolan::types::envoy::config::cluster::v3::Cluster;
-use portolan::types::envoy::config::core::v3::{ConfigSource, Locality};
-use portolan::types::prost_types;
+use portolan_resources::build::{self, BootstrapExt};
+use portolan_types::envoy::config::bootstrap::v3 as wire;
+use portolan_types::envoy::config::bootstrap::v3::RuntimeLayer;
+use portolan_types::envoy::config::bootstrap::v3::runtime_layer::{LayerSpecifier, RtdsLayer};
+use portolan_types::envoy::config::cluster::v3::Cluster;
+use portolan_types::envoy::config::core::v3::{ConfigSource, Locality};
+use portolan_types::prost_types;
 use prost::Message;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::{TestError, eventually, get};
+use crate::{TestError, ensure, eventually, get};
 
 /// The name of the control plane's cluster in the bootstrap.
 const CONTROL_PLANE: &str = "control_plane";
 
 /// The protocol variant and other settings of an Envoy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Bootstrap {
     /// Delta instead of SotW.
     pub delta: bool,
@@ -141,6 +140,9 @@ impl Bootstrap {
     /// The name in reports.
     #[must_use]
     pub fn name(self) -> String {
+        if self.rest {
+            return "REST".to_owned();
+        }
         let streams = if self.per_type { "per type" } else { "ADS" };
         let variant = if self.delta { "delta" } else { "sotw" };
         let mux = if self.unified_mux {
@@ -219,7 +221,6 @@ pub struct Envoy {
 
 /// The resources of an Envoy, according to its admin interface.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct EnvoyResources {
     /// Active clusters.
     pub active: BTreeSet<String>,
@@ -246,9 +247,6 @@ impl Envoy {
     }
 
     /// Like [`start`](Self::start), with the cluster of the control plane.
-    ///
-    /// # Errors
-    /// As [`start`](Self::start).
     pub async fn start_with(
         path: &Path,
         bootstrap: Bootstrap,
@@ -261,11 +259,19 @@ impl Envoy {
     }
 
     /// Starts the program at `path` with a bootstrap in YAML, which must have an admin interface.
-    ///
-    /// # Errors
-    /// As [`start`](Self::start).
     pub async fn start_yaml(path: &Path, yaml: &str) -> Result<Self, TestError> {
         Self::spawn(path, Bootstrap::DELTA, "envoy.yaml", yaml.as_bytes()).await
+    }
+
+    /// Lets the program at `path` validate a bootstrap in YAML without starting it.
+    pub async fn validate_yaml(path: &Path, yaml: &str) -> Result<(), TestError> {
+        let mut command = Command::new(path);
+        command.args(["--mode", "validate", "--log-level", "error"]);
+        let output = command.args(["--config-yaml", yaml]).output().await?;
+        ensure(
+            output.status.success(),
+            String::from_utf8_lossy(&output.stderr),
+        )
     }
 
     /// `bootstrap` supplies only the options of the command line.
@@ -311,9 +317,6 @@ impl Envoy {
     }
 
     /// Its current resources.
-    ///
-    /// # Errors
-    /// The admin interface does not answer.
     pub async fn resources(&self) -> Result<EnvoyResources, TestError> {
         let dump = self.json("/config_dump").await?;
         let mut resources = EnvoyResources::default();

@@ -3,9 +3,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::TestError;
+
 /// A condition did not become true in time.
 #[derive(Debug)]
-#[expect(clippy::exhaustive_structs, reason = "not a library")]
 pub struct WaitError {
     /// The condition, and its last error.
     pub message: String,
@@ -39,4 +40,9 @@ pub async fn eventually<T, E: Display, F: Future<Output = Result<T, E>>>(
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }
+}
+
+/// Fails with `otherwise` unless the condition holds.
+pub fn ensure(condition: bool, otherwise: impl Into<TestError>) -> Result<(), TestError> {
+    condition.then_some(()).ok_or_else(|| otherwise.into())
 }

@@ -1,0 +1,210 @@
+//! A network between a client and its servers, with faults.
+
+use std::future::pending;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+use std::{fmt, io};
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, split};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tokio_rustls::TlsAcceptor;
+
+use crate::{Identity, TestError};
+
+/// Forwards the TCP connections of loopback ports to servers. Dropping it closes the ports and the connections.
+pub struct Forwarder {
+    /// Each own address with its server.
+    routes: Vec<(SocketAddr, SocketAddr)>,
+    tls: Option<TlsAcceptor>,
+    shape: watch::Sender<Shape>,
+    tasks: JoinSet<()>,
+}
+
+/// The faults of the connections.
+#[derive(Clone, Copy, Debug, Default)]
+struct Shape {
+    /// The number of cuts so far, which a connection notices also after a short one.
+    cuts: usize,
+    is_cut: bool,
+    bytes_per_second: Option<u32>,
+    /// Responses with this text wait.
+    held: Option<&'static str>,
+    is_holding: bool,
+}
+
+impl Forwarder {
+    /// Forwards to one server.
+    pub async fn to(server: SocketAddr) -> Result<Self, TestError> {
+        Self::start([server], None).await
+    }
+
+    /// Forwards to these ports of the loopback address. Each gets a port of its own, and all share the faults.
+    pub async fn to_ports(ports: &[u16]) -> Result<Self, TestError> {
+        Self::start(ports.iter().map(|port| loopback(*port)), None).await
+    }
+
+    /// Accepts TLS in front of a server without TLS.
+    pub async fn with_tls(server: SocketAddr, identity: &Identity) -> Result<Self, TestError> {
+        Self::start([server], Some(identity.acceptor()?)).await
+    }
+
+    async fn start(
+        servers: impl IntoIterator<Item = SocketAddr>,
+        tls: Option<TlsAcceptor>,
+    ) -> Result<Self, TestError> {
+        let mut forwarder = Self {
+            routes: servers.into_iter().map(|to| (loopback(0), to)).collect(),
+            tls,
+            shape: watch::Sender::default(),
+            tasks: JoinSet::new(),
+        };
+        forwarder.reopen().await?;
+        Ok(forwarder)
+    }
+
+    /// The address that leads to the first server.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.routes[0].0
+    }
+
+    /// The addresses that lead to the servers, as URLs.
+    #[must_use]
+    pub fn urls(&self) -> Vec<String> {
+        let url = |(own, _): &_| format!("http://{own}");
+        self.routes.iter().map(url).collect()
+    }
+
+    /// Closes all connections, and refuses new ones.
+    pub async fn close(&mut self) {
+        self.tasks.shutdown().await;
+    }
+
+    /// Accepts connections again after [`close`](Self::close), on the same ports.
+    pub async fn reopen(&mut self) -> Result<(), TestError> {
+        for (own, server) in &mut self.routes {
+            let listener = TcpListener::bind(*own).await?;
+            *own = listener.local_addr()?;
+            let (server, tls, shape) = (*server, self.tls.clone(), self.shape.clone());
+            self.tasks.spawn(async move {
+                let mut connections = JoinSet::new();
+                while let Ok((client, _)) = listener.accept().await {
+                    connections.spawn(accept(client, server, tls.clone(), shape.clone()));
+                    while connections.try_join_next().is_some() {}
+                }
+            });
+        }
+        Ok(())
+    }
+
+    /// Closes all connections, and replaces the first server.
+    pub async fn redirect(&mut self, server: SocketAddr) -> Result<(), TestError> {
+        self.close().await;
+        self.routes[0].1 = server;
+        self.reopen().await
+    }
+
+    /// Stops forwarding silently, as if packets were dropped. The affected connections never recover.
+    pub fn cut(&self) {
+        self.shape
+            .send_modify(|shape| (shape.cuts, shape.is_cut) = (shape.cuts + 1, true));
+    }
+
+    /// Forwards new connections again after [`cut`](Self::cut).
+    pub fn heal(&self) {
+        self.shape.send_modify(|shape| shape.is_cut = false);
+    }
+
+    /// Limits the rate of the responses on each connection.
+    pub fn limit(&self, bytes_per_second: u32) {
+        let rate = Some(bytes_per_second);
+        self.shape
+            .send_modify(|shape| shape.bytes_per_second = rate);
+    }
+
+    /// Stops the next response with this text until [`release`](Self::release). The future waits for this response.
+    pub fn hold(&self, text: &'static str) -> impl Future<Output = ()> + use<> {
+        self.shape.send_modify(|shape| shape.held = Some(text));
+        let mut shape = self.shape.subscribe();
+        async move { drop(shape.wait_for(|shape| shape.is_holding).await) }
+    }
+
+    /// Forwards the stopped response.
+    pub fn release(&self) {
+        self.shape
+            .send_modify(|shape| (shape.held, shape.is_holding) = (None, false));
+    }
+}
+
+impl fmt::Debug for Forwarder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Forwarder").field(&self.routes).finish()
+    }
+}
+
+fn loopback(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
+async fn accept(
+    mut client: TcpStream,
+    server: SocketAddr,
+    tls: Option<TlsAcceptor>,
+    shape: watch::Sender<Shape>,
+) -> io::Result<()> {
+    client.set_nodelay(true)?;
+    let (cuts, mut changes) = (shape.borrow().cuts, shape.subscribe());
+    let forward = async {
+        match tls {
+            Some(tls) => forward(tls.accept(&mut client).await?, server, &shape).await,
+            None => forward(&mut client, server, &shape).await,
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = changes.wait_for(|shape| shape.is_cut || shape.cuts > cuts) => {}
+        result = forward => return result,
+    }
+    // The client must not notice a cut, so its socket stays open.
+    pending().await
+}
+
+async fn forward(
+    client: impl AsyncRead + AsyncWrite,
+    server: SocketAddr,
+    shape: &watch::Sender<Shape>,
+) -> io::Result<()> {
+    let mut server = TcpStream::connect(server).await?;
+    server.set_nodelay(true)?;
+    let (mut requests, mut to_client) = split(client);
+    let (mut responses, mut to_server) = server.split();
+    let requests = async {
+        copy(&mut requests, &mut to_server).await?;
+        to_server.shutdown().await
+    };
+    let responses = async {
+        let mut buffer = vec![0; 1 << 16];
+        while let length @ 1.. = responses.read(&mut buffer).await? {
+            delay(&buffer[..length], shape).await;
+            to_client.write_all(&buffer[..length]).await?;
+            to_client.flush().await?;
+        }
+        to_client.shutdown().await
+    };
+    tokio::try_join!(requests, responses).map(drop)
+}
+
+async fn delay(response: &[u8], shape: &watch::Sender<Shape>) {
+    let now = *shape.borrow();
+    if (now.held).is_some_and(|text| String::from_utf8_lossy(response).contains(text)) {
+        shape.send_modify(|shape| shape.is_holding = true);
+        let mut changes = shape.subscribe();
+        drop(changes.wait_for(|shape| shape.held.is_none()).await);
+    }
+    if let Some(rate) = now.bytes_per_second {
+        sleep(Duration::from_secs(response.len() as u64) / rate).await;
+    }
+}

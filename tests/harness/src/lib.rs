@@ -1,0 +1,35 @@
+//! The clients, servers and processes that the tests of all packages share.
+//!
+//! This crate does not depend on the server or the caches, so that their own tests can use it.
+
+#![expect(
+    clippy::exhaustive_enums,
+    clippy::exhaustive_structs,
+    reason = "not published"
+)]
+
+mod backend;
+mod certificates;
+mod client;
+mod envoy;
+mod forwarder;
+mod http;
+pub mod load;
+mod port;
+mod program;
+mod runner;
+mod wait;
+
+pub use backend::Backend;
+pub use certificates::{Authority, Identity, trusting};
+pub use client::{Delta, Request, Responses, Sotw, Stream, Transport, connect};
+pub use envoy::{Bootstrap, Envoy, EnvoyResources};
+pub use forwarder::Forwarder;
+pub use http::{Reply, exchange, get, get_with};
+pub use port::free_address;
+pub use program::Program;
+pub use runner::{Runner, Selection, note};
+pub use wait::{WaitError, ensure, eventually};
+
+/// The error of a test.
+pub type TestError = Box<dyn std::error::Error + Send + Sync>;
