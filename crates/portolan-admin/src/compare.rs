@@ -14,8 +14,8 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::names::type_name;
 use crate::reply::{Json, Problem};
+use crate::type_names::type_name;
 
 /// The size of a dump.
 const MAX_BYTES: usize = 64 * 1024 * 1024;

@@ -3,7 +3,7 @@
 use portolan_consistency::{Finding, Policy, Report};
 use serde::Serialize;
 
-use crate::names::type_name;
+use crate::type_names::type_name;
 
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Findings {

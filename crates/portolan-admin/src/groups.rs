@@ -15,11 +15,11 @@ use serde::Serialize;
 use crate::blocking::Blocking;
 use crate::findings::Findings;
 use crate::history::{Counts, Difference, Types};
-use crate::names::type_name;
 use crate::problems::{Line, Origins};
 use crate::query::Query;
 use crate::reply::{Json, Problem};
-use crate::secret::SecretSummary;
+use crate::secret_summary::SecretSummary;
+use crate::type_names::type_name;
 
 /// The number of listed groups.
 const MAX_GROUPS: usize = 10_000;

@@ -28,7 +28,6 @@ mod fleet;
 mod groups;
 mod history;
 mod nack;
-mod names;
 mod node;
 mod page;
 mod problems;
@@ -36,10 +35,11 @@ mod progress;
 mod query;
 mod replica;
 mod reply;
-mod secret;
+mod secret_summary;
 mod steering;
 mod time;
 mod token;
+mod type_names;
 mod verdict;
 
 /// The version of axum whose `Router` [`Admin::routes`] returns.

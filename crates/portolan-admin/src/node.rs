@@ -14,8 +14,8 @@ use tokio::time::timeout;
 
 use crate::fleet::Description;
 use crate::nack::Nack;
-use crate::names::type_name;
 use crate::reply::{Json, Problem};
+use crate::type_names::type_name;
 use crate::verdict::Verdict;
 
 /// How long a busy stream can take to report its resources. Without them, the response lacks the latest versions.

@@ -9,9 +9,9 @@ use portolan_steering::{
 };
 use serde_json::{Value, json};
 
-use crate::names::type_name;
 use crate::reply::{Json, Problem};
 use crate::time;
+use crate::type_names::type_name;
 
 /// The number of listed groups.
 const MAX_GROUPS: usize = 100;

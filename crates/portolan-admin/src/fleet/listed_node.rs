@@ -8,7 +8,7 @@ use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus, XdsServ
 use serde::{Deserialize, Serialize};
 use tonic::Code;
 
-use crate::names::type_name;
+use crate::type_names::type_name;
 use crate::verdict::{State, Verdict};
 
 /// How long a node without a stream is listed. After this time, it was probably stopped.

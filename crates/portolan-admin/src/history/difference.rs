@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::drains::Drain;
 use super::fields::Fields;
-use crate::names::type_name;
+use crate::type_names::type_name;
 
 /// The number of shown resources, and of shown drains.
 const MAX_CHANGES: usize = 1_000;

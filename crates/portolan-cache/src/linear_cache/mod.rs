@@ -7,7 +7,7 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod view;
-mod watched;
+mod watched_names;
 mod writer;
 
 use std::sync::Arc;

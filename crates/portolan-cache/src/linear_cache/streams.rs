@@ -7,7 +7,7 @@ use foldhash::fast::FixedState;
 use portolan_core::internal::lock;
 use portolan_core::{Generation, Name, Publication, Resource, ResourceSet, ViewId};
 
-use super::watched::Watched;
+use super::watched_names::Watched;
 use crate::contain::contain;
 use crate::head::Head;
 use crate::sleepers::Sleepers;

@@ -5,6 +5,7 @@ mod clashes;
 mod composite;
 mod memo;
 mod merged;
+mod part_generations;
 mod part_queue;
 mod plan;
 mod routes;
@@ -12,7 +13,6 @@ mod shared;
 mod table;
 #[cfg(test)]
 mod tests;
-mod trail;
 mod unions;
 mod view;
 

@@ -10,9 +10,9 @@ use portolan_core::{
 };
 
 use super::composite::Composite;
+use super::part_generations::Trail;
 use super::routes::Routes;
 use super::shared::Shared;
-use super::trail::Trail;
 
 /// Number of attempts to read all parts without a change in between.
 const READS: usize = 4;

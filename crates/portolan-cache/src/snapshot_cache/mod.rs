@@ -3,7 +3,6 @@
 mod changes;
 mod group;
 mod groups;
-mod interests;
 mod lifecycle;
 mod publications;
 mod reader;
@@ -12,6 +11,7 @@ mod subscribers;
 #[cfg(test)]
 mod tests;
 mod view;
+mod view_subscriptions;
 mod wake_order;
 mod writer;
 

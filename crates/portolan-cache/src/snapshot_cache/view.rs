@@ -9,8 +9,8 @@ use portolan_core::{
 };
 
 use super::group::{Group, Place};
-use super::interests::Interests;
 use super::store::Store;
+use super::view_subscriptions::Interests;
 
 /// A stream's view of its group. Dropping it removes the stream.
 pub(super) struct GroupView<K: GroupKey> {
