@@ -122,7 +122,7 @@ impl<'a> AdmissionRequest<'a> {
     /// A value replaces an earlier one of its type. Only callbacks and later checks see a value from the check of a further
     /// request, because the group and the status of the stream exist by then.
     pub fn attach<T: Send + Sync + 'static>(&self, value: T) {
-        let mut attached = lock(&self.attached);
+        let mut attached = lock(self.attached);
         let peer = attached.take().unwrap_or_else(|| self.peer.clone());
         *attached = Some(peer.with_extension(value));
     }
