@@ -14,8 +14,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use portolan::core::node_hash::from_fn;
+use portolan::files::{GrpcBootstrap, GrpcServer};
 use portolan::prelude::*;
-use portolan_files::{GrpcBootstrap, GrpcServer};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use portolan::files::{WriteError, to_yaml};
 use portolan::prelude::*;
-use portolan_files::{WriteError, to_yaml};
 
 /// The address of Envoy's admin interface.
 pub(crate) const ADMIN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9901);
