@@ -1,4 +1,4 @@
-//! Shows the fleet of a Portolan xDS control plane: which node runs what, since when, and why not the latest.
+//! Shows the fleet of a Portolan xDS control plane: the version of each node, and the reason why a node lacks the latest one.
 //!
 //! [`Admin`] serves a page for people, and JSON and the client status discovery service (CSDS) for tools. With [`Commands`], it
 //! also takes the commands of operators, such as a rollback. The command `portolan` is a client for the JSON and the commands.

@@ -215,8 +215,8 @@
 //!
 //! # Limitations
 //!
-//! - The loop does no I/O. Build the first model from all your sources: after a restart the loop does not know the
-//!   configuration that proxies had before, and publishes an incomplete first model as it is.
+//! - The loop does no I/O. Build the first model from all your sources. Unless the cache has a store, the loop does not
+//!   know after a restart which configuration proxies had before, and publishes an incomplete first model as it is.
 //! - The loop retries a failed translation only after a new change. To retry it earlier, pass the same model again.
 //! - By default the loop denies only bodies that are not valid protobuf messages, and
 //!   mass deletions. With feature `consistency`, the checks that you pass to `with_checks` of the loop's builder report

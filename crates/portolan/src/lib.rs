@@ -39,23 +39,15 @@
 //! # Why Portolan
 //!
 //! - **Moving a route loses no requests.** The server changes a route to a new cluster when Envoy can use the cluster, and
-//!   removes the old cluster when Envoy no longer uses it.
-//! - **Errors do not reach your proxies.** If building the resources fails, panics or takes too long, the proxies keep
-//!   their last known good configuration. The same applies to an update that would delete most of their resources,
-//!   but their endpoints and secrets then [still follow](translator::PastDenial) the model.
+//!   removes the old cluster when Envoy no longer uses it. The page `docs/operate/transitions.md` has the limits.
+//! - **A failed translation does not reach your proxies.** If building the resources fails, panics or takes too long, the
+//!   proxies keep their last known good configuration. The same applies to an update that would delete most of their
+//!   resources, but their endpoints and secrets then [still follow](translator::PastDenial) the model.
 //! - **The cost depends on the change**, not on the number of resources. All streams share the encoded resources.
 //! - **You see the state of each proxy**: which version it uses, which resources it NACKed, and why. See
 //!   [`XdsServer::status`](server::XdsServer::status).
 //!
-//! This table shows how many requests Envoy 1.40 failed during an update, in three runs with both servers as release builds:
-//!
-//! | update | go-control-plane 0.14 | Portolan |
-//! |---|---|---|
-//! | A route changes to a new cluster, and the old cluster is removed | 43 of 3,187 | 0 of 6,597 |
-//! | Thirty such changes within three seconds | 449 of 13,365 | 0 of 16,747 |
-//! | The endpoints of the new cluster follow half a second later | 1,915 of 4,761 | 0 of 8,277 |
-//!
-//! The page `docs/internals/traffic.md` in the repository has all scenarios, also those in which Portolan loses requests.
+//! The page `docs/benchmarks.md` in the repository has the measurements.
 //!
 //! # Supported services
 //!
@@ -111,7 +103,7 @@
 //!     "channel_creds": [{ "type": "insecure" }],
 //!     "server_features": ["xds_v3"]
 //!   }],
-//!   "node": { "id": "grpc-1" }
+//!   "node": { "id": "grpc-1", "cluster": "grpc" }
 //! }
 //! ```
 //!
