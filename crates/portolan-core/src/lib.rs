@@ -55,23 +55,30 @@ pub use delivery::Standing;
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use error::ResourceError;
 pub use group_observer::GroupObserver;
+#[doc(hidden)]
 pub use log_limit::LogLimit;
 pub use lookup::Lookup;
 pub use name::Name;
 pub use node::{Locality, MetadataValue, Node};
 #[doc(inline)]
 pub use node_hash::{GroupKey, NodeHash, NodeId};
+#[doc(hidden)]
 pub use overlay::{Overlay, OverlayEntry};
 pub use peer::Peer;
+#[doc(hidden)]
 pub use peer_queue::{PeerQueue, QueuePlace};
 #[doc(hidden)]
 pub use pool::Pool;
 pub use references::{Facts, NoReferences, ReadyWhen, Reference, References, SourceId, Strength};
-pub use resource::{EntryForm, Identity, Resource, ResourceBuilder, empty_entry};
+#[doc(hidden)]
+pub use resource::EntryForm;
+#[doc(hidden)]
+pub use resource::{Identity, empty_entry};
+pub use resource::{Resource, ResourceBuilder};
 pub use resource_failure::{FailureCode, ResourceFailure};
-pub use resource_set::{
-    Diff, NewReference, ResourceSet, ResourceSetEdit, Selection, ValueId, coalesce, encoded_chunks,
-};
+pub use resource_set::{Diff, ResourceSet, ResourceSetEdit, Selection};
+#[doc(hidden)]
+pub use resource_set::{NewReference, ValueId, coalesce, encoded_chunks};
 pub use resource_type::{
     Draining, MissingName, OnInvalid, ResourceType, ResourceTypes, ResponseSplit, SotwMode,
     well_known,
@@ -84,6 +91,7 @@ pub use snapshot_writer::Withheld;
 pub use snapshot_writer::{Published, SnapshotWriter};
 pub use source::{Announced, Source, SubscriptionChange, TurnEnd, View};
 pub use stream_error::{StreamError, StreamErrorKind};
+#[doc(hidden)]
 pub use timed_entry::{heartbeat_entry, timed_entry, timed_entry_len};
 pub use type_url::TypeUrl;
 pub use version::Version;

@@ -42,6 +42,7 @@ impl Name {
 
     /// Creates a name without making its text canonical. Use it only to repeat a name in the client's own spelling: it
     /// may not match the resource.
+    #[doc(hidden)]
     #[must_use]
     pub fn verbatim(text: &str) -> Self {
         Self(Arc::from(text))

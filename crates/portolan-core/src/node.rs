@@ -68,6 +68,7 @@ impl Node {
     }
 
     /// Sets the encoded message that the other fields were read from.
+    #[doc(hidden)]
     #[must_use]
     pub fn with_raw(mut self, raw: impl Into<Bytes>) -> Self {
         self.raw = raw.into();
@@ -126,6 +127,7 @@ impl Node {
     }
 
     /// Removes [`raw`](Self::raw) from the node.
+    #[doc(hidden)]
     #[must_use]
     pub fn without_raw(mut self) -> Self {
         self.raw = Bytes::new();

@@ -98,6 +98,7 @@ impl ResourceFailure {
     ///
     /// # Errors
     /// [`ResourceError::NoFailure`] if the code is `OK`.
+    #[doc(hidden)]
     pub fn from_code(code: i32, message: impl Into<String>) -> Result<Self, ResourceError> {
         let code = match code {
             0 => return Err(ResourceError::NoFailure { code }),

@@ -237,60 +237,70 @@ impl ResourceType {
     }
 
     /// See [`with_rank`](Self::with_rank).
+    #[doc(hidden)]
     #[must_use]
     pub const fn rank(&self) -> u16 {
         self.rank
     }
 
     /// See [`with_sotw_mode`](Self::with_sotw_mode).
+    #[doc(hidden)]
     #[must_use]
     pub const fn sotw_mode(&self) -> SotwMode {
         self.sotw_mode
     }
 
     /// See [`with_legacy_wildcard`](Self::with_legacy_wildcard).
+    #[doc(hidden)]
     #[must_use]
     pub const fn legacy_wildcard(&self) -> bool {
         self.legacy_wildcard
     }
 
     /// See [`with_missing_name`](Self::with_missing_name).
+    #[doc(hidden)]
     #[must_use]
     pub const fn missing_name(&self) -> MissingName {
         self.missing_name
     }
 
     /// See [`with_resent_child`](Self::with_resent_child).
+    #[doc(hidden)]
     #[must_use]
     pub const fn resent_child(&self) -> Option<&TypeUrl> {
         self.resent_child.as_ref()
     }
 
     /// See [`with_per_source`](Self::with_per_source).
+    #[doc(hidden)]
     #[must_use]
     pub const fn per_source(&self) -> bool {
         self.per_source
     }
 
     /// See [`with_unordered`](Self::with_unordered).
+    #[doc(hidden)]
     #[must_use]
     pub const fn unordered(&self) -> bool {
         self.unordered
     }
 
     /// See [`with_split`](Self::with_split).
+    #[doc(hidden)]
     #[must_use]
     pub const fn split(&self) -> ResponseSplit {
         self.split
     }
 
     /// See [`with_on_invalid`](Self::with_on_invalid).
+    #[doc(hidden)]
     #[must_use]
     pub const fn on_invalid(&self) -> OnInvalid {
         self.on_invalid
     }
 
     /// See [`with_draining`](Self::with_draining).
+    #[doc(hidden)]
     #[must_use]
     pub const fn draining(&self) -> Draining {
         self.draining

@@ -174,18 +174,21 @@ impl SessionConfig {
     }
 
     /// See [`with_types`](Self::with_types).
+    #[doc(hidden)]
     #[must_use]
     pub fn types(&self) -> &ResourceTypes {
         &self.types
     }
 
     /// The bounds.
+    #[doc(hidden)]
     #[must_use]
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
 
     /// See [`with_references`](Self::with_references).
+    #[doc(hidden)]
     #[must_use]
     pub fn references(&self) -> &dyn References {
         &*self.references
@@ -211,6 +214,7 @@ impl SessionConfig {
     }
 
     /// See [`with_transitions`](Self::with_transitions).
+    #[doc(hidden)]
     #[must_use]
     pub fn transitions(&self) -> &Transitions {
         &self.transitions
@@ -299,30 +303,35 @@ impl Limits {
     }
 
     /// See [`with_types`](Self::with_types).
+    #[doc(hidden)]
     #[must_use]
     pub fn types(&self) -> usize {
         self.types
     }
 
     /// See [`with_names`](Self::with_names).
+    #[doc(hidden)]
     #[must_use]
     pub fn names(&self) -> usize {
         self.names
     }
 
     /// See [`with_name_bytes`](Self::with_name_bytes).
+    #[doc(hidden)]
     #[must_use]
     pub fn name_bytes(&self) -> usize {
         self.name_bytes
     }
 
     /// See [`with_unacked`](Self::with_unacked).
+    #[doc(hidden)]
     #[must_use]
     pub fn unacked(&self) -> usize {
         self.unacked
     }
 
     /// See [`with_nack_text`](Self::with_nack_text).
+    #[doc(hidden)]
     #[must_use]
     pub fn nack_text(&self) -> usize {
         self.nack_text

@@ -90,24 +90,28 @@ impl ClientFeatures {
     }
 
     /// See [`with_ttl`](Self::with_ttl).
+    #[doc(hidden)]
     #[must_use]
     pub const fn ttl(self) -> bool {
         self.ttl
     }
 
     /// See [`with_wrapper`](Self::with_wrapper).
+    #[doc(hidden)]
     #[must_use]
     pub const fn wrapper(self) -> bool {
         self.wrapper
     }
 
     /// See [`with_sotw_heartbeats`](Self::with_sotw_heartbeats).
+    #[doc(hidden)]
     #[must_use]
     pub const fn sotw_heartbeats(self) -> bool {
         self.sotw_heartbeats
     }
 
     /// See [`with_legacy_wildcard`](Self::with_legacy_wildcard).
+    #[doc(hidden)]
     #[must_use]
     pub const fn legacy_wildcard(self) -> bool {
         self.legacy_wildcard

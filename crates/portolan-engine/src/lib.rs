@@ -29,11 +29,13 @@ mod status_report;
 mod subscription;
 mod transition;
 
+#[doc(hidden)]
 pub use client::UnackedResources;
 pub use config::{Limits, Scope, SessionConfig, Variant};
 pub use error::ProtocolError;
 pub use event::{EmptyClusterReason, Event, RemovalDelay, RemovalDelayEnd};
 pub use features::{ClientFeatures, TtlPolicy};
+#[doc(hidden)]
 pub use fetch::Fetch;
 pub use message::{
     DeltaRequest, ErrorDetail, Heartbeat, Nonce, Reason, Request, Response, SotwRequest,

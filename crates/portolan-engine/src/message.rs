@@ -25,6 +25,7 @@ pub enum Request {
 
 impl Request {
     /// Whether the request has a `version_info` or `initial_resource_versions`.
+    #[doc(hidden)]
     #[must_use]
     pub fn has_versions(&self) -> bool {
         match self {

@@ -85,6 +85,7 @@ impl Session {
     /// this before the first request.
     ///
     /// The time limits of delays continue as well, if the times of both sessions count from the same moment.
+    #[doc(hidden)]
     pub fn restore_unacked(&mut self, unacked: impl IntoIterator<Item = UnackedResources>) {
         let all = &mut self.client.unacked;
         all.extend(unacked);
@@ -97,6 +98,7 @@ impl Session {
 
     /// Returns the resources that the client was sent and has not ACKed, with at most one entry per type. Includes restored ones
     /// that were not sent again. During a transition, the entry for clusters also has the start of each delay.
+    #[doc(hidden)]
     #[must_use]
     pub fn unacked(&self) -> Vec<UnackedResources> {
         let read = self.client.read_progress.read();
@@ -260,6 +262,7 @@ impl Session {
     }
 
     /// Whether a change waits until the client has read an earlier response.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_paced(&self) -> bool {
         let mut types = self.client.types.iter();
@@ -267,6 +270,7 @@ impl Session {
     }
 
     /// The number of subscribed names of all types.
+    #[doc(hidden)]
     #[must_use]
     pub fn subscribed_names(&self) -> usize {
         let types = self.client.types.iter();

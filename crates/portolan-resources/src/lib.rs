@@ -4,8 +4,7 @@
 //!   type URL and the name of each message.
 //! * [`build`] has short functions for common clusters, endpoints, listeners and routes. Each returns an ordinary
 //!   message, so you can set its other fields.
-//! * [`EnvoyReferences`] reads the references of a resource, for safe transitions and consistency checks. [`inner_name`]
-//!   and [`bound_addresses`] read the name in a body and the addresses of a listener.
+//! * [`EnvoyReferences`] reads the references of a resource, for safe transitions and consistency checks.
 //!
 //! ```
 //! use portolan_core::{Snapshot, well_known};
@@ -55,6 +54,7 @@ mod envoy_types;
 mod inner;
 mod typed;
 
+#[doc(hidden)]
 pub use inner::{bound_addresses, inner_name};
 pub use portolan_references::EnvoyReferences;
 pub use typed::{AddTyped, TypedResource};

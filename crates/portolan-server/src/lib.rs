@@ -149,10 +149,11 @@ pub use crate::health::ServerHealth;
 pub use crate::limits::admission::{Admission, AdmissionRequest};
 #[cfg(feature = "load-reports")]
 pub use crate::load_reports::{Load, LoadReport, LoadReportReceiver, LoadReports, LoadService};
+#[doc(hidden)]
+pub use crate::observe::NodeSummaries;
 pub use crate::observe::{
-    DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, NodeSummaries, RejectionStatus,
-    ResponseStatus, StartStatus, StatusRegistry, StreamStatus, TransitionStatus, TurnInfo,
-    TurnOutcome, TypeStatus,
+    DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, RejectionStatus, ResponseStatus,
+    StartStatus, StatusRegistry, StreamStatus, TransitionStatus, TurnInfo, TurnOutcome, TypeStatus,
 };
 #[cfg(feature = "reflection")]
 pub use crate::reflection::reflection;

@@ -163,6 +163,7 @@ impl XdsServer {
 
     /// The reader for references between resources, see
     /// [`SessionConfig::with_references`](crate::SessionConfig::with_references).
+    #[doc(hidden)]
     #[must_use]
     pub fn references(&self) -> &dyn References {
         self.0.session.references()

@@ -28,6 +28,7 @@ impl<H: NodeHash> SnapshotCacheReader<H> {
     ///
     /// # Errors
     /// Returns the error of the [`NodeHash`].
+    #[doc(hidden)]
     pub fn open_group(
         &self,
         node: &Arc<Node>,

@@ -75,6 +75,7 @@ impl ResourceBuilder {
     ///
     /// # Errors
     /// As [`build`](Self::build).
+    #[doc(hidden)]
     pub fn build_onto(self, previous: Option<&Resource>) -> Result<Resource, ResourceError> {
         self.build_in(previous, None)
     }

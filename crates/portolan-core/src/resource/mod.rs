@@ -253,6 +253,7 @@ impl Resource {
 
     /// Returns a copy with other spellings of the name and the aliases, for a client that used them in its
     /// subscription. `written` returns the spelling for a name. Returns `None` if all spellings are the same.
+    #[doc(hidden)]
     #[must_use]
     pub fn respelled(&self, written: impl Fn(&Name) -> Option<Name>) -> Option<Self> {
         let respell = |name: &Name| written(name).unwrap_or_else(|| name.clone());
@@ -291,6 +292,7 @@ impl Resource {
     }
 
     /// Returns a copy that is not part of a wildcard.
+    #[doc(hidden)]
     #[must_use]
     pub fn without_wildcard(&self) -> Self {
         if self.on_demand() {
@@ -321,6 +323,7 @@ impl Resource {
 
     /// The encoded entry in the `resources` field of a response, including field key and length. For an error, this is
     /// the entry in `resource_errors`.
+    #[doc(hidden)]
     #[must_use]
     pub fn entry(&self, form: EntryForm) -> Bytes {
         let entries = &self.0.entries;
@@ -343,6 +346,7 @@ impl Resource {
     }
 
     /// Length of [`entry`](Self::entry) in bytes.
+    #[doc(hidden)]
     #[must_use]
     pub fn entry_len(&self, form: EntryForm) -> usize {
         let entries = &self.0.entries;
@@ -387,6 +391,7 @@ impl Resource {
     }
 
     /// A hash of version, content and wildcard membership. Equal if and only if [`same_content`](Self::same_content).
+    #[doc(hidden)]
     #[must_use]
     pub fn identity(&self) -> Identity {
         Identity(self.0.identity)

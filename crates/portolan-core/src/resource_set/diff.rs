@@ -130,12 +130,14 @@ impl Diff {
 
     /// Whether a changed resource is not part of a wildcard. Clients with a wildcard must then not receive the whole
     /// difference.
+    #[doc(hidden)]
     #[must_use]
     pub fn touches_on_demand(&self) -> bool {
         self.on_demand
     }
 
     /// Whether a changed entry is or was an error or a pending name.
+    #[doc(hidden)]
     #[must_use]
     pub fn touches_others(&self) -> bool {
         self.other
@@ -328,6 +330,7 @@ impl ResourceSet {
     }
 
     /// Whether this set contains all names of `old`. This is cheap if the set was edited from `old`.
+    #[doc(hidden)]
     #[must_use]
     pub fn keeps_all_of(&self, old: &Self) -> bool {
         let newest = match &self.memo().0[0] {

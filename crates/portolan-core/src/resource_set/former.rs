@@ -44,6 +44,7 @@ impl ResourceSet {
     ///
     /// Streams that need the same combination share one set, and therefore its differences and encoded bytes, unless it
     /// has very many pending names.
+    #[doc(hidden)]
     #[must_use]
     pub fn keeping(&self, former: &Self, names: &[Name]) -> Self {
         if names.is_empty() || self.id() == former.id() {
@@ -73,6 +74,7 @@ impl ResourceSet {
     }
 
     /// Returns this set or a stored result of [`keeping`](Self::keeping) with this version.
+    #[doc(hidden)]
     #[must_use]
     pub fn of_version(&self, version: &str) -> Option<Self> {
         if *self.version() == version {

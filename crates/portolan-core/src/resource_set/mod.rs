@@ -152,6 +152,7 @@ impl ResourceSet {
     }
 
     /// Identifies this value within the process.
+    #[doc(hidden)]
     #[must_use]
     pub fn id(&self) -> ValueId {
         self.0.id
@@ -185,30 +186,35 @@ impl ResourceSet {
     }
 
     /// Number of resources and errors.
+    #[doc(hidden)]
     #[must_use]
     pub fn entries_len(&self) -> usize {
         self.0.totals.len - self.0.totals.pending
     }
 
     /// Whether the set has [pending](Resource::pending) entries.
+    #[doc(hidden)]
     #[must_use]
     pub fn has_pending(&self) -> bool {
         self.0.totals.pending > 0
     }
 
     /// Number of resources that are part of a wildcard.
+    #[doc(hidden)]
     #[must_use]
     pub fn wildcard_len(&self) -> usize {
         self.0.totals.len - self.0.totals.on_demand
     }
 
     /// Whether every entry is part of a wildcard.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_all_wildcard(&self) -> bool {
         self.0.totals.on_demand == 0
     }
 
     /// Whether a resource has a [TTL](Resource::ttl).
+    #[doc(hidden)]
     #[must_use]
     pub fn is_timed(&self) -> bool {
         self.0.totals.timed > 0
@@ -294,6 +300,7 @@ impl ResourceSet {
     }
 
     /// Whether a resource has an [alias](Resource::aliases).
+    #[doc(hidden)]
     #[must_use]
     pub fn has_aliases(&self) -> bool {
         self.0.aliases.is_some()
@@ -311,6 +318,7 @@ impl ResourceSet {
 
     /// Whether a resource of this set refers to `name` of type `target`. Each chunk stores its references, so only
     /// changed chunks are read again.
+    #[doc(hidden)]
     pub fn refers_to(&self, references: &dyn References, target: &TypeUrl, name: &str) -> bool {
         self.0
             .chunks
@@ -349,6 +357,7 @@ impl ResourceSet {
     }
 
     /// The entry with this name, even if it is [pending](Self::is_pending).
+    #[doc(hidden)]
     #[must_use]
     pub fn held(&self, name: &str) -> Option<&Resource> {
         self.chunk_of(name)?.get(name)

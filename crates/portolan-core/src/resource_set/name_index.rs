@@ -58,6 +58,7 @@ impl ResourceSet {
     ///
     /// Costs O(names). The first call with the right number of names builds an index, with a copy of each name and about
     /// 40 further bytes. Later versions of the set share the index until a name is added or removed.
+    #[doc(hidden)]
     #[must_use]
     pub fn names_if_exactly(&self, names: &[impl AsRef<[u8]>]) -> Option<Arc<[Name]>> {
         if names.len() != self.entries_len() {

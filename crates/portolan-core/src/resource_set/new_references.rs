@@ -102,6 +102,7 @@ impl ResourceSet {
     /// Calls `visit` for each new hard reference in the changes from `old` to this set, ordered by referrer. References
     /// that the previous version of the same resource had are not new. The result is stored with the difference, so
     /// streams with the same `old` share it.
+    #[doc(hidden)]
     pub fn for_each_new_reference(
         &self,
         old: &Self,

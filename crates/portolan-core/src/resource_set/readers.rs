@@ -52,6 +52,7 @@ impl ResourceSet {
     /// long. If a stream still sends the set, the resources are encoded again.
     ///
     /// Costs O(changed chunks) plus a pointer comparison per chunk.
+    #[doc(hidden)]
     pub fn release_encodings(&self, successor: &Self) {
         self.memo().clear();
         let (mut old, mut new) = (self.chunks(), successor.chunks());

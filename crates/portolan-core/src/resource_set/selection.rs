@@ -26,24 +26,28 @@ enum Picked {
 
 impl Selection {
     /// Selects all resources of `set` that are part of a wildcard.
+    #[doc(hidden)]
     #[must_use]
     pub fn wildcard(set: &ResourceSet) -> Self {
         Self(Picked::Chunks(set.clone(), 0..set.chunks().len()))
     }
 
     /// Selects the added and changed entries of a difference.
+    #[doc(hidden)]
     #[must_use]
     pub fn upserts(diff: &Arc<Diff>) -> Self {
         Self(Picked::Diff(Arc::clone(diff)))
     }
 
     /// Selects exactly these resources, which must be sorted by name.
+    #[doc(hidden)]
     #[must_use]
     pub fn of(resources: impl IntoIterator<Item = Resource>) -> Self {
         Self(Picked::Some(resources.into_iter().collect()))
     }
 
     /// Selects nothing.
+    #[doc(hidden)]
     #[must_use]
     pub fn none() -> Self {
         Self::of([])
@@ -56,6 +60,7 @@ impl Selection {
 
     /// Like [`iter`](Self::iter), but can skip resources that have no references and are not [empty](crate::Facts::is_empty).
     /// For most endpoints, all streams after the first one skip whole chunks without reading them.
+    #[doc(hidden)]
     pub fn iter_referring_or_empty<'a>(
         &'a self,
         references: &'a dyn References,
@@ -93,6 +98,7 @@ impl Selection {
     }
 
     /// Whether a selected resource may have a [TTL](Resource::ttl). `false` is exact, `true` is not.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_timed(&self) -> bool {
         match &self.0 {
@@ -103,6 +109,7 @@ impl Selection {
     }
 
     /// Removes the errors from the selection and returns them.
+    #[doc(hidden)]
     pub fn take_failed(&mut self) -> Vec<Resource> {
         let is_failed = |r: &Resource| r.failure().is_some();
         let may_fail = match &self.0 {
@@ -140,6 +147,7 @@ impl Selection {
 
     /// The encoded entries in pieces. Shared bytes are not copied. Concatenated, the pieces form the `resources` field
     /// of a response in the given form.
+    #[doc(hidden)]
     #[must_use]
     pub fn parts(&self, form: EntryForm) -> Vec<Bytes> {
         match &self.0 {
@@ -161,6 +169,7 @@ impl Selection {
     }
 
     /// Total length of [`parts`](Self::parts) in bytes.
+    #[doc(hidden)]
     #[must_use]
     pub fn encoded_len(&self, form: EntryForm) -> usize {
         match &self.0 {
@@ -172,6 +181,7 @@ impl Selection {
 
     /// Splits the selection into selections of at most `max` encoded bytes. A larger resource gets a selection of its
     /// own. Chunks that fit stay whole, so their bytes remain shared.
+    #[doc(hidden)]
     #[must_use]
     pub fn split(self, form: EntryForm, max: usize) -> Vec<Self> {
         if self.encoded_len(form) <= max {

@@ -6,6 +6,7 @@ impl Snapshot {
     /// Returns whether all calls returned `true`, and stops at the first `false`. Skips types that only one of the
     /// snapshots contains. Unchanged types only cost a comparison of ids, because each stream calls this at every
     /// publication.
+    #[doc(hidden)]
     pub fn all_changed_sets<'a>(
         &'a self,
         former: &'a Self,

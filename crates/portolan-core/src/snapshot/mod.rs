@@ -93,6 +93,7 @@ impl Snapshot {
     }
 
     /// Identifies this value within the process.
+    #[doc(hidden)]
     #[must_use]
     pub fn id(&self) -> ValueId {
         self.0.id
@@ -166,6 +167,7 @@ impl Snapshot {
     }
 
     /// The [`referrers`](Self::referrers) that use this `ConfigSource`.
+    #[doc(hidden)]
     pub fn referrers_through<'a>(
         &'a self,
         references: &dyn References,

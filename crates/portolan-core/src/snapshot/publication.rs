@@ -57,6 +57,7 @@ impl Publication {
     }
 
     /// Replaces the snapshot by one with the same content and other labels. This is not a new publication.
+    #[doc(hidden)]
     #[must_use]
     pub fn redecorated(&self, snapshot: Snapshot) -> Self {
         debug_assert!(self.snapshot.same_content(&snapshot));

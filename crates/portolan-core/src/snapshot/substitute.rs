@@ -10,6 +10,7 @@ impl Snapshot {
     /// Returns this snapshot with other sets for some types. Clients receive such snapshots during a transition. If a
     /// replaced set has a label, the start of the new set's own version is appended to it, for example `v7+01234567`,
     /// because the label refers to the original content.
+    #[doc(hidden)]
     #[must_use]
     pub fn with_sets(&self, sets: impl IntoIterator<Item = (TypeUrl, ResourceSet)>) -> Self {
         let mut types = self.0.types.to_vec();

@@ -120,24 +120,28 @@ impl SafeTimes {
     }
 
     /// See [`with_max_update_delay`](Self::with_max_update_delay).
+    #[doc(hidden)]
     #[must_use]
     pub fn max_update_delay(&self) -> Duration {
         self.max_update_delay
     }
 
     /// See [`with_grace_period`](Self::with_grace_period).
+    #[doc(hidden)]
     #[must_use]
     pub fn grace_period(&self) -> Duration {
         self.grace_period
     }
 
     /// See [`with_max_removal_delay`](Self::with_max_removal_delay).
+    #[doc(hidden)]
     #[must_use]
     pub fn max_removal_delay(&self) -> Duration {
         self.max_removal_delay
     }
 
     /// See [`with_drain_time`](Self::with_drain_time).
+    #[doc(hidden)]
     #[must_use]
     pub fn drain_time(&self) -> Duration {
         self.drain_time

@@ -111,6 +111,7 @@ impl StatusRegistry {
     }
 
     /// The registered types, with their short names.
+    #[doc(hidden)]
     #[must_use]
     pub fn resource_types(&self) -> &ResourceTypes {
         &self.types
