@@ -208,3 +208,43 @@ async fn delay(response: &[u8], shape: &watch::Sender<Shape>) {
         sleep(Duration::from_secs(response.len() as u64) / rate).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::{Backend, get};
+
+    /// Long enough for a response that is not withheld to arrive, on most machines. A slow one cannot fail the test.
+    const QUIET: Duration = Duration::from_millis(100);
+
+    #[tokio::test]
+    async fn each_fault_stops_responses_until_it_ends() -> Result<(), TestError> {
+        let backend = Backend::start("one").await?;
+        let mut forwarder = Forwarder::to_ports(&[backend.address().port()]).await?;
+        let address = forwarder.address();
+
+        let (held, reply) = (forwarder.hold("one"), tokio::spawn(get(address, "/")));
+        held.await;
+        sleep(QUIET).await;
+        assert!(!reply.is_finished());
+        forwarder.release();
+        assert_eq!(reply.await??.body, "one");
+
+        let (held, reply) = (forwarder.hold("one"), tokio::spawn(get(address, "/")));
+        held.await;
+        forwarder.cut();
+        assert!(timeout(QUIET, get(address, "/")).await.is_err());
+        forwarder.heal();
+        forwarder.release();
+        assert!(timeout(QUIET, reply).await.is_err(), "it has recovered");
+        assert_eq!(get(address, "/").await?.body, "one");
+
+        forwarder.close().await;
+        get(address, "/").await.unwrap_err();
+        forwarder.reopen().await?;
+        assert_eq!(get(address, "/").await?.body, "one");
+        Ok(())
+    }
+}
