@@ -5,7 +5,7 @@ use portolan::steering::{Steering, SteeringBuilder};
 use portolan_adapter_examples::local::{EtcdCluster, SimulatedNode, free_ports, until};
 use portolan_adapter_examples::replica::{Instance, Options};
 use portolan_adapter_examples::services::Service;
-use portolan_harness::{Forwarder, TestError, ensure, eventually, get};
+use portolan_harness::{Forwarder, ensure, eventually, get};
 use portolan_replicas::{Replica, rank};
 
 use crate::{PATIENCE, TestResult, outage, reports};
