@@ -24,7 +24,7 @@ pub(crate) use self::settling::Settling;
 use crate::files::{External, FileOptions};
 use crate::findings::{self, Found, Local};
 
-/// A folder with more resources keeps a checker, so that an edit costs only its difference. Smaller ones take turns at
+/// A folder with more resources keeps a checker, so that an edit costs only its difference. Smaller ones share
 /// one checker, so that the shared resources are not checked for each of them.
 const MAX_FOR_COMMON_CHECKER: usize = 1_000;
 

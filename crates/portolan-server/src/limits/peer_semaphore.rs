@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_take_turns_and_a_cancelled_wait_loses_no_permit() {
+    fn connections_alternate_and_a_cancelled_wait_loses_no_permit() {
         let (semaphore, cx) = (
             PeerSemaphore::new(1),
             &mut Context::from_waker(Waker::noop()),

@@ -45,19 +45,19 @@ mod tests {
 
     #[test]
     fn an_ignored_version_is_reported_once() {
-        let unapplied = IgnoredFetches::default();
+        let ignored = IgnoredFetches::default();
         for sent in ["2", "3"] {
-            let reported = (0..300).filter(|_| unapplied.count("a", "1", sent));
+            let reported = (0..300).filter(|_| ignored.count("a", "1", sent));
             assert_eq!(reported.collect::<Vec<_>>(), [3]);
         }
     }
 
     #[test]
     fn a_client_that_applies_versions_or_restarts_is_not_reported() {
-        let unapplied = IgnoredFetches::default();
+        let ignored = IgnoredFetches::default();
         for polls in [[("1", "2"), ("2", "1")], [("", "1"), ("1", "1")]] {
             for (applied, sent) in polls.repeat(5) {
-                assert!(!unapplied.count("a", applied, sent));
+                assert!(!ignored.count("a", applied, sent));
             }
         }
     }
