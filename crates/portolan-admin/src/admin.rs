@@ -15,13 +15,13 @@ use portolan_steering::Steering;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
-use crate::access::Operators;
 use crate::blocking::Blocking;
 use crate::commands::Desk;
 use crate::fleet::{self, Fleet};
 use crate::groups::{self, GroupStore, Groups};
 use crate::history::Histories;
 use crate::problems::Origins;
+use crate::read_access::Operators;
 use crate::replica::{Replica, Replicas};
 use crate::reply::Problem;
 use crate::{Commands, Token, client_status, compare, config_dump, node, page, progress, token};

@@ -16,7 +16,6 @@
 //!
 //! The page `docs/reference/http-api.md` in the repository has all routes, with their parameters and fields.
 
-mod access;
 mod admin;
 mod blocking;
 mod client_status;
@@ -33,6 +32,7 @@ mod page;
 mod problems;
 mod progress;
 mod query;
+mod read_access;
 mod replica;
 mod reply;
 mod secret_summary;

@@ -16,7 +16,7 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use subtle::ConstantTimeEq as _;
 use tonic::Status;
 
-use crate::access::is_grpc;
+use crate::read_access::is_grpc;
 use crate::reply::Problem;
 
 const MIN_LEN: usize = 16;

@@ -185,7 +185,7 @@ async fn receive(
         Problem::denied("the command routes of this control plane are off").with_code("off")
     })?;
     let (head, body) = request.into_parts();
-    let peer = crate::access::peer(&desk.fleet.xds, &head.extensions);
+    let peer = crate::read_access::peer(&desk.fleet.xds, &head.extensions);
     let peer = peer.ok_or_else(|| Problem::denied("the client cannot be identified"))?;
     let note_denial = |problem: &Problem| commands.log.denied(&name, &peer, problem);
     commands

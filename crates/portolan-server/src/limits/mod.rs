@@ -5,7 +5,7 @@
 //! | a client … | limit | module |
 //! |---|---|---|
 //! | connects | the rate of new connections | `transport/accept.rs` |
-//! | | the number of connections | [`connections`] |
+//! | | the number of connections | `transport/connection.rs`; default: [`file_descriptors`] |
 //! | shakes hands | the time, and which connection a new one replaces | [`handshakes`] |
 //! | sends frames | the frames that the server reads at once | [`frame_bursts`] |
 //! | opens a stream | readiness, and the number of streams | [`stream_count`] |
@@ -16,20 +16,21 @@
 //! | | the user's check of the node | [`admission`] |
 //! | | the streams that start at the same time | [`start_queue`] |
 //! | subscribes | the names and types of a stream | [`Limits`](crate::Limits) of the engine |
-//! | reads responses | the time without progress | `stream/meter.rs` |
+//! | reads responses | the time without progress | [`stalled_streams`] |
 //! | causes errors | the lines of the log | `log.rs` |
 //!
 //! The limits that clients share are fair to addresses, so a client that exhausts one mostly harms itself. [`eviction`] chooses
 //! the connection or stream to close, and [`peer_semaphore`] the one to serve next.
 
 pub(crate) mod admission;
-pub(crate) mod connections;
 mod eviction;
+pub(crate) mod file_descriptors;
 pub(crate) mod frame_bursts;
 pub(crate) mod handshakes;
 pub(crate) mod large_work;
 mod peer_semaphore;
 pub(crate) mod request_memory;
 pub(crate) mod silent_streams;
+pub(crate) mod stalled_streams;
 pub(crate) mod start_queue;
 pub(crate) mod stream_count;

@@ -24,8 +24,8 @@ use http::HeaderMap;
 use http_body::{Body, Frame};
 use portolan_core::internal::lock;
 
-use super::meter::Meter;
 use super::signal::{Flag, Signal};
+use crate::limits::stalled_streams::Meter;
 use crate::transport::Lender;
 use crate::wire::Framed;
 

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use portolan_core::{Node, Peer, Standing};
 use portolan_engine::Variant;
 
-use super::meter::Meter;
 use crate::Method;
+use crate::limits::stalled_streams::Meter;
 
 /// Information about a stream.
 #[derive(Clone, Debug)]

@@ -5,7 +5,6 @@
 //! | `state` | the state from the call to the end, and the report of the end |
 //! | `body` | the response body with the frames of one response |
 //! | `signal` | notifications for the task of the stream |
-//! | `meter` | the bytes that the transport has not written yet |
 //! | `opening` | the first request, admission and the source |
 //! | `driver` | the main loop |
 //! | `fetch` | the replacement of the main loop for unary calls |
@@ -21,7 +20,6 @@ mod events;
 mod fetch;
 mod ignored_fetches;
 mod info;
-mod meter;
 mod open_streams;
 mod opening;
 mod signal;

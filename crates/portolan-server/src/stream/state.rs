@@ -99,10 +99,7 @@ impl OpenStream {
 
     /// The time at which the client counts as stalled, unless the transport makes progress.
     pub(super) fn stalls_at(&self) -> Option<Instant> {
-        let meter = self.info.meter();
-        let waits = meter.in_flight() > 0;
-        let patience = self.server.config.stall_after;
-        waits.then(|| meter.last_progress().checked_add(patience))?
+        self.info.meter().stalls_at(self.server.config.stall_after)
     }
 
     pub(super) fn is_stalled(&self) -> bool {

@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::accept::Acceptor;
 use super::listener::Listener;
 use super::{Connection, Connections};
-use crate::limits::connections::max_connections;
+use crate::limits::file_descriptors::max_connections;
 use crate::limits::handshakes::Layers;
 use crate::log::Limited;
 

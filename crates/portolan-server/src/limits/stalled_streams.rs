@@ -1,3 +1,5 @@
+//! Detects a client that has stopped reading. Its response would keep its resources in memory without a limit.
+
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,7 +32,7 @@ impl Default for Meter {
 impl Meter {
     /// Wraps `last`, the last piece of a response with `len` bytes. When the transport drops it, the response was
     /// written or aborted. The bytes are not copied. `offered` exists until then.
-    pub(super) fn mark(
+    pub(crate) fn mark(
         self: &Arc<Self>,
         last: Bytes,
         len: usize,
@@ -49,13 +51,20 @@ impl Meter {
 
     /// Records that the transport has taken or written a piece. It takes the next one after it has written the previous
     /// one.
-    pub(super) fn note_progress(&self) {
+    pub(crate) fn note_progress(&self) {
         let elapsed = self.epoch.elapsed().as_millis();
         let elapsed = u64::try_from(elapsed).unwrap_or(u64::MAX);
         self.progress.fetch_max(elapsed, Ordering::Relaxed);
     }
 
-    pub(super) fn last_progress(&self) -> Instant {
+    /// The time at which the client counts as stalled, unless the transport makes progress. A client without a response to read
+    /// never does.
+    pub(crate) fn stalls_at(&self, patience: Duration) -> Option<Instant> {
+        let waits = self.in_flight() > 0;
+        waits.then(|| self.last_progress().checked_add(patience))?
+    }
+
+    pub(crate) fn last_progress(&self) -> Instant {
         self.epoch + Duration::from_millis(self.progress.load(Ordering::Relaxed))
     }
 
