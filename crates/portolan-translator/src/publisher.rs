@@ -268,7 +268,10 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         self.flush().await?;
         for group in wait.groups() {
             let publishing = match self.reports.publication(group, revision) {
-                Some(generation) => {
+                Some(published) => {
+                    // Nodes may have ACKed the model before a rollback took it away.
+                    let later = self.stages().and_then(|it| it.writer.withheld_until(group));
+                    let generation = later.map_or(published, |later| later.max(published));
                     wait.set_target(group, generation);
                     Publishing::Published(generation)
                 }
