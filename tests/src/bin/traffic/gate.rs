@@ -7,11 +7,12 @@ use crate::tally::{Pace, Tally};
 use crate::{Bench, edge_gateway, scenarios};
 
 /// The runs, and whether they must lose requests. The run that must lose some shows that a loss is detected.
-const RUNS: [(&str, Mode, Expected); 5] = [
+const RUNS: [(&str, Mode, Expected); 6] = [
     ("endpoints_late", Mode::Ordered, Expected::Losses),
     ("endpoints_late", Mode::Safe, Expected::Nothing),
     ("move_and_retire", Mode::Safe, Expected::Nothing),
     ("all_names", Mode::Safe, Expected::Nothing),
+    ("repair_moves", Mode::Safe, Expected::Nothing),
     ("restart", Mode::Stored, Expected::Nothing),
 ];
 

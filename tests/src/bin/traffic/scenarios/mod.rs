@@ -130,6 +130,11 @@ pub(crate) const ALL: &[Scenario] = &[
         |lab| Box::pin(rejections::routes(lab)),
     ),
     scenario(
+        "repair_moves",
+        "the repair of a NACKed route configuration moves to a cluster whose endpoints arrive 500 ms later",
+        |lab| Box::pin(rejections::repair_moves(lab)),
+    ),
+    scenario(
         "filter_added",
         "a path opens behind a new authorization filter, whose cluster gets its endpoints 500 ms later",
         |lab| Box::pin(mixtures::filter_added(lab)),

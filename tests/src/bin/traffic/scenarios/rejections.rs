@@ -3,7 +3,7 @@ use std::time::Duration;
 use portolan_tests::TestError;
 use tokio::time::sleep;
 
-use crate::cluster::ClusterSpec;
+use crate::cluster::{ClusterSpec, Waits};
 use crate::lab::{Lab, TABLE};
 
 const BROKEN: Duration = Duration::from_millis(500);
@@ -29,6 +29,22 @@ pub(super) async fn routes(lab: &mut Lab) -> Result<(), TestError> {
     lab.publish().await?;
     sleep(BROKEN).await;
     set_broken(lab, false)?;
+    lab.publish().await
+}
+
+pub(super) async fn repair_moves(lab: &mut Lab) -> Result<(), TestError> {
+    lab.begin().await?;
+    set_broken(lab, true)?;
+    lab.publish().await?;
+    sleep(BROKEN).await;
+    set_broken(lab, false)?;
+    lab.replace(
+        "b",
+        ClusterSpec::waiting_for(lab.two.address(), Waits::Forever),
+    );
+    lab.publish().await?;
+    sleep(BROKEN).await;
+    lab.replace("b", ClusterSpec::new(lab.two.address()));
     lab.publish().await
 }
 
