@@ -207,6 +207,9 @@ struct Delay {
     /// Only updates have a unit.
     #[serde(skip_serializing_if = "Option::is_none")]
     unit: Option<Unit>,
+    /// When a removal is due, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    until: Option<String>,
 }
 
 /// The resources that are delayed together.
@@ -239,12 +242,15 @@ impl Delay {
                 until: delayed.until().map(crate::time::text),
             }),
             since: delayed.since(),
+            until: None,
         }
     }
 
     fn of_removal(delayed: &DelayedRemoval) -> Self {
         let waits_for = match delayed.reason() {
-            RemovalDelay::ReferencesChanging => "the ACK of a resource that refers to it",
+            RemovalDelay::ReferencesChanging => {
+                "the ACK of a resource that refers to it, and the grace period"
+            }
             RemovalDelay::ReferencesNacked => "a valid version of a resource that refers to it",
             RemovalDelay::Subscribed => "draining connections",
             _ => "the client",
@@ -254,6 +260,7 @@ impl Delay {
             kind: "removal",
             waits_for: waits_for.to_owned(),
             unit: None,
+            until: delayed.until().map(crate::time::text),
             since: delayed.since(),
         }
     }

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use portolan_core::ResourceTypes;
+use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum State {
-    /// The client ACKed everything.
+    /// The client ACKed everything that was sent. It may still keep removed clusters for a while.
     Latest,
     /// The client has no open stream.
     Disconnected,
@@ -79,26 +80,52 @@ impl Verdict {
         let connected = Self::latest(stream.connected_since());
         let of_types = stream.types().iter();
         let of_types = of_types.map(|ty| Self::of_type(stream, ty, types));
-        let worst = of_types.fold(connected, Self::worse);
+        let mut worst = of_types.fold(connected, Self::worse);
+        // A missing ACK of clusters or an old NACK is more urgent, but would hide the change that waits.
+        let delay = stream
+            .types()
+            .iter()
+            .find_map(|ty| Self::of_delay(ty, types));
+        if let (Some(reason), Some(delay)) = (&mut worst.reason, delay.and_then(|of| of.reason))
+            && *reason != delay
+        {
+            *reason += &format!("; {delay}");
+        }
         match stream.unsettled_since() {
             Some(since) if worst.state == State::Latest => {
-                // Each type can have its own source, and one without a publication answers nothing.
-                let unanswered = stream.types().iter().find(|ty| {
-                    let is_subscribed = ty.is_wildcard() || ty.names() > 0;
-                    is_subscribed && ty.sent().is_none() && ty.accepted_version().is_none()
-                });
-                let reason = match (stream.generation(), unanswered) {
-                    (None, _) => "nothing is published for its group".to_owned(),
-                    (_, Some(ty)) => {
-                        let ty = types.get(ty.type_url().as_str());
-                        format!("waits for the source of {}", ty.short_name())
-                    }
-                    (_, None) => "has not been sent the newest publication".to_owned(),
-                };
-                Self::behind(since, reason)
+                Self::of_unsettled(stream, types, since).unwrap_or(worst)
             }
             _ => worst,
         }
+    }
+
+    /// Explains why a stream has not settled although it has ACKed all responses. Returns `None` if only removals are left: a
+    /// listener drains for ten minutes, and requests follow the new configuration in that time.
+    fn of_unsettled(
+        stream: &StreamStatus,
+        types: &ResourceTypes,
+        since: SystemTime,
+    ) -> Option<Self> {
+        let all = || stream.types().iter();
+        // Each type can have its own source, and one without a publication answers nothing.
+        let unanswered = all().find(|ty| {
+            let is_subscribed = ty.is_wildcard() || ty.names() > 0;
+            is_subscribed && ty.sent().is_none() && ty.accepted_version().is_none()
+        });
+        let has = |url| all().any(|ty| *ty.type_url() == url);
+        let reason = if stream.generation().is_none() {
+            "nothing is published for its group".to_owned()
+        } else if has(ENDPOINT) && !has(CLUSTER) && all().any(TypeStatus::is_wildcard) {
+            "has not requested clusters".to_owned()
+        } else if let Some(ty) = unanswered {
+            let ty = types.get(ty.type_url().as_str());
+            format!("waits for the source of {}", ty.short_name())
+        } else if all().any(|ty| ty.transition().delayed_removals_len() > 0) {
+            return None;
+        } else {
+            "has not been sent the newest publication".to_owned()
+        };
+        Some(Self::behind(since, reason))
     }
 
     pub(crate) fn of_type(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Self {
@@ -119,20 +146,24 @@ impl Verdict {
             let reason = ["waits for the ACK of ", resource_type().short_name()].concat();
             return Self::behind(sent.at(), reason);
         }
-        if let Some(delayed) = ty.transition().delayed_updates().first() {
-            let (resource, awaits) = (delayed.name(), delayed.awaits());
-            let name = resource_type().short_name().to_owned();
-            let mut reason = format!("{name} {resource} waits for the cluster {awaits}");
-            if (delayed.unit_type(), delayed.unit()) != (ty.type_url(), resource) {
-                reason += &format!(", in the unit {}", delayed.unit());
-            }
-            // The time that remains is in the view of the node, so that equal reasons stay equal.
-            if delayed.until().is_none() {
-                reason += ", without a time limit";
-            }
-            return Self::behind(delayed.since(), reason);
-        }
         let accepted = ty.accepted().map(|accepted| accepted.at());
-        Self::latest(accepted.unwrap_or_else(|| stream.connected_since()))
+        let latest = || Self::latest(accepted.unwrap_or_else(|| stream.connected_since()));
+        Self::of_delay(ty, types).unwrap_or_else(latest)
+    }
+
+    /// The first delayed update of a type.
+    fn of_delay(ty: &TypeStatus, types: &ResourceTypes) -> Option<Self> {
+        let delayed = ty.transition().delayed_updates().first()?;
+        let (resource, awaits) = (delayed.name(), delayed.awaits());
+        let name = types.get(ty.type_url().as_str()).short_name().to_owned();
+        let mut reason = format!("{name} {resource} waits for the cluster {awaits}");
+        if (delayed.unit_type(), delayed.unit()) != (ty.type_url(), resource) {
+            reason += &format!(", in the unit {}", delayed.unit());
+        }
+        // The time that remains is in the view of the node, so that equal reasons stay equal.
+        if delayed.until().is_none() {
+            reason += ", without a time limit";
+        }
+        Some(Self::behind(delayed.since(), reason))
     }
 }

@@ -92,6 +92,15 @@ pub enum Event {
         /// Whether the client NACKed a resource that did not change since.
         rejecting: bool,
     },
+    /// The client no longer NACKs a resource of one type, but has not settled without a NACK: it still NACKs another type, or a
+    /// transition is in progress.
+    #[non_exhaustive]
+    NackCleared {
+        /// The type.
+        type_url: TypeUrl,
+        /// Whether the client still NACKs a resource of another type.
+        rejecting: bool,
+    },
     /// A response exceeds [`SessionConfig::with_max_response`](crate::SessionConfig::with_max_response) and cannot be split:
     /// it holds a single resource, or its type does not allow it. It is sent. A gRPC client whose message limit is lower
     /// closes the stream, each time that it reconnects.
@@ -181,6 +190,20 @@ pub enum Event {
         /// Why the client may use them.
         reason: RemovalDelay,
     },
+    /// The details of delayed removals of clusters. The event follows [`RemovalDelayed`](Self::RemovalDelayed), and each change
+    /// of the details.
+    #[non_exhaustive]
+    RemovalWaits {
+        /// The cluster type.
+        type_url: TypeUrl,
+        /// The names of the clusters.
+        names: Vec<Name>,
+        /// Why the client may use them now.
+        reason: RemovalDelay,
+        /// The rest of the grace period and drain time. `None` until the client has ACKed the change or removal of each resource
+        /// that refers to them.
+        remaining: Option<Duration>,
+    },
     /// The removal of resources is not delayed any longer.
     RemovalDelayEnded {
         /// The type of the resources.
@@ -216,7 +239,7 @@ pub enum EmptyClusterReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RemovalDelay {
-    /// The client has not ACKed the change of a resource that may refer to them.
+    /// The client has not ACKed the change of a resource that may refer to them, or the grace period after the ACK is running.
     ReferencesChanging,
     /// The client NACKed the change of a resource that may refer to them, and keeps its previous version.
     ReferencesNacked,

@@ -21,12 +21,12 @@ tests:
   input_series:
   - { series: 'portolan_unsettled_streams{method="delta"}', values: 0x9 2x19 0x40 }
   alert_rule_test:
-  - { alertname: PortolanNodesBehind, eval_time: 19m }
+  - { alertname: PortolanNodesBehind, eval_time: 24m }
   - alertname: PortolanNodesBehind
-    eval_time: 20m
+    eval_time: 25m
     exp_alerts:
     - exp_labels: { severity: warning }
-      exp_annotations: { summary: "2 streams have not received and answered the newest configuration for ten minutes" }
+      exp_annotations: { summary: "2 streams have not received and answered the newest configuration for 15 minutes" }
   - { alertname: PortolanNodesBehind, eval_time: 60m }
 - name: changes take longer than the largest documented bucket
   interval: 1m

@@ -11,10 +11,11 @@ groups:
       summary: "{{ $value }} streams run an earlier configuration, because their clients NACKed a resource"
   - alert: PortolanNodesBehind
     expr: sum(portolan_unsettled_streams) > 0
-    for: 10m
+    # Longer than the drain time of a listener, for which a removed cluster stays.
+    for: 15m
     labels: { severity: warning }
     annotations:
-      summary: "{{ $value }} streams have not received and answered the newest configuration for ten minutes"
+      summary: "{{ $value }} streams have not received and answered the newest configuration for 15 minutes"
   - alert: PortolanSlowChanges
     expr: histogram_quantile(0.99, sum by (le) (rate(portolan_change_to_settled_seconds_bucket[10m]))) > 30
     for: 10m

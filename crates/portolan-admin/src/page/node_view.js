@@ -159,7 +159,7 @@ function nack({ message, since: start, resources, findings = [] }) {
   );
 }
 
-function delay({ name, kind, waits_for, since: start, unit }) {
+function delay({ name, kind, waits_for, since: start, unit, until }) {
   return h(
     "p",
     kind === "removal" ? "Removal of " : "Update of ",
@@ -174,6 +174,7 @@ function delay({ name, kind, waits_for, since: start, unit }) {
         ? h("span.remaining", { "data-until": unit.until }, remaining(unit.until))
         : ". The wait has no time limit",
     ],
+    until && h("span.remaining", { "data-until": until }, remaining(until)),
   );
 }
 

@@ -14,3 +14,4 @@ mod page;
 mod released;
 mod replicas;
 mod secrets;
+mod transitions;

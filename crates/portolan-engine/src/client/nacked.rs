@@ -23,6 +23,8 @@ pub(crate) struct NackedResources {
     /// SotW: the version of a NACKed response whose valid resources the client applied. Until its next ACK, the client reports
     /// an older one.
     pub(crate) applied: Option<Version>,
+    /// Whether an event has reported a NACK, and none has reported its end.
+    pub(crate) is_reported: bool,
 }
 
 impl NackedResources {
@@ -34,6 +36,7 @@ impl NackedResources {
             retry: NackRetry::default(),
             unreplaced: NackedBatches::new(max_batches),
             applied: None,
+            is_reported: false,
         }
     }
 

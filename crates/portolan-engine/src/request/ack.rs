@@ -47,7 +47,8 @@ impl Client {
             generation,
         } = id;
         self.read_progress.answered(nonce);
-        let state = &self.types[at];
+        let state = &mut self.types[at];
+        state.nacked.is_reported |= error.is_some();
         let type_url = state.url().clone();
         self.events.push_back(match error {
             None => Event::Acked {

@@ -95,12 +95,14 @@ impl Turns {
             end.is_steady = !planner.is_delaying() && turn.snapshot.same_content(loaded);
             view.turn_ended(&end);
             self.was_complete &= turn.is_complete && !client.needs_turn;
+            let nacked = nacked.filter(|_| !planner.is_delaying() && !planner.awaits_clusters());
+            turn.report_cleared_nacks(client, nacked.as_ref().is_some_and(Vec::is_empty));
             let generation = turn.generation();
             if self.settled.is_none() {
                 self.initial = Some(turn.snapshot.clone());
             }
             self.current = None;
-            if let Some(nacked) = nacked.filter(|_| !planner.is_delaying()) {
+            if let Some(nacked) = nacked {
                 self.report_settled(client, generation, !nacked.is_empty());
             }
         }
@@ -212,6 +214,34 @@ impl Turn {
             set.is_some_and(|set| state.has_nacked(set))
         });
         Some(nacked.map(|state| state.url().clone()).collect())
+    }
+
+    /// Reports the types whose NACKed resources were all replaced or removed. If the stream `settles` without a NACK, that event
+    /// is enough. But a transition can put it off for the whole drain time.
+    fn report_cleared_nacks(&self, client: &mut Client, settles: bool) {
+        for at in 0..client.types.len() {
+            let state = &mut client.types[at];
+            let is_cleared = state.nacked.is_reported
+                && self.is_complete
+                && state.in_flight.is_settled()
+                && !state.has_suspects_to_send()
+                && self
+                    .snapshot
+                    .set(state.url())
+                    .is_some_and(|set| !state.has_nacked(set));
+            if !is_cleared {
+                continue;
+            }
+            state.nacked.is_reported = false;
+            if !settles {
+                let type_url = state.url().clone();
+                let rejecting = client.types.iter().any(|of| of.nacked.is_reported);
+                client.events.push_back(Event::NackCleared {
+                    type_url,
+                    rejecting,
+                });
+            }
+        }
     }
 
     /// The place of the next type.

@@ -10,7 +10,7 @@ use super::Status;
 use super::changes::Change;
 use super::context::{Context, is_needed};
 use super::former_users::{FormerUsers, Usage};
-use super::plan::{Key, Plan};
+use super::plan::{Details, Key, Plan};
 use super::waits::RemovalClock;
 use crate::{RemovalDelay, RemovalDelayEnd};
 
@@ -33,6 +33,8 @@ struct Removal {
     deadline: Option<Duration>,
     /// How often the cluster was re-sent so that the client lists it.
     resends: u8,
+    /// The reason and the deadline in the last event.
+    shown: Option<Details>,
 }
 
 /// The resources that the client keeps although the publication changes or removes them.
@@ -150,6 +152,7 @@ impl DelayedRemovals {
                 ahead.extend(members.map(|member| (member, true)));
             }
         }
+        let details = self.new_details(&reasons);
         reasons.retain(|name, _| previous.remove(*name).is_none());
         let ended = previous.keys().map(|name| {
             (
@@ -163,6 +166,9 @@ impl DelayedRemovals {
         for (why, names) in grouped(ended) {
             plan.removal_ended(url, names, why);
         }
+        for (details, names) in details {
+            plan.removal_waits(url, names, details, cx.now);
+        }
         // A client that keeps one removed cluster also keeps those that it did not subscribe to, so that clients with other
         // names share the set.
         let is_kept =
@@ -171,6 +177,23 @@ impl DelayedRemovals {
             .iter()
             .filter(|name| !self.clusters.is_empty() && is_kept(name));
         plan.permit(url, change.keeping(&Vec::from_iter(kept.cloned())));
+    }
+
+    /// The clusters whose reason or deadline changed since the last event, by these details.
+    fn new_details(
+        &mut self,
+        reasons: &BTreeMap<&Name, RemovalDelay>,
+    ) -> Vec<(Details, Vec<Name>)> {
+        // Both maps have the same keys.
+        let all = self.clusters.iter_mut().zip(reasons.values());
+        grouped(all.filter_map(|((name, removal), reason)| {
+            // Before the ACK, the deadline is only the limit for a silent client.
+            let details = (
+                *reason,
+                removal.deadline.filter(|_| removal.clock.since.is_none()),
+            );
+            (removal.shown.replace(details) != Some(details)).then_some((name, details))
+        }))
     }
 
     /// Delays the removal of a load assignment while the client may have a cluster that refers to it. If this cluster is

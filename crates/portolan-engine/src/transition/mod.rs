@@ -18,7 +18,7 @@ mod client_state;
 mod context;
 mod delayed_removals;
 mod delayed_updates;
-mod draining;
+mod draining_routes;
 mod empty_clusters;
 mod former_users;
 mod other_replica;

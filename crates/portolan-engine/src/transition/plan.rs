@@ -1,4 +1,5 @@
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
 
@@ -6,6 +7,9 @@ use crate::{Event, RemovalDelay, RemovalDelayEnd};
 
 /// The type and name of a resource.
 pub(super) type Key = (TypeUrl, Name);
+
+/// The reason for a delayed removal, and its deadline.
+pub(super) type Details = (RemovalDelay, Option<Duration>);
 
 /// The planner's decision for one turn.
 #[derive(Debug)]
@@ -42,6 +46,22 @@ impl Plan {
                 reason: why,
             });
         }
+    }
+
+    pub(super) fn removal_waits(
+        &mut self,
+        url: &TypeUrl,
+        names: Vec<Name>,
+        (reason, deadline): Details,
+        now: Duration,
+    ) {
+        let limit = deadline.filter(|at| *at < Duration::MAX);
+        self.events.push(Event::RemovalWaits {
+            type_url: url.clone(),
+            names,
+            reason,
+            remaining: limit.map(|at| at.saturating_sub(now)),
+        });
     }
 
     pub(super) fn removal_ended(&mut self, url: &TypeUrl, names: Vec<Name>, why: RemovalDelayEnd) {

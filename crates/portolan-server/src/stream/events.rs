@@ -218,7 +218,7 @@ fn log_delay(event: &Event, suppressed: u64) {
             );
         }
         // The status has these details.
-        Event::UpdateWaits { .. } => {}
+        Event::UpdateWaits { .. } | Event::RemovalWaits { .. } => {}
         other => log_progress(other, suppressed),
     }
 }

@@ -17,7 +17,7 @@ use super::changes::keeps_needed;
 use super::context::{Context, is_cluster, may_refer};
 use super::delayed_removals::DelayedRemovals;
 use super::delayed_updates::DelayedUpdates;
-use super::draining::Drains;
+use super::draining_routes::Drains;
 use super::former_users::FormerUsers;
 use super::plan::Plan;
 use super::resume::Resume;

@@ -29,6 +29,12 @@ impl Planner {
         self.updates.has_given_up = true;
     }
 
+    /// Whether the previous stream ended during a transition, and the client has not requested clusters on this one. Envoy does not
+    /// while a cluster is warming, so it lacks a part of the publication although it has answered all responses.
+    pub(crate) fn awaits_clusters(&self) -> bool {
+        self.restored.is_some() && (self.resume.has_claims() || self.is_overridden)
+    }
+
     /// Whether the client requested a type since the last plan. It may have resources that must not be removed yet.
     pub(crate) fn has_new_type(&self) -> bool {
         self.resume.has_new_claim()

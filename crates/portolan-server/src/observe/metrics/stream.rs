@@ -195,6 +195,7 @@ impl Callbacks for StreamMetrics {
                 of_type(type_url).nacks.increment(1);
                 self.set_rejecting(true);
             }
+            Event::NackCleared { rejecting, .. } => self.set_rejecting(*rejecting),
             Event::Resent { type_url, names } => of_type(type_url).resent.increment(*names as u64),
             Event::Paced { type_url } => of_type(type_url).paced.increment(1),
             Event::UpdateDelayed { type_url, .. } => of_type(type_url).delayed_updates.increment(1),

@@ -114,6 +114,9 @@ impl Progress {
                 let rejection = RejectionStatus::new(response, *code, message);
                 self.of_type(type_url, full_state).reject(rejection);
             }
+            Event::NackCleared { type_url, .. } => {
+                self.of_type(type_url, full_state).clear_rejection()
+            }
             Event::Resent { type_url, .. } => self.of_type(type_url, full_state).note_resent(),
             Event::Settled {
                 generation,
@@ -129,6 +132,7 @@ impl Progress {
             | Event::UpdateWaits { type_url, .. }
             | Event::UpdateDelayEnded { type_url, .. }
             | Event::RemovalDelayed { type_url, .. }
+            | Event::RemovalWaits { type_url, .. }
             | Event::RemovalDelayEnded { type_url, .. }
             | Event::EmptyClusters { type_url, .. } => {
                 self.of_type(type_url, full_state).transition.event(event);

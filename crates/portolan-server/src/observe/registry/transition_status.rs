@@ -62,6 +62,19 @@ impl TransitionStatus {
                 self.delayed_updates_expired += u64::from(!ready);
             }
             Event::RemovalDelayed { names, reason, .. } => self.retain(names, *reason),
+            Event::RemovalWaits {
+                names,
+                reason,
+                remaining,
+                ..
+            } => {
+                let until = remaining.and_then(|time| SystemTime::now().checked_add(time));
+                for kept in &mut self.delayed_removals {
+                    if names.contains(&kept.name) {
+                        (kept.reason, kept.until) = (*reason, until);
+                    }
+                }
+            }
             Event::RemovalDelayEnded { names, reason, .. } => {
                 self.delayed_removals_len = self.delayed_removals_len.saturating_sub(names.len());
                 self.delayed_removals
@@ -83,6 +96,7 @@ impl TransitionStatus {
             name: name.clone(),
             reason,
             since,
+            until: None,
         });
         self.delayed_removals.extend(named);
     }
@@ -187,6 +201,7 @@ pub struct DelayedRemoval {
     name: Name,
     reason: RemovalDelay,
     since: SystemTime,
+    until: Option<SystemTime>,
 }
 
 impl DelayedRemoval {
@@ -196,10 +211,17 @@ impl DelayedRemoval {
         &self.name
     }
 
-    /// Why the removal was delayed at first. The NACKed resources are in [`TypeStatus::rejection`](crate::TypeStatus::rejection).
+    /// Why the removal is delayed. The NACKed resources are in [`TypeStatus::rejection`](crate::TypeStatus::rejection).
     #[must_use]
     pub fn reason(&self) -> RemovalDelay {
         self.reason
+    }
+
+    /// The end of a cluster's grace period and drain time. `None` for other types, and until the client has ACKed the change or
+    /// removal of each resource that refers to the cluster.
+    #[must_use]
+    pub fn until(&self) -> Option<SystemTime> {
+        self.until
     }
 
     /// When the delay began.

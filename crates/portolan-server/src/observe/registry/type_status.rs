@@ -80,7 +80,7 @@ impl TypeStatus {
         self.resent += 1;
     }
 
-    /// The stream settled without a rejected resource.
+    /// The client no longer rejects a resource of the type.
     pub(super) fn clear_rejection(&mut self) {
         self.rejection = None;
         self.resent = 0;
@@ -124,8 +124,8 @@ impl TypeStatus {
         accepted.or(self.resumed.as_ref())
     }
 
-    /// The NACK of a resource that the client still rejects. It remains until the client ACKs a later response that
-    /// replaces all of these resources, or the stream settles without a rejected resource.
+    /// The NACK of a resource that the client still rejects. It remains until the client has ACKed later versions of all these
+    /// resources, or until they are removed.
     #[must_use]
     pub fn rejection(&self) -> Option<&RejectionStatus> {
         self.rejection.as_ref()

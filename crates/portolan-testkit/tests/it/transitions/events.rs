@@ -216,3 +216,64 @@ fn without_safe_transitions_empty_clusters_are_not_reported() {
         assert_eq!(empty_clusters(&pair.take_events()), [], "{kind:?}");
     }
 }
+
+#[test]
+fn a_removal_reports_its_remaining_time_after_the_ack() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, inline(&["a"], "a"));
+        publish(&source, inline(&["b"], "b"));
+        pair.advance(secs(1));
+        let details = pair
+            .take_events()
+            .into_iter()
+            .filter_map(|event| match event {
+                Event::RemovalWaits {
+                    reason, remaining, ..
+                } => Some((reason, remaining)),
+                _ => None,
+            });
+        let drain = DRAIN + times().grace_period();
+        assert_eq!(
+            Vec::from_iter(details),
+            [
+                (RemovalDelay::ReferencesChanging, None),
+                (RemovalDelay::Subscribed, Some(drain))
+            ]
+        );
+    }
+}
+
+#[test]
+fn the_end_of_a_nack_is_reported_before_the_transition_ends() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        source.put([fixture::route("r", ["a"]).bad()]);
+        pair.advance(secs(1));
+        let is_cleared = |event: &&Event| matches!(event, Event::NackCleared { type_url, rejecting: false, .. } if *type_url == ROUTE);
+        assert_eq!(pair.take_events().iter().filter(is_cleared).count(), 0);
+        publish(&source, routed_to("b"));
+        pair.advance(secs(1));
+        assert_eq!(clusters(&pair), ["a", "b"]);
+        assert_eq!(pair.take_events().iter().filter(is_cleared).count(), 1);
+    }
+}
+
+#[test]
+fn an_envoy_that_reconnects_during_a_transition_does_not_settle_before_it_requests_clusters() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        let mut late = routed_to("b");
+        let endpoints = late.remove(1);
+        publish(&source, late);
+        pair.advance(secs(1));
+        pair.connect();
+        pair.advance(secs(1));
+        pair.end_delays();
+        pair.advance(secs(1));
+        let is_settled = |event: &Event| matches!(event, Event::Settled { .. });
+        assert!(!pair.take_events().iter().any(is_settled), "{kind:?}");
+        source.put([endpoints]);
+        pair.advance(secs(30));
+        assert!(pair.take_events().iter().any(is_settled), "{kind:?}");
+    }
+}
