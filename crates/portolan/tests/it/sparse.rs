@@ -21,7 +21,7 @@ use portolan::core::well_known::{CLUSTER, ENDPOINT};
 use portolan::core::{StreamError, TypeUrl};
 use portolan::prelude::*;
 use portolan::server::{AdmissionRequest, StreamInfo, TurnInfo};
-use portolan::steering::{RolloutPlan, Steering, Step};
+use portolan::steering::{RolloutPlan, Steering, Step, Until};
 use portolan::translator::NodeOutcome;
 use portolan::{ControlPlaneBuilder, TokioClock};
 use portolan_harness::Delta;
@@ -178,6 +178,24 @@ async fn a_wait_does_not_count_an_unaffected_node_from_which_a_rollout_withholds
         assert_eq!(outcomes(&plane).await[1], NodeOutcome::Pending);
     }
     assert!(b.try_recv().is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_does_not_count_the_acks_of_a_model_that_was_rolled_back() {
+    let plane = builder().with_steering(Steering::builder()).start();
+    plane.publish(ports(1, 1)).await.unwrap();
+    let _a = client(&plane, "a", (CLUSTER, "c"), usize::MAX).await;
+    let steering = plane.steering().unwrap();
+    let first = steering.status("g").unwrap().model;
+    let mut model = ports(1, 1);
+    model.insert("c", Some(1));
+    plane.publish(model).await.unwrap();
+    assert_eq!(outcomes(&plane).await, [NodeOutcome::Acked]);
+    let until = Until::Released;
+    steering.rollback("g", first, until).await.unwrap();
+    assert_eq!(outcomes(&plane).await, [NodeOutcome::Pending]);
+    steering.release("g").await.unwrap();
+    assert!(outcomes(&plane).await[0].is_accepted());
 }
 
 #[tokio::test(start_paused = true)]
