@@ -3,7 +3,11 @@ use super::plan::Message;
 
 /// Looks up the message of a type URL.
 pub(super) fn message_of(type_url: &str) -> Option<&'static Message> {
-    message_named(type_url.rsplit_once('/')?.1)
+    // Nearly all URLs have this prefix, which spares the search for the last slash.
+    let usual = type_url
+        .strip_prefix("type.googleapis.com/")
+        .and_then(message_named);
+    usual.or_else(|| message_named(type_url.rsplit_once('/')?.1))
 }
 
 pub(super) fn message_named(name: &str) -> Option<&'static Message> {

@@ -26,13 +26,13 @@ impl Text {
                 format_args!("must have at most {max} bytes, and has {is}"),
             );
         }
-        if !text.starts_with(self.prefix) {
+        if !self.prefix.is_empty() && !text.starts_with(self.prefix) {
             report(
                 Rule::Prefix,
                 format_args!("must start with {:?}", self.prefix),
             );
         }
-        if !text.ends_with(self.suffix) {
+        if !self.suffix.is_empty() && !text.ends_with(self.suffix) {
             report(
                 Rule::Suffix,
                 format_args!("must end with {:?}", self.suffix),
@@ -110,6 +110,7 @@ fn check_len(len: usize, min: usize, max: usize, unit: &str, report: OnViolation
 
 impl<N: Copy + Default + PartialOrd> Range<N> {
     /// Whether the value is allowed. NaN is always allowed, since it is neither above nor below a bound.
+    #[inline]
     pub(super) fn allows(&self, value: N) -> bool {
         if self.or_zero && value == N::default() {
             return true;
@@ -184,7 +185,7 @@ impl Enum {
                 format_args!("{value} is not a value of the enum"),
             );
         }
-        if self.not_in.contains(&value) {
+        if !self.not_in.is_empty() && self.not_in.contains(&value) {
             report(Rule::NotIn, format_args!("{value} is not allowed here"));
         }
     }

@@ -20,6 +20,7 @@ pub(super) fn is_packed(value: Value<'_>, field: &Field) -> bool {
 }
 
 /// The key of a map entry. `None` if the entry is malformed.
+#[inline(never)]
 pub(super) fn key<'a>(entry: &Message, bytes: &'a [u8]) -> Option<Value<'a>> {
     // Numeric keys have no rules, so the plan does not have them.
     let key = entry.fields.first().filter(|field| field.number == 1);
@@ -42,14 +43,18 @@ pub(super) struct Order<'a> {
 
 impl<'a> Order<'a> {
     /// Records the next field. `at` is its index in the plan.
-    #[inline]
+    // This runs for each field of each resource, and a call would be a tenth of the validation.
+    #[inline(always)]
     pub(super) fn see(&mut self, plan: &Message, at: usize, value: Value<'a>) {
         let field = &plan.fields[at];
         let bit = 1 << at;
         let is_again = self.seen & bit != 0;
-        let goes_on = at == self.near && field.is_repeated();
-        self.is_broken |= is_again && !goes_on;
-        if let (Some(entry), Value::Bytes(bytes)) = (field.entry(), value) {
+        if is_again {
+            self.is_broken |= at != self.near || !field.is_repeated();
+        }
+        if field.is_repeated()
+            && let (Some(entry), Value::Bytes(bytes)) = (field.entry(), value)
+        {
             let key = key(entry, bytes);
             self.is_broken |= is_again && key <= self.key_before;
             self.key_before = key;
