@@ -18,11 +18,13 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::OnceLock;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_core::Stream;
 use http::Extensions;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
 use super::{Lender, Lenders};
@@ -34,6 +36,13 @@ const MAX_COPY: usize = 1024;
 
 /// The length of a full queue. A frame has two slices.
 const MAX_SLICES: usize = 64;
+
+/// How long the first frames of a connection wait for a large response. The SETTINGS, their ACK and the headers of the response
+/// would each need a write of their own.
+const CORK: Duration = Duration::from_millis(2);
+
+/// The type of a server's first frame.
+const SETTINGS: u8 = 4;
 
 /// Accepts connections that read [`Bursts`] in batches. With lenders, they also gather their frames.
 pub(super) struct Gathering<I> {
@@ -71,11 +80,17 @@ pub(super) struct Gathered<C> {
     ignores_flush: bool,
     /// Whether a flush was ignored, and not made up for yet.
     needs_flush: bool,
+    /// Whether the connection gathers frames, and has not written any yet.
+    is_new: bool,
+    /// The end of [`CORK`], until the first bytes are written.
+    cork: Option<Pin<Box<Sleep>>>,
 }
 
 impl<C> Gathered<C> {
     fn new(connection: C, lenders: Option<Lenders>) -> Self {
         Self {
+            is_new: lenders.is_some(),
+            cork: None,
             connection,
             bursts: Bursts::new(),
             lender: Lender::default(),
@@ -87,11 +102,23 @@ impl<C> Gathered<C> {
         }
     }
 
-    /// Queues the slices of a write, or none of them. A short write does not start a queue, since it is usually a whole response.
+    /// Whether the queue still waits for the first response. If so, the task is woken at the end of the wait.
+    fn is_corked(&mut self, cx: &mut Context<'_>) -> bool {
+        self.cork
+            .as_mut()
+            .is_some_and(|cork| cork.as_mut().poll(cx).is_pending())
+    }
+
+    /// Queues the slices of a write, or none of them. After [`CORK`], a short write does not start a queue, since it is usually
+    /// a whole response.
     fn enqueue(&mut self, slices: &[IoSlice<'_>]) -> bool {
+        if self.lenders.is_none() {
+            return false;
+        }
         let before = self.queue.len();
-        let is_short = slices.iter().all(|slice| slice.len() <= MAX_COPY);
-        if self.lenders.is_none() || (before == 0 && is_short) {
+        if slices.iter().any(|slice| slice.len() > MAX_COPY) {
+            self.cork = None;
+        } else if before == 0 && self.cork.is_none() {
             return false;
         }
         for slice in slices.iter().filter(|slice| !slice.is_empty()) {
@@ -111,7 +138,7 @@ impl<C> Gathered<C> {
 
 impl<C: AsyncWrite + Unpin> Gathered<C> {
     fn write_queue(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.ignores_flush = false;
+        (self.ignores_flush, self.cork) = (false, None);
         while !self.queue.is_empty() {
             let slices: Vec<_> = self.queue.iter().map(|bytes| IoSlice::new(bytes)).collect();
             let mut len = ready!(Pin::new(&mut self.connection).poll_write_vectored(cx, &slices))?;
@@ -154,6 +181,12 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         // A full queue must be written before it takes more. This is how h2 notices a client that reads slowly.
+        // If tonic encrypts the bytes, they start with a TLS record. An alert would be lost in the queue.
+        if std::mem::take(&mut this.is_new)
+            && let Some([0, 0, _, SETTINGS, ..]) = slices.first().map(|slice| &**slice)
+        {
+            this.cork = Some(Box::pin(sleep(CORK)));
+        }
         if this.queue.len() >= MAX_SLICES {
             ready!(this.write_queue(cx))?;
         }
@@ -170,6 +203,10 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.is_corked(cx) {
+            self.needs_flush = true;
+            return Poll::Ready(Ok(()));
+        }
         if !std::mem::take(&mut self.ignores_flush) {
             return self.flush_now(cx);
         }
@@ -191,7 +228,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathered<C> {
         cx: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.needs_flush {
+        if self.needs_flush && !self.is_corked(cx) {
             // A full socket wakes the task later, and must not delay requests.
             let _ = self.flush_now(cx)?;
         }
@@ -229,11 +266,10 @@ impl<C> Drop for Gathered<C> {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::time::Duration;
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter, duplex};
     use tokio::net::{TcpListener, TcpStream};
-    use tokio::time::timeout;
+    use tokio::time::{Instant, timeout};
 
     use super::*;
 
@@ -267,6 +303,36 @@ mod tests {
         assert_eq!(gathered.connection.len(), 1 + CAPACITY + FRAME);
         gathered.shutdown().await.unwrap();
         assert_eq!(gathered.connection.len(), 1 + CAPACITY + 2 * FRAME);
+    }
+
+    const FIRST: [u8; 9] = [0, 0, 0, SETTINGS, 0, 0, 0, 0, 0];
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_frames_are_written_with_a_large_response() {
+        let (mut gathered, parts) = offering(Vec::new(), FRAME);
+        write_frames(&mut gathered, &FIRST).await;
+        gathered.flush().await.unwrap();
+        assert!(gathered.connection.is_empty());
+        write_frames(&mut gathered, &parts[0]).await;
+        gathered.flush().await.unwrap();
+        assert!(gathered.connection == [&FIRST, &parts[0][..]].concat());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_client_receives_the_settings_after_the_cork_and_a_tls_alert_at_once() {
+        for (bytes, delay) in [
+            (&FIRST[..], CORK),
+            (&[21, 3, 3, 0, 2, 2, 40], Duration::ZERO),
+        ] {
+            let ((server, mut client), start) = (duplex(1000), Instant::now());
+            tokio::spawn(async move {
+                let mut gathered = Gathered::new(server, Some(Lenders::default()));
+                write_frames(&mut gathered, bytes).await;
+                gathered.read_u8().await
+            });
+            timeout(2 * CORK, client.read_u8()).await.unwrap().unwrap();
+            assert_eq!(start.elapsed(), delay);
+        }
     }
 
     #[tokio::test]
