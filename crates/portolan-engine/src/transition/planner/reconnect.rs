@@ -1,4 +1,4 @@
-//! What the planner passes on to a client's next stream, and how it continues from the previous one.
+//! Passes the state of a transition from one stream of a client to its next one.
 
 use alloc::boxed::Box;
 

@@ -1,4 +1,4 @@
-//! What a gathering connection assumes about hyper and h2. If an update of these crates fails a test here, the module is wrong.
+//! Checks the assumptions of a gathering connection about hyper and h2. If an update of these crates fails a test here, the module is wrong.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
