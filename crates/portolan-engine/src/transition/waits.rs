@@ -20,6 +20,8 @@ pub(crate) struct Clocks {
     /// A unit was sent before its clusters were active, and they may still be warming. The client's version of it may not work,
     /// so no unit waits while the client reconnects.
     pub(super) has_given_up: bool,
+    /// Whether the client requested clusters on an earlier stream. One with all its clusters in the bootstrap never does.
+    pub(super) had_clusters: bool,
 }
 
 /// The times of one delayed removal.

@@ -32,7 +32,8 @@ impl Planner {
     /// Whether the previous stream ended during a transition, and the client has not requested clusters on this one. Envoy does not
     /// while a cluster is warming, so it lacks a part of the publication although it has answered all responses.
     pub(crate) fn awaits_clusters(&self) -> bool {
-        self.restored.is_some() && (self.resume.has_claims() || self.is_overridden)
+        self.restored.as_ref().is_some_and(|of| of.had_clusters)
+            && (self.resume.has_claims() || self.is_overridden)
     }
 
     /// Whether the client requested a type since the last plan. It may have resources that must not be removed yet.
@@ -109,6 +110,7 @@ impl Planner {
     /// The clocks of the running delays, including those of the previous stream that this one has not taken over yet.
     pub(crate) fn clocks(&self, client: &[impl ClientState], read: Option<Nonce>) -> Clocks {
         let mut clocks = self.restored.as_deref().cloned().unwrap_or_default();
+        clocks.had_clusters |= client.iter().any(|of| is_cluster(of.resource_type()));
         clocks.has_given_up =
             self.updates.has_given_up || self.updates.warming.is_still_assumed(client, read);
         if !self.updates.waits.is_empty() {

@@ -1,6 +1,6 @@
 //! Events about delayed updates, delayed removals and empty clusters.
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{Name, TypeUrl};
 use portolan_engine::{EmptyClusterReason, Event, RemovalDelay, RemovalDelayEnd};
 use portolan_testkit::fixture::{self, Fixture};
@@ -276,4 +276,28 @@ fn an_envoy_that_reconnects_during_a_transition_does_not_settle_before_it_reques
         pair.advance(secs(30));
         assert!(pair.take_events().iter().any(is_settled), "{kind:?}");
     }
+}
+
+/// An Envoy with its clusters in the bootstrap.
+#[test]
+fn a_client_that_never_requests_clusters_settles_after_a_reconnect() {
+    let source = TestSource::new();
+    publish(&source, [fixture::tcp_listener("l")]);
+    let mut pair = Pair::open(PlainClient::delta(), &source, setup());
+    pair.client.subscribe(&LISTENER, ["*"]);
+    pair.advance(secs(1));
+    pair.end_delays();
+    pair.advance(secs(1));
+    let version = pair.client.resources(&LISTENER)["l"].version().clone();
+    pair.take_events();
+    pair.connect();
+    pair.client
+        .resume(&LISTENER, ["*"], [("l", version.as_str())]);
+    pair.advance(secs(60));
+    let is_settled = |event: &Event| matches!(event, Event::Settled { .. });
+    assert!(
+        pair.take_events().iter().any(is_settled),
+        "{}",
+        pair.transcript()
+    );
 }
