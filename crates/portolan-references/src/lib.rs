@@ -8,6 +8,8 @@
 //! This crate neither validates resources nor checks whether the referenced ones exist.
 
 mod addresses;
+#[doc(hidden)]
+pub mod pieces;
 mod schema;
 mod walk;
 mod wire;
@@ -41,11 +43,12 @@ use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 /// | virtual host | as route table | |
 /// | scoped route | route table | `route_configuration_name` |
 /// | cluster | endpoints | `service_name`, or else the cluster's name (C-256) |
-/// | | cluster | the members of an aggregate cluster; mirrors |
+/// | | cluster | the members of an aggregate or composite cluster; mirrors |
 /// | | secret | the TLS contexts of `transport_socket` and `transport_socket_matches` |
 /// | | extension configuration | upstream network and HTTP filters |
 /// | endpoints | locality endpoints | `leds_collection_name` of a glob collection |
 /// | | list of locality endpoints | `leds_collection_name` of any other collection |
+/// | endpoints, also in a cluster | listener, soft | `server_listener_name` of an internal address |
 /// | extension configuration | as the filter that it is for | |
 /// | any | cluster, soft | the management servers of an `api_config_source`; Envoy takes them from its bootstrap |
 ///
@@ -102,7 +105,7 @@ impl References for EnvoyReferences {
     /// A listener's address is its port without the IP address, because a wildcard address overlaps all others.
     fn addresses(&self, type_url: &TypeUrl, body: &Bytes) -> Option<Vec<String>> {
         match type_url {
-            url if *url == LISTENER => addresses::of_listener(body).ok(),
+            url if *url == LISTENER => Some(addresses::keys(&addresses::of_listener(body).ok()?)),
             url if *url == ENDPOINT => addresses::of_endpoints(body).ok(),
             _ => None,
         }

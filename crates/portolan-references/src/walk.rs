@@ -82,7 +82,7 @@ impl<'a> Walk<'a> {
         if let Some(discovers) = &message.discovers {
             self.discover(discovers, body)?;
         }
-        let mut seen = vec![0; message.fields.len()];
+        let mut seen = [0_u32; schema::MAX_FIELDS];
         for field in protobuf::fields(body) {
             let (number, Value::Bytes(value)) = field? else {
                 continue;
@@ -95,7 +95,7 @@ impl<'a> Walk<'a> {
             self.needed |= is_needed(field.needed, body)?;
             self.in_mirror =
                 self.has_optional_mirrors && std::ptr::eq(message, &schema::REQUEST_MIRROR_POLICY);
-            let walked = self.field(field, seen[at], value);
+            let walked = self.field(field, seen[at] as usize, value);
             self.in_mirror = false;
             self.needed = outside;
             walked?;

@@ -1,4 +1,4 @@
-//! Reads single fields of an encoded message.
+//! Reads and writes single fields of an encoded message.
 
 use portolan_core::internal::protobuf::{self, Value, Wire};
 
@@ -24,4 +24,33 @@ pub(super) fn get_bytes(message: &[u8], number: u32) -> Result<Option<&[u8]>, Ma
 
 pub(super) fn text(bytes: &[u8]) -> Result<&str, Malformed> {
     std::str::from_utf8(bytes).map_err(|_| Malformed)
+}
+
+/// All messages at the end of a path of field numbers. Each field may be repeated.
+pub(super) fn at<'a>(message: &'a [u8], path: &[u32]) -> Result<Vec<&'a [u8]>, Malformed> {
+    let mut found = vec![message];
+    for step in path {
+        let outer = std::mem::take(&mut found).into_iter();
+        for field in outer.flat_map(protobuf::fields) {
+            if let (number, Value::Bytes(inner)) = field?
+                && number == *step
+            {
+                found.push(inner);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Appends a field with a message or a string.
+pub(super) fn put_bytes(number: u32, value: &[u8], out: &mut Vec<u8>) {
+    let key = u64::from(number) << 3 | Wire::Bytes as u64;
+    for mut varint in [key, value.len() as u64] {
+        while varint >= 0x80 {
+            out.push(varint as u8 | 0x80);
+            varint >>= 7;
+        }
+        out.push(varint as u8);
+    }
+    out.extend_from_slice(value);
 }

@@ -1,13 +1,16 @@
 //! Clusters and their endpoints.
 
-use portolan_core::TypeUrl;
-use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
+use portolan_core::well_known::{ENDPOINT, LISTENER, LOCALITY_ENDPOINT};
+use portolan_core::{Strength, TypeUrl};
 
 use super::listener::{EXTENSION_SOURCE, HTTP_FILTER};
 use super::matching::MATCHER;
 use super::route::REQUEST_MIRROR_POLICY;
 use super::tls::TRANSPORT_SOCKET;
-use super::{At, Discovers, Message, Unnamed, any, any_by_key, many, needs_cluster, one, repeated};
+use super::{
+    At, Discovers, Holds, Message, Unnamed, any, any_by_key, field, many, needs_cluster, one,
+    repeated,
+};
 
 /// A list collection of endpoints. All others are globs.
 static ENDPOINT_LIST: TypeUrl =
@@ -39,7 +42,12 @@ pub(super) static CLUSTER: Message = Message {
     ),
 };
 
-pub(super) const IN_ANY: &[&Message] = &[&AGGREGATE, &MCP_MULTICLUSTER, &HTTP_PROTOCOL_OPTIONS];
+pub(super) const IN_ANY: &[&Message] = &[
+    &AGGREGATE,
+    &COMPOSITE,
+    &MCP_MULTICLUSTER,
+    &HTTP_PROTOCOL_OPTIONS,
+];
 
 static CUSTOM_CLUSTER_TYPE: Message = Message {
     name: "envoy.config.cluster.v3.Cluster.CustomClusterType",
@@ -68,6 +76,18 @@ static FILTER: Message = Message {
 static AGGREGATE: Message = Message {
     name: "envoy.extensions.clusters.aggregate.v3.ClusterConfig",
     fields: &[repeated(needs_cluster("clusters", 1))],
+    discovers: None,
+};
+
+static COMPOSITE: Message = Message {
+    name: "envoy.extensions.clusters.composite.v3.ClusterConfig",
+    fields: &[many("clusters", 1, &COMPOSITE_ENTRY)],
+    discovers: None,
+};
+
+static COMPOSITE_ENTRY: Message = Message {
+    name: "envoy.extensions.clusters.composite.v3.ClusterConfig.ClusterEntry",
+    fields: &[needs_cluster("name", 1)],
     discovers: None,
 };
 
@@ -106,7 +126,39 @@ pub(super) static CLUSTER_LOAD_ASSIGNMENT: Message = Message {
 
 static LOCALITY_LB_ENDPOINTS: Message = Message {
     name: "envoy.config.endpoint.v3.LocalityLbEndpoints",
-    fields: &[one("leds_cluster_locality_config", 8, &LEDS)],
+    fields: &[
+        many("lb_endpoints", 2, &LB_ENDPOINT),
+        one("leds_cluster_locality_config", 8, &LEDS),
+    ],
+    discovers: None,
+};
+
+static LB_ENDPOINT: Message = Message {
+    name: "envoy.config.endpoint.v3.LbEndpoint",
+    fields: &[one("endpoint", 1, &HOST)],
+    discovers: None,
+};
+
+static HOST: Message = Message {
+    name: "envoy.config.endpoint.v3.Endpoint",
+    fields: &[one("address", 1, &ADDRESS)],
+    discovers: None,
+};
+
+static ADDRESS: Message = Message {
+    name: "envoy.config.core.v3.Address",
+    fields: &[one("envoy_internal_address", 3, &INTERNAL_ADDRESS)],
+    discovers: None,
+};
+
+/// Soft, because the listener can be in the bootstrap, and the cluster warms without it.
+static INTERNAL_ADDRESS: Message = Message {
+    name: "envoy.config.core.v3.EnvoyInternalAddress",
+    fields: &[field(
+        "server_listener_name",
+        1,
+        Holds::Name(LISTENER, Strength::Soft),
+    )],
     discovers: None,
 };
 

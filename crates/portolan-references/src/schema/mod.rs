@@ -22,6 +22,9 @@ use portolan_core::well_known::{
 };
 use portolan_core::{Strength, TypeUrl};
 
+/// The most fields that a message has in the table.
+pub(super) const MAX_FIELDS: usize = 12;
+
 /// The fields of a message that can contain references.
 pub(super) struct Message {
     /// Full name.
@@ -192,6 +195,32 @@ pub(super) const CHAIN_SOURCE: [At; 2] = [At("fcds_config", 36), At("config_sour
 pub(super) const CHAIN_MATCHER: At = At("filter_chain_matcher", 32);
 pub(super) const INLINE_CHAINS: At = At("filter_chains", 3);
 pub(super) const CHAIN_NAME: At = At("name", 7);
+
+/// The fields of a listener and of its filter chains by which Envoy selects a chain.
+pub(super) const DEFAULT_CHAIN: At = At("default_filter_chain", 25);
+pub(super) const UDP_LISTENER: At = At("udp_listener_config", 18);
+pub(super) const CHAIN_MATCH: At = At("filter_chain_match", 1);
+pub(super) const DESTINATION_PORT: At = At("destination_port", 8);
+pub(super) const DESTINATION_RANGES: At = At("prefix_ranges", 3);
+pub(super) const SERVER_NAMES: At = At("server_names", 11);
+pub(super) const TRANSPORT_PROTOCOL: At = At("transport_protocol", 9);
+
+/// The virtual hosts of a route configuration, their fields, and the action of a route.
+pub(super) const INLINE_HOSTS: At = At("virtual_hosts", 2);
+pub(super) const HOST_NAME: At = At("name", 1);
+pub(super) const DOMAINS: At = At("domains", 2);
+pub(super) const ROUTES: At = At("routes", 3);
+pub(super) const ROUTE_ACTION_FIELD: At = At("route", 2);
+
+/// The fields of a `RouteAction` that name its clusters, and those that choose one at run time.
+pub(super) const NAMED_CLUSTERS: [At; 2] = [At("cluster", 1), At("weighted_clusters", 3)];
+pub(super) const CHOSEN_CLUSTERS: [At; 3] = [
+    At("cluster_header", 2),
+    At("cluster_specifier_plugin", 37),
+    At("inline_cluster_specifier_plugin", 39),
+];
+pub(super) const CLUSTER_WEIGHTS: At = At("clusters", 1);
+pub(super) const WEIGHT_HEADER: At = At("cluster_header", 12);
 
 /// `RouteConfiguration.validate_clusters`. With it, and by default in a listener, Envoy rejects routes to missing clusters.
 pub(super) const VALIDATE_CLUSTERS: At = At("validate_clusters", 7);

@@ -91,6 +91,7 @@ fn is_message(kind: &Kind, name: &str) -> bool {
 fn each_entry_of_the_table_matches_the_schema() {
     for (name, message) in table() {
         let described = described(name);
+        assert!(message.fields.len() <= MAX_FIELDS, "{name}");
         for field in message.fields {
             let theirs = field_at(&described, field.name, field.number);
             let repeated = theirs.cardinality() == Cardinality::Repeated;
@@ -168,6 +169,37 @@ fn the_fields_of_filter_chain_discovery_match_the_schema() {
     assert_eq!(name, Kind::String);
 }
 
+#[test]
+fn the_fields_that_pieces_read_match_the_schema() {
+    let matchers = [
+        DESTINATION_PORT,
+        DESTINATION_RANGES,
+        SERVER_NAMES,
+        TRANSPORT_PROTOCOL,
+    ];
+    let messages: [(&str, &[At]); 10] = [
+        ("listener.v3.Listener", &[DEFAULT_CHAIN, UDP_LISTENER]),
+        ("listener.v3.FilterChain", &[CHAIN_MATCH]),
+        ("listener.v3.FilterChainMatch", &matchers),
+        ("route.v3.RouteConfiguration", &[INLINE_HOSTS]),
+        ("route.v3.VirtualHost", &[HOST_NAME, DOMAINS, ROUTES]),
+        ("route.v3.Route", &[ROUTE_ACTION_FIELD]),
+        ("route.v3.RouteAction", &NAMED_CLUSTERS),
+        ("route.v3.RouteAction", &CHOSEN_CLUSTERS),
+        ("route.v3.WeightedCluster", &[CLUSTER_WEIGHTS]),
+        ("route.v3.WeightedCluster.ClusterWeight", &[WEIGHT_HEADER]),
+    ];
+    for (message, fields) in messages {
+        for At(name, number) in fields {
+            field_at(
+                &described(&format!("envoy.config.{message}")),
+                name,
+                *number,
+            );
+        }
+    }
+}
+
 /// If the table contains a message, it must contain all of its fields that can contain references, except for these.
 #[test]
 fn no_field_with_a_known_message_is_missing() {
@@ -178,6 +210,12 @@ fn no_field_with_a_known_message_is_missing() {
         "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.forward_client_cert_matcher",
         // Selects the value to match.
         "xds.type.matcher.v3.Matcher.MatcherTree.input",
+        // Only the address of an endpoint can name an internal listener.
+        "envoy.config.listener.v3.Listener.address",
+        "envoy.config.cluster.v3.Cluster.dns_resolvers",
+        "envoy.extensions.transport_sockets.http_11_proxy.v3.Http11ProxyUpstreamTransport.default_proxy_address",
+        // Envoy does not implement it.
+        "envoy.config.endpoint.v3.ClusterLoadAssignment.named_endpoints",
         // Selects a bucket.
         "envoy.extensions.filters.http.rate_limit_quota.v3.RateLimitQuotaFilterConfig.bucket_matchers",
     ];
@@ -411,10 +449,17 @@ const EXCUSED: &[(&str, &str)] = &[
     ("envoy.extensions.wasm.v3.WasmService", "bootstrap"),
 ];
 
-/// Whether the name of the field indicates a cluster or a secret.
+/// Whether the name of the field indicates a cluster or a secret, or the field is the `name` in a list of clusters.
 fn names_one(field: &FieldDescriptor) -> bool {
     let names = |word| field.name().contains(word);
-    field.kind() == Kind::String && (names("cluster") || names("secret"))
+    let message = field.parent_message();
+    let mut beside = message
+        .parent_message()
+        .into_iter()
+        .flat_map(|outer| Vec::from_iter(outer.fields()));
+    let is_entry = field.name() == "name"
+        && beside.any(|list| list.name() == "clusters" && held(&list).as_ref() == Some(message));
+    field.kind() == Kind::String && (names("cluster") || names("secret") || is_entry)
 }
 
 /// The message type of a field or of the values in a map.

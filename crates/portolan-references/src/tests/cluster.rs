@@ -20,6 +20,24 @@ edges! {
         hard CLUSTER "c" "cluster_type.cluster_config.clusters[1]",
     ];
 
+    composite: CLUSTER r#"name: "c" cluster_type { name: "envoy.clusters.composite" typed_config {
+        [type.googleapis.com/envoy.extensions.clusters.composite.v3.ClusterConfig] { clusters { name: "a" } clusters { name: "b" } }
+    } }"# => [
+        hard CLUSTER "a" "cluster_type.cluster_config.clusters[0].name",
+        hard CLUSTER "b" "cluster_type.cluster_config.clusters[1].name",
+    ];
+
+    internal_listener_of_a_cluster: CLUSTER r#"name: "c" load_assignment { endpoints {
+        lb_endpoints { endpoint { address { envoy_internal_address { server_listener_name: "inner" } } } }
+    } }"# => [
+        soft LISTENER "inner" "load_assignment.endpoints[0].lb_endpoints[0].endpoint.address.envoy_internal_address.server_listener_name"
+    ];
+
+    internal_listener_of_an_assignment: ENDPOINT r#"cluster_name: "c" endpoints {
+        lb_endpoints { endpoint { address { socket_address { address: "10.0.0.1" port_value: 80 } } } }
+        lb_endpoints { endpoint { address { envoy_internal_address { server_listener_name: "inner" } } } }
+    }"# => [soft LISTENER "inner" "endpoints[0].lb_endpoints[1].endpoint.address.envoy_internal_address.server_listener_name"];
+
     upstream_filters: CLUSTER r#"
         filters { name: "n" config_discovery { config_source @ADS } }
         typed_extension_protocol_options { key: "http" value { [type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions] {

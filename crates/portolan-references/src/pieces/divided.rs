@@ -1,0 +1,151 @@
+//! Divides an encoded resource into its members and the rest. Decoding it would lose the fields of newer releases of Envoy.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use portolan_core::internal::protobuf::{self, Value};
+use portolan_core::well_known::{LISTENER, ROUTE};
+use portolan_core::{Name, Resource, ResourceBuilder, TypeUrl};
+
+use super::Piece;
+use crate::schema::{
+    At, CHAIN_MATCH, CHAIN_NAME, DEFAULT_CHAIN, HOST_NAME, INLINE_CHAINS, INLINE_HOSTS,
+    SERVER_NAMES,
+};
+use crate::wire::{self, Malformed};
+
+#[derive(Debug, Default)]
+pub(super) struct Divided {
+    /// The fields other than members, or `None` if the resource does not exist.
+    pub(super) rest: Option<Bytes>,
+    /// Envoy does not require unique names.
+    pub(super) members: BTreeMap<Name, Vec<Member>>,
+    /// The members that refer to each resource, with `None` for the rest.
+    pub(super) users: OnceCell<BTreeMap<Piece, Vec<Option<Name>>>>,
+}
+
+/// An encoded virtual host or filter chain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Member {
+    /// Its field in the resource.
+    pub(super) number: u32,
+    pub(super) body: Bytes,
+}
+
+impl Divided {
+    /// Resources of other types, and malformed ones, only have a rest.
+    pub(super) fn of(resource: &Resource) -> Self {
+        Self::read(resource.type_url(), &resource.body())
+            .unwrap_or_else(|_| Self::undivided(Some(resource)))
+    }
+
+    pub(super) fn undivided(resource: Option<&Resource>) -> Self {
+        Self {
+            rest: resource.map(Resource::body),
+            ..Self::default()
+        }
+    }
+
+    fn read(url: &TypeUrl, body: &Bytes) -> Result<Self, Malformed> {
+        let (mut rest, mut divided) = (Vec::new(), Self::default());
+        for field in protobuf::fields(body).encoded() {
+            match field? {
+                (number, Value::Bytes(member), _)
+                    if member_fields(url).iter().any(|at| at.1 == number) =>
+                {
+                    let name = name_of(url, number, member)?;
+                    let body = body.slice_ref(member);
+                    let members = divided.members.entry(name).or_default();
+                    members.push(Member { number, body });
+                }
+                (_, _, encoded) => rest.extend_from_slice(encoded),
+            }
+        }
+        divided.rest = Some(rest.into());
+        Ok(divided)
+    }
+}
+
+impl Member {
+    /// A message of the resource's type with only this member. Its references have the same properties as in the resource.
+    pub(super) fn alone(&self) -> Bytes {
+        let mut message = Vec::new();
+        wire::put_bytes(self.number, &self.body, &mut message);
+        message.into()
+    }
+}
+
+/// Builds a resource with the name and the attributes of `like`.
+pub(super) fn join(
+    rest: &[u8],
+    members: &BTreeMap<Name, Vec<Member>>,
+    like: &Resource,
+) -> Resource {
+    let mut body = rest.to_vec();
+    for member in members.values().flatten() {
+        wire::put_bytes(member.number, &member.body, &mut body);
+    }
+    let builder = Resource::builder(like.type_url(), like.name(), body).on_demand(like.on_demand());
+    let builder = like.aliases().iter().fold(builder, ResourceBuilder::alias);
+    let builder = like.ttl().into_iter().fold(builder, ResourceBuilder::ttl);
+    let built = builder.build();
+    built.expect("the name and the attributes are those of a resource")
+}
+
+/// The name of the member at the start of a path.
+pub(super) fn member_at(resource: &Resource, path: &str) -> Option<Name> {
+    let first = path.split('.').next()?;
+    let (field, position) = match first.split_once('[') {
+        Some((field, position)) => (field, position.strip_suffix(']')?.parse().ok()?),
+        None => (first, 0),
+    };
+    let mut fields = member_fields(resource.type_url()).iter();
+    let At(_, number) = *fields.find(|at| at.0 == field)?;
+    if number != DEFAULT_CHAIN.1 && field == first {
+        return None;
+    }
+    let body = resource.body();
+    let member = protobuf::repeated(&body, number).nth(position)?;
+    name_of(resource.type_url(), number, member).ok()
+}
+
+fn member_fields(url: &TypeUrl) -> &'static [At] {
+    match url {
+        url if *url == ROUTE => &[INLINE_HOSTS],
+        url if *url == LISTENER => &[INLINE_CHAINS, DEFAULT_CHAIN],
+        _ => &[],
+    }
+}
+
+fn name_of(url: &TypeUrl, number: u32, member: &[u8]) -> Result<Name, Malformed> {
+    let field = if *url == ROUTE { HOST_NAME } else { CHAIN_NAME };
+    let name = wire::text(wire::get_bytes(member, field.1)?.unwrap_or_default())?;
+    if *url == ROUTE || !name.is_empty() {
+        return Ok(name.into());
+    }
+    if number == DEFAULT_CHAIN.1 {
+        return Ok("(default)".into());
+    }
+    let (mut names, mut others) = (Vec::new(), Vec::new());
+    let matchers = wire::get_bytes(member, CHAIN_MATCH.1)?.unwrap_or_default();
+    for field in protobuf::fields(matchers).encoded() {
+        match field? {
+            (number, Value::Bytes(name), _) if number == SERVER_NAMES.1 => {
+                names.push(wire::text(name)?);
+            }
+            (_, _, encoded) => others.extend_from_slice(encoded),
+        }
+    }
+    let names = names.join(",");
+    Ok(match others.is_empty() {
+        true => format!("({names})").into(),
+        false => format!("({names})#{:08x}", fnv(&others)).into(),
+    })
+}
+
+/// A hash that is equal in all processes. A collision only makes two chains one piece.
+fn fnv(bytes: &[u8]) -> u32 {
+    let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+    bytes.iter().fold(0x811c_9dc5, step)
+}

@@ -1,0 +1,224 @@
+//! Decides which changes of a configuration belong together.
+//!
+//! A [`Piece`] is a resource, a virtual host in a route configuration, or a filter chain in a listener. [`Pieces`] answers
+//! four questions about the change from one snapshot to another. It works on encoded resources, and starts at the changes.
+//!
+//! | question | method | file |
+//! |---|---|---|
+//! | Which pieces differ? | [`Pieces::changed`] | this one |
+//! | Which pieces must wait if these do? | [`Pieces::waiting_with`]; whole resources: [`Pieces::units`] | `waiting.rs`, `units.rs` |
+//! | Which snapshot results if they do? | [`Pieces::mix`] | `mix.rs` |
+//! | Do both versions treat the requests for a cluster alike? | [`Pieces::treats_alike`] | `alike.rs` |
+//!
+//! The answers share `ways.rs`, which follows references, `claims.rs`, which selects a virtual host or filter chain as Envoy
+//! does, and `sockets.rs`, which selects a listener.
+
+mod alike;
+mod claims;
+mod divided;
+mod mix;
+mod piece;
+mod sockets;
+mod units;
+mod waiting;
+mod ways;
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use portolan_core::well_known::{
+    EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
+};
+use portolan_core::{References, Resource, Snapshot, TypeUrl};
+
+use self::divided::Divided;
+pub use self::piece::{Piece, PieceChange};
+
+/// The types that decide about a request before it reaches a cluster.
+pub static DECIDING: [TypeUrl; 6] = [
+    EXTENSION_CONFIG,
+    LISTENER,
+    SCOPED_ROUTE,
+    ROUTE,
+    VIRTUAL_HOST,
+    FILTER_CHAIN,
+];
+
+/// The start of the names of the virtual host and the filter chains that close the names of withheld pieces.
+pub const STAND_IN: &str = "portolan.withheld";
+
+/// The indices of the two snapshots.
+const OLD: usize = 0;
+const NEW: usize = 1;
+
+/// Whether this is one of the [`DECIDING`] types.
+#[must_use]
+pub fn decides(url: &TypeUrl) -> bool {
+    DECIDING.contains(url)
+}
+
+/// The change from one snapshot to another. Answers are computed on demand.
+///
+/// Only the index of the new snapshot is queried, so the old one can be put together for the purpose.
+pub struct Pieces<'a> {
+    sides: [&'a Snapshot; 2],
+    references: &'a dyn References,
+    /// See [`Self::after_nack`].
+    is_after_nack: bool,
+    divided: RefCell<BTreeMap<Piece, Rc<[Divided; 2]>>>,
+    sockets: OnceCell<sockets::Sockets>,
+    dropped: OnceCell<BTreeMap<Piece, Vec<Piece>>>,
+    effects: OnceCell<alike::Effects>,
+}
+
+impl<'a> Pieces<'a> {
+    /// For a change that no client has seen. A group without a snapshot passes an empty one as `old`.
+    #[must_use]
+    pub fn new(old: &'a Snapshot, new: &'a Snapshot, references: &'a dyn References) -> Self {
+        Self {
+            sides: [old, new],
+            references,
+            is_after_nack: false,
+            divided: RefCell::default(),
+            sockets: OnceCell::new(),
+            dropped: OnceCell::new(),
+            effects: OnceCell::new(),
+        }
+    }
+
+    /// For a change of which a client has NACKed one type and applied the others, so that the measure is a plain server.
+    ///
+    /// A virtual host then holds no listener, and no names are closed, because a withheld piece can be a valid one. Listeners
+    /// are not divided, and the walk ends at clusters. Stored fingerprints depend on the [members](Self::members) of these rules.
+    #[must_use]
+    pub fn after_nack(
+        old: &'a Snapshot,
+        new: &'a Snapshot,
+        references: &'a dyn References,
+    ) -> Self {
+        Self {
+            is_after_nack: true,
+            ..Self::new(old, new, references)
+        }
+    }
+
+    /// The pieces of one type that differ, sorted, without stand-ins.
+    ///
+    /// An added or removed resource comes with all its members. A changed resource is itself listed only if something outside of
+    /// its members changed.
+    #[must_use]
+    pub fn changed(&self, url: &TypeUrl) -> Vec<(Piece, PieceChange)> {
+        let mut changed = Vec::new();
+        for whole in self.changed_resources(url) {
+            let versions = self.divided(&whole);
+            let [old, new] = &*versions;
+            if old.rest != new.rest || !self.divides(url) {
+                let exists = [OLD, NEW].map(|side| self.entry(side, &whole).is_some());
+                changed.push((whole.clone(), PieceChange::between(exists)));
+            }
+            let names: BTreeSet<_> = old.members.keys().chain(new.members.keys()).collect();
+            for name in names {
+                let members = [old, new].map(|side| side.members.get(name));
+                if members[OLD] != members[NEW] && !self.is_stand_in(name) {
+                    let change = PieceChange::between(members.map(|it| it.is_some()));
+                    changed.push((whole.with_member(name), change));
+                }
+            }
+        }
+        changed
+    }
+
+    /// Whether the piece differs. For a whole resource, its members count too.
+    #[must_use]
+    pub fn is_changed(&self, piece: &Piece) -> bool {
+        let [old, new] = [OLD, NEW].map(|side| self.entry(side, piece));
+        match (old, new, &piece.member) {
+            (None, None, _) => false,
+            (Some(old), Some(new), _) if old.is_pending() || new.is_pending() => {
+                old.is_pending() != new.is_pending()
+            }
+            (Some(old), Some(new), None) => !old.same_content(new),
+            (_, _, None) => true,
+            (_, _, Some(name)) => {
+                let versions = self.divided(piece);
+                versions[OLD].members.get(name) != versions[NEW].members.get(name)
+                    || old.or(new).is_some_and(Resource::is_pending)
+            }
+        }
+    }
+
+    /// Whether a resource differs outside of its members.
+    #[must_use]
+    pub fn is_rest_changed(&self, resource: &Piece) -> bool {
+        let versions = self.divided(resource);
+        versions[OLD].rest != versions[NEW].rest
+    }
+
+    /// The old and the new encoding of a piece: the messages of a member, or a resource without its members.
+    #[must_use]
+    pub fn contents(&self, piece: &Piece) -> [Option<Vec<Bytes>>; 2] {
+        self.divided(piece).each_ref().map(|side| {
+            let Some(name) = &piece.member else {
+                return side.rest.clone().map(|rest| vec![rest]);
+            };
+            let members = side.members.get(name)?.iter();
+            Some(members.map(|member| member.body.clone()).collect())
+        })
+    }
+
+    fn changed_resources(&self, url: &TypeUrl) -> Vec<Piece> {
+        let [old, new] = self
+            .sides
+            .map(|it| it.set(url).cloned().unwrap_or_default());
+        let diff = new.diff_from(&old);
+        let mut changed: Vec<_> = diff.names().map(|name| Piece::whole(url, name)).collect();
+        changed.sort();
+        changed
+    }
+
+    /// The entry of a piece's resource, which can be pending if a store left it out.
+    fn entry(&self, side: usize, piece: &Piece) -> Option<&'a Resource> {
+        self.sides[side].set(&piece.type_url)?.held(&piece.name)
+    }
+
+    fn resource(&self, side: usize, piece: &Piece) -> Option<&'a Resource> {
+        self.entry(side, piece).filter(|it| it.is_resource())
+    }
+
+    /// Whether a piece has an old version to keep. Otherwise it is left out if it waits.
+    fn is_in_old(&self, piece: &Piece) -> bool {
+        let is_member = |name| self.divided(piece)[OLD].members.contains_key(name);
+        self.entry(OLD, piece)
+            .is_some_and(|old| old.is_pending() || piece.member.as_ref().is_none_or(is_member))
+    }
+
+    fn divides(&self, url: &TypeUrl) -> bool {
+        *url == ROUTE || (*url == LISTENER && !self.is_after_nack)
+    }
+
+    /// After a NACK, stand-ins come from the publisher, and are members like any other.
+    fn is_stand_in(&self, member: &str) -> bool {
+        !self.is_after_nack && member.starts_with(STAND_IN)
+    }
+
+    /// Both versions of a piece's resource.
+    fn divided(&self, piece: &Piece) -> Rc<[Divided; 2]> {
+        let divide = |side| match self.resource(side, piece) {
+            Some(resource) if self.divides(&piece.type_url) => Divided::of(resource),
+            resource => Divided::undivided(resource),
+        };
+        let mut known = self.divided.borrow_mut();
+        let versions = known.entry(piece.resource());
+        Rc::clone(versions.or_insert_with(|| Rc::new([OLD, NEW].map(divide))))
+    }
+}
+
+impl fmt::Debug for Pieces<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ids = self.sides.map(Snapshot::id);
+        f.debug_tuple("Pieces").field(&ids).finish()
+    }
+}

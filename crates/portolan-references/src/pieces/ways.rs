@@ -1,0 +1,260 @@
+//! Follows the way of a request through the references, downwards from a piece and upwards.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, VIRTUAL_HOST};
+use portolan_core::{Name, Reference, Referrer, Resource, Strength, TypeUrl};
+
+use super::{NEW, OLD, Piece, Pieces, decides};
+
+/// A piece, or a resource without its members.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stop {
+    Piece(Piece),
+    Rest(Piece),
+}
+
+impl Stop {
+    /// The piece, or the whole resource of the rest.
+    pub(super) fn piece(&self) -> &Piece {
+        let (Self::Piece(piece) | Self::Rest(piece)) = self;
+        piece
+    }
+}
+
+/// How far a walk goes down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Depth {
+    /// It ends before the clusters.
+    Listener,
+    /// It includes clusters and assignments, and goes on into internal listeners.
+    Backends,
+}
+
+impl<'a> Pieces<'a> {
+    /// The single resources from this server that the new version of a piece needs, and the old one did not.
+    #[must_use]
+    pub fn new_needs(&self, piece: &Piece) -> Vec<Piece> {
+        let [old, new] = [OLD, NEW].map(|side| self.needs(side, piece));
+        new.difference(&old).cloned().collect()
+    }
+
+    /// The resource with the clusters, assignments and internal listeners below it, in either version.
+    #[must_use]
+    pub fn with_backends(&self, resource: &Piece) -> BTreeSet<Piece> {
+        let stop = Stop::Piece(resource.clone());
+        let below = [OLD, NEW].map(|side| self.below(side, &stop, Depth::Backends));
+        below
+            .into_iter()
+            .flatten()
+            .chain([resource.clone()])
+            .collect()
+    }
+
+    pub(super) fn needs(&self, side: usize, piece: &Piece) -> BTreeSet<Piece> {
+        let references = self.references_of(side, &Stop::Piece(piece.clone()));
+        let needed = references.iter().filter(|to| {
+            let names_many = to.name().ends_with(['*', '/']) || to.name().is_glob();
+            is_needed(to) && !to.is_on_own_stream() && !names_many
+        });
+        needed.map(Piece::target_of).collect()
+    }
+
+    pub(super) fn references_of(&self, side: usize, stop: &Stop) -> Vec<Reference> {
+        let piece = stop.piece();
+        let read = |body: &_| {
+            let facts = self.references.facts(&piece.type_url, body);
+            facts.references().to_vec()
+        };
+        match (stop, &piece.member) {
+            (Stop::Piece(_), Some(name)) => {
+                let versions = self.divided(piece);
+                let members = versions[side].members.get(name).into_iter().flatten();
+                members.flat_map(|member| read(&member.alone())).collect()
+            }
+            (Stop::Rest(_), _) => self.divided(piece)[side]
+                .rest
+                .iter()
+                .flat_map(read)
+                .collect(),
+            (Stop::Piece(_), None) => {
+                let facts = self
+                    .resource(side, piece)
+                    .map(|it| it.facts(self.references));
+                facts.map(|it| it.references().to_vec()).unwrap_or_default()
+            }
+        }
+    }
+
+    /// The resources that a request can pass after a stop.
+    pub(super) fn below(&self, side: usize, stop: &Stop, depth: Depth) -> BTreeSet<Piece> {
+        let mut found = BTreeSet::new();
+        self.descend(side, self.references_of(side, stop), depth, &mut found);
+        found
+    }
+
+    /// Adds the resources that these references lead to. The walk ends at resources that `found` already has.
+    ///
+    /// The result includes names that only the other version has, and clusters from elsewhere.
+    pub(super) fn descend(
+        &self,
+        side: usize,
+        mut ahead: Vec<Reference>,
+        depth: Depth,
+        found: &mut BTreeSet<Piece>,
+    ) {
+        while let Some(reference) = ahead.pop() {
+            let (url, name) = (reference.target(), reference.name());
+            if !(decides(url) || (depth == Depth::Backends && is_backend(url))) {
+                continue;
+            }
+            for resource in self.selected(side, url, name) {
+                if found.insert(Piece::of(resource)) {
+                    let references = resource.facts(self.references).references().iter();
+                    ahead.extend(references.filter(|to| leads_on(url, to.target())).cloned());
+                }
+            }
+            let target = Piece::target_of(&reference);
+            if is_backend(url) || self.entry(side, &target).is_some() {
+                found.insert(target);
+            }
+            if !self.is_after_nack {
+                let others = self
+                    .selected(1 - side, url, name)
+                    .into_iter()
+                    .map(Piece::of);
+                found.extend(others.filter(|it| self.entry(side, it).is_none()));
+            }
+        }
+    }
+
+    /// The resources that the name in a reference selects.
+    pub(super) fn selected(&self, side: usize, url: &TypeUrl, name: &str) -> Vec<&'a Resource> {
+        let Some(set) = self.sides[side].set(url) else {
+            return Vec::new();
+        };
+        match name {
+            "*" => set.iter().collect(),
+            _ if *url == VIRTUAL_HOST && name.ends_with('/') => set
+                .iter()
+                .filter(|it| it.name().starts_with(name))
+                .collect(),
+            _ => {
+                let names = set.identified_by(name).map(Resource::name);
+                names.filter_map(|name| set.entry(name)).collect()
+            }
+        }
+    }
+
+    /// The stops of the new version that a request can pass before a piece, each with whether a cluster lies between them.
+    pub(super) fn above(&self, piece: &Piece) -> BTreeSet<(Stop, bool)> {
+        let mut found = BTreeSet::new();
+        let mut ahead = vec![(Stop::Piece(piece.clone()), false)];
+        while let Some((stop, is_caller)) = ahead.pop() {
+            let used = stop.piece();
+            let users = match used.member {
+                Some(_) => vec![Stop::Rest(used.resource())],
+                None => self.users(used),
+            };
+            for user in users {
+                let url = &user.piece().type_url;
+                let passes =
+                    is_backend(url) && !self.is_after_nack && leads_on(url, &used.type_url);
+                let is_followed = decides(url) || passes;
+                let next = (user, is_caller || passes);
+                if is_followed && found.insert(next.clone()) {
+                    ahead.push(next);
+                }
+            }
+        }
+        found.retain(|(stop, _)| decides(&stop.piece().type_url));
+        found
+    }
+
+    /// The stops of the new version that refer to a resource.
+    pub(super) fn users(&self, used: &Piece) -> Vec<Stop> {
+        let mut users = Vec::new();
+        self.for_each_referrer(used, |target, referrer| {
+            users.extend(self.stops_to(referrer.resource(), target));
+        });
+        users
+    }
+
+    /// Visits the referrers of a resource in the new version, with the name that they use for it.
+    pub(super) fn for_each_referrer(
+        &self,
+        used: &Piece,
+        mut visit: impl FnMut(&Piece, Referrer<'_>),
+    ) {
+        for target in self.identifiers(used) {
+            let referrers =
+                self.sides[NEW].referrers(self.references, &target.type_url, &target.name);
+            referrers.for_each(|referrer| visit(&target, referrer));
+        }
+    }
+
+    /// The names in references that select a resource: its own, its aliases, its glob, `*`, and each prefix that ends in `/`.
+    pub(super) fn identifiers(&self, used: &Piece) -> Vec<Piece> {
+        let name = &used.name;
+        let prefixes = name
+            .match_indices('/')
+            .map(|(at, _)| Name::from(&name[..=at]));
+        let aliases = self
+            .resource(NEW, used)
+            .into_iter()
+            .flat_map(Resource::aliases);
+        let names = [name.clone(), "*".into()].into_iter().chain(name.glob());
+        let names = names.chain(aliases.cloned()).chain(prefixes);
+        names
+            .map(|name| Piece::whole(&used.type_url, name))
+            .collect()
+    }
+
+    /// The stops in a resource of the new version that contain a reference.
+    pub(super) fn stops_to(&self, resource: &Resource, target: &Piece) -> Vec<Stop> {
+        let whole = Piece::of(resource);
+        if !self.divides(&whole.type_url) {
+            return vec![Stop::Piece(whole)];
+        }
+        let versions = self.divided(&whole);
+        let stop = |member: &Option<Name>| match member {
+            Some(name) => Stop::Piece(whole.with_member(name)),
+            None => Stop::Rest(whole.clone()),
+        };
+        let users = versions[NEW].users.get_or_init(|| {
+            let mut users = BTreeMap::<_, Vec<_>>::new();
+            for member in versions[NEW]
+                .members
+                .keys()
+                .cloned()
+                .map(Some)
+                .chain([None])
+            {
+                for to in self.references_of(NEW, &stop(&member)) {
+                    users
+                        .entry(Piece::target_of(&to))
+                        .or_default()
+                        .push(member.clone());
+                }
+            }
+            users
+        });
+        // A reader can find a reference only in the whole message.
+        let users = users.get(target).map_or(&[None][..], Vec::as_slice);
+        users.iter().map(stop).collect()
+    }
+}
+
+pub(super) fn is_backend(url: &TypeUrl) -> bool {
+    *url == CLUSTER || *url == ENDPOINT
+}
+
+/// Whether a request follows a reference between these types. The filters of a cluster change with no listener.
+pub(super) fn leads_on(from: &TypeUrl, to: &TypeUrl) -> bool {
+    !is_backend(from) || is_backend(to) || *to == LISTENER
+}
+
+/// Whether requests fail without the referenced resource.
+pub(super) fn is_needed(reference: &Reference) -> bool {
+    reference.strength() == Strength::Hard && !reference.is_mirror()
+}

@@ -1,0 +1,281 @@
+//! Seeded changes of listeners, filter chains, extension configurations, route configurations and virtual hosts.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use portolan_types::envoy::config::route::v3::{route, route_action};
+
+use super::request::{Proxy, Request, Way};
+use super::*;
+use crate::pieces::DECIDING;
+
+const IPS: [&str; 2] = ["0.0.0.0", "10.0.0.1"];
+const MATCHERS: [&str; 7] = [
+    "",
+    r#"server_names: "a.x""#,
+    r#"server_names: "b.x""#,
+    r#"server_names: "*.x""#,
+    r#"server_names: "a.x" application_protocols: "h2""#,
+    "destination_port { value: 81 }",
+    r#"destination_port { value: 81 } server_names: "a.x""#,
+];
+const DOMAINS: [&str; 5] = ["*", "*.x", "a.*", "a.x", "b.x"];
+
+/// A configuration. Those of one seed differ in about one of `rarity` choices.
+struct Choices {
+    seed: u64,
+    version: u64,
+}
+
+impl Choices {
+    fn pick(&self, purpose: impl Hash, count: usize) -> usize {
+        let hash = |salt: u64| {
+            let mut hasher = DefaultHasher::new();
+            (self.seed, salt, &purpose).hash(&mut hasher);
+            hasher.finish() as usize
+        };
+        let rarity = 4 << (self.seed % 3);
+        let changes = self.version > 0 && hash(100 + self.version) % rarity == 0;
+        hash(if changes { self.version } else { 0 }) % count
+    }
+
+    fn filters(&self, chain: (usize, usize)) -> String {
+        let filter = match self.pick(("filter", chain), 4) {
+            at @ ..2 => format!(
+                r#"http_filters {{ name: "e{at}" config_discovery {{ config_source @ADS }} }}"#
+            ),
+            _ => String::new(),
+        };
+        let more = format!(r#"{filter} via: "{}""#, self.pick(("chain", chain), 9));
+        http(&format!("r{}", self.pick(("routes", chain), 3)), &more)
+    }
+
+    fn listener(&self, at: usize) -> Option<Text> {
+        let ip = (0..IPS.len()).find(|ip| self.pick(("ip", ip), 3) == at)?;
+        let mut chains = vec![format!(
+            r#"stat_prefix: "{}""#,
+            self.pick(("listener", at), 9)
+        )];
+        // Half of the seeds only match on server names, as most gateways do.
+        let matchers = MATCHERS.iter().take(4 + 3 * (self.seed as usize / 3 % 2));
+        for (chain, matchers) in matchers.enumerate() {
+            let name = ["", "p", "q"].get(self.pick(("name", at, chain), 5));
+            if let Some(name) = name.map(|it| it.replace(['p', 'q'], &format!("{it}{chain}"))) {
+                let filters = self.filters((at, chain));
+                chains.push(format!(r#"filter_chains {{ name: "{name}" filter_chain_match {{ {matchers} }} {filters} }}"#));
+            }
+        }
+        if chains.len() == 1 || self.pick(("default", at), 2) == 0 {
+            chains.push(format!(
+                "default_filter_chain {{ {} }}",
+                self.filters((at, 9))
+            ));
+        }
+        Some(listener(&format!("l{at}"), IPS[ip], &chains))
+    }
+
+    fn routes(&self, at: usize) -> Text {
+        let host = |host: usize| {
+            let own = DOMAINS
+                .iter()
+                .filter(|it| self.pick(("domain", at, it), 5) == host);
+            let to =
+                [0, 1].map(|route| format!("c{}", self.pick(("cluster", at, host, route), 12)));
+            (
+                format!("h{host}"),
+                Vec::from_iter(own.copied()).join(" "),
+                to.join(" "),
+            )
+        };
+        let hosts: Vec<_> = (0..4).map(host).filter(|host| !host.1.is_empty()).collect();
+        let hosts = hosts.iter().map(|(a, b, c)| (&**a, &**b, &**c));
+        let mut routes = routes(&format!("r{at}"), &Vec::from_iter(hosts));
+        routes.2 += &format!(r#"internal_only_headers: "{}""#, self.pick(("rest", at), 9));
+        routes
+    }
+
+    /// It only has the route configurations, filters and clusters that it uses.
+    fn snapshot(&self) -> Snapshot {
+        let mut all: Vec<_> = (0..3).filter_map(|at| self.listener(at)).collect();
+        let routes = (0..3).map(|at| self.routes(at));
+        let filter = |at| {
+            (
+                EXTENSION_CONFIG,
+                format!("e{at}"),
+                format!(r#"name: "{}""#, self.pick(("ecds", at), 9)),
+            )
+        };
+        let clusters = (0..12).map(|at| cluster(&format!("c{at}"), ""));
+        for resource in routes.chain((0..2).map(filter)).chain(clusters) {
+            if all
+                .iter()
+                .any(|user| user.2.contains(&format!("{:?}", resource.1)))
+            {
+                all.push(resource);
+            }
+        }
+        snapshot(&all)
+    }
+}
+
+fn ways(snapshot: &Snapshot) -> Vec<(Request, Way)> {
+    let (proxy, mut ways) = (Proxy::new(snapshot), Vec::new());
+    let connections = [
+        (80, "a.x", ""),
+        (80, "a.x", "h2"),
+        (80, "b.x", ""),
+        (80, "c.x", ""),
+        (80, "", ""),
+        (81, "a.x", ""),
+        (81, "b.x", ""),
+    ];
+    for (ip, (port, server_name, protocol)) in ["10.0.0.1", "10.0.0.2"]
+        .into_iter()
+        .flat_map(|ip| connections.map(|it| (ip, it)))
+    {
+        for host in ["a.x", "b.x", "c.x", "a.y", "z"] {
+            let request = Request {
+                ip,
+                port,
+                server_name,
+                protocol,
+                host,
+            };
+            ways.push((request, proxy.follow(request)));
+        }
+    }
+    ways
+}
+
+fn clusters(way: &Way) -> Vec<&str> {
+    let routes = way.host.iter().flat_map(|host| &host.routes);
+    let clusters = routes.filter_map(|route| match route.action.as_ref()? {
+        route::Action::Route(action) => match action.cluster_specifier.as_ref()? {
+            route_action::ClusterSpecifier::Cluster(name) => Some(name.as_str()),
+            _ => None,
+        },
+        _ => None,
+    });
+    clusters.collect()
+}
+
+fn is_closed(way: &Way) -> bool {
+    let names = way.chain.iter().map(|it| &it.name);
+    names
+        .chain(way.host.iter().map(|it| &it.name))
+        .any(|name| name.starts_with(STAND_IN))
+}
+
+/// Without a stand-in, the request ends where the mixture has no piece for it.
+fn is_unserved(way: &Way) -> bool {
+    way.host.is_none() || is_closed(way)
+}
+
+fn seeds() -> std::ops::Range<u64> {
+    0..std::env::var("PIECES_SEEDS").map_or(150, |count| count.parse().unwrap())
+}
+
+#[test]
+fn in_any_mixture_each_request_meets_its_old_pieces_or_its_new_ones() {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for seed in seeds() {
+        let choices = |version| Choices { seed, version };
+        let mut old = if seed % 10 == 9 {
+            Snapshot::empty()
+        } else {
+            choices(0).snapshot()
+        };
+        // The second change starts from a mixture.
+        for version in 1..3 {
+            let new = choices(version).snapshot();
+            let pieces = Pieces::new(&old, &new, &EnvoyReferences);
+            let changed = DECIDING
+                .iter()
+                .cloned()
+                .chain([CLUSTER])
+                .flat_map(|url| pieces.changed(&url));
+            let changed: Vec<_> = changed.map(|(piece, _)| piece).collect();
+            let pick = |at| {
+                changed
+                    .get(choices(0).pick((at, version), changed.len().max(1)))
+                    .cloned()
+            };
+            let waiting = pieces.waiting_with((0..1 + seed % 2).filter_map(pick));
+            let mixed = pieces.mix(waiting.keys());
+            let all = [&old, &new, &mixed].map(ways);
+            for (((request, before), (_, after)), (_, got)) in
+                all[0].iter().zip(&all[1]).zip(&all[2])
+            {
+                let context = || {
+                    let waiting = Vec::from_iter(waiting.keys().map(Piece::to_string)).join("\n");
+                    format!(
+                        "seed {seed}.{version}, {request:?}, {waiting}\n{before}\n{after}\n{got}"
+                    )
+                };
+                // A request may end early if it did so before, or if only a waiting piece would serve it.
+                let may_end = is_unserved(before) || (is_closed(got) && !is_closed(after));
+                assert!(
+                    got == before || got == after || (is_unserved(got) && may_end),
+                    "{}",
+                    context()
+                );
+                for cluster in clusters(got)
+                    .into_iter()
+                    .filter(|_| !old.is_empty() && got != before)
+                {
+                    assert!(
+                        mixed.lookup(&CLUSTER, cluster).present().is_some(),
+                        "{}",
+                        context()
+                    );
+                }
+                *counts.entry("closed").or_default() += usize::from(is_closed(got));
+            }
+            let is_divided = !mixed.same_content(&old)
+                && all[2].iter().zip(&all[0]).any(|(a, b)| a.1 != b.1)
+                && all[2].iter().zip(&all[1]).any(|(a, b)| a.1 != b.1);
+            *counts.entry("divided").or_default() += usize::from(is_divided);
+            drop(pieces);
+            old = mixed;
+        }
+    }
+    assert!(
+        counts.values().all(|count| *count as u64 > seeds().end / 4),
+        "{counts:?}"
+    );
+}
+
+#[test]
+fn the_requests_of_a_cluster_that_is_treated_alike_meet_equal_pieces() {
+    let mut alike = 0;
+    for seed in seeds() {
+        let [old, new] = [0, 1].map(|version| Choices { seed, version }.snapshot());
+        let pieces = Pieces::new(&old, &new, &EnvoyReferences);
+        for ((request, before), (_, after)) in ways(&old).iter().zip(&ways(&new)) {
+            for (route, cluster) in [before, after]
+                .into_iter()
+                .flat_map(|way| clusters(way).into_iter().enumerate())
+            {
+                let on_route = |way: &Way| {
+                    let mut way = way.clone();
+                    way.host.iter_mut().for_each(|host| {
+                        host.routes = Vec::from_iter(host.routes.get(route).cloned())
+                    });
+                    way
+                };
+                if pieces.treats_alike(&backend(cluster)) {
+                    assert_eq!(
+                        on_route(before),
+                        on_route(after),
+                        "seed {seed}, {request:?}, {cluster}"
+                    );
+                    alike += u64::from(before != after);
+                }
+            }
+        }
+    }
+    assert!(
+        alike > seeds().end,
+        "only {alike} requests passed a changed host"
+    );
+}
