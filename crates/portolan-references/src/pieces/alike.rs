@@ -7,13 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::internal::protobuf::{self, Value};
-use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, VIRTUAL_HOST};
+use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Reference, Resource};
 
 use super::ways::{Depth, Stop, is_backend, is_needed};
 use super::{DECIDING, NEW, OLD, Piece, Pieces};
 use crate::schema::{
-    CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, NAMED_CLUSTERS, ROUTE_ACTION_FIELD, ROUTES, WEIGHT_HEADER,
+    CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, INLINE_HOSTS, NAMED_CLUSTERS, ROUTE_ACTION_FIELD, ROUTES,
+    WEIGHT_HEADER,
 };
 use crate::wire;
 
@@ -24,7 +25,7 @@ pub(super) struct Effects {
     below: BTreeMap<Piece, BTreeSet<Piece>>,
     /// A filter above a changed piece calls the backend.
     above: BTreeMap<Piece, BTreeSet<Piece>>,
-    /// The resources with a changed route that chooses its cluster at run time.
+    /// The changed resources that affect a route which chooses its cluster at run time.
     anywhere: BTreeSet<Piece>,
 }
 
@@ -63,6 +64,7 @@ impl Pieces<'_> {
             let mut effects = Effects::default();
             for resource in DECIDING.iter().flat_map(|url| self.changed_resources(url)) {
                 let affected = self.affected_by(&resource);
+                let mut is_anywhere = affected.is_anywhere;
                 for (references, backends) in [
                     (affected.below, &mut effects.below),
                     (affected.above, &mut effects.above),
@@ -70,6 +72,7 @@ impl Pieces<'_> {
                     for (side, references) in references.into_iter().enumerate() {
                         let mut found = BTreeSet::new();
                         self.descend(side, references, Depth::Backends, &mut found);
+                        is_anywhere |= found.iter().any(|piece| self.chooses(piece));
                         for backend in found.into_iter().filter(|it| is_backend(&it.type_url)) {
                             backends
                                 .entry(backend)
@@ -78,9 +81,7 @@ impl Pieces<'_> {
                         }
                     }
                 }
-                effects
-                    .anywhere
-                    .extend(affected.is_anywhere.then_some(resource));
+                effects.anywhere.extend(is_anywhere.then_some(resource));
             }
             effects
         })
@@ -108,7 +109,6 @@ impl Pieces<'_> {
         }
         for piece in &changed {
             if wholly.contains(piece) || !self.compare_routes(piece, &mut affected) {
-                affected.is_anywhere |= self.hosts(piece).iter().flatten().any(|it| chooses(it));
                 wholly.insert(piece.clone());
             }
             for (stop, is_caller) in self.above(piece) {
@@ -119,6 +119,7 @@ impl Pieces<'_> {
                 affected.above[NEW].extend(self.filter_clusters(&stop));
             }
         }
+        affected.is_anywhere |= wholly.iter().any(|piece| self.chooses(piece));
         for side in [OLD, NEW] {
             for piece in &wholly {
                 affected.below[side].extend(self.references_of(side, &Stop::Piece(piece.clone())));
@@ -185,6 +186,17 @@ impl Pieces<'_> {
         }
         affected.above[NEW].extend(read(rest).into_iter().filter(is_needed));
         true
+    }
+
+    /// Whether a route in either version of a piece chooses its cluster at run time.
+    fn chooses(&self, piece: &Piece) -> bool {
+        if piece.type_url != ROUTE || piece.member.is_some() {
+            return self.hosts(piece).iter().flatten().any(|host| chooses(host));
+        }
+        let mut versions = [OLD, NEW]
+            .into_iter()
+            .filter_map(|side| self.resource(side, piece));
+        versions.any(|routes| protobuf::repeated(&routes.body(), INLINE_HOSTS.1).any(chooses))
     }
 
     /// The encoded virtual hosts of a piece in both versions.

@@ -111,8 +111,13 @@ impl Pieces<'_> {
                 // A stand-in must not close the names of a member that the change removes.
                 let is_closed = |detail| {
                     let former = sides[OLD].select(place, &request).0;
-                    got[detail].contains(&stand_in)
-                        && former.is_none_or(|name| mixed.has_name(place, name))
+                    let remains = |detail: &Vec<u8>| match former.filter(|_| detail != FALLBACK) {
+                        Some(name) => mixed
+                            .bucket(place, name)
+                            .is_some_and(|it| it.contains_key(detail)),
+                        None => mixed.owners(&fallback()).is_some(),
+                    };
+                    got[detail].contains(&stand_in) && buckets[OLD].keys().all(remains)
                 };
                 let is_fine = |it| is_closed(it) || is_like(OLD, it) || is_like(NEW, it);
                 if got.keys().all(is_fine)
@@ -190,7 +195,15 @@ impl Pieces<'_> {
                     .iter()
                     .all(|it| it.member.is_some() && claim.is_valid_in(it))
         });
-        let closed = closed.map(|(claim, _)| claim).collect();
+        // A stand-in with a place or a name of its own must close all of it. Envoy would give the rest to the default chain.
+        let closed = closed.filter_map(|(mut claim, _)| {
+            if claim.name != b"*" && mixed.bucket(&claim.place, &claim.name).is_none() {
+                claim.detail.clear();
+            }
+            let has_place = claim.place == Place::default() || mixed.0.contains_key(&claim.place);
+            (has_place || (claim.name == b"*" && claim.detail.is_empty())).then_some(claim)
+        });
+        let closed = Vec::from_iter(closed.collect::<BTreeSet<_>>());
         (mixed, closed)
     }
 
@@ -262,12 +275,11 @@ impl Claims {
     }
 
     fn owners(&self, claim: &Claim) -> Option<&BTreeSet<Piece>> {
-        let bucket = self.0.get(&claim.place)?.get(&claim.name)?;
-        bucket.get(&claim.detail)
+        self.bucket(&claim.place, &claim.name)?.get(&claim.detail)
     }
 
-    fn has_name(&self, place: &Place, name: &[u8]) -> bool {
-        self.0.get(place).is_some_and(|it| it.contains_key(name))
+    fn bucket(&self, place: &Place, name: &[u8]) -> Option<&Bucket> {
+        self.0.get(place)?.get(name)
     }
 
     /// The places that can take connections from this one. A place with a port only competes with those of its port.

@@ -70,7 +70,7 @@ pub struct Pieces<'a> {
     is_after_nack: bool,
     divided: RefCell<BTreeMap<Piece, Rc<[Divided; 2]>>>,
     sockets: OnceCell<sockets::Sockets>,
-    dropped: OnceCell<BTreeMap<Piece, Vec<Piece>>>,
+    rewiring: OnceCell<units::Rewiring>,
     effects: OnceCell<alike::Effects>,
 }
 
@@ -84,7 +84,7 @@ impl<'a> Pieces<'a> {
             is_after_nack: false,
             divided: RefCell::default(),
             sockets: OnceCell::new(),
-            dropped: OnceCell::new(),
+            rewiring: OnceCell::new(),
             effects: OnceCell::new(),
         }
     }

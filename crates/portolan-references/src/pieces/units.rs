@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{Reference, ResourceSet, TypeUrl};
+use portolan_core::{NewReference, ResourceSet, TypeUrl};
 
 use super::ways::{is_backend, is_needed, leads_on};
-use super::{NEW, OLD, Piece, Pieces};
+use super::{Piece, Pieces};
 
 impl Pieces<'_> {
     /// The connected sets of these changed resources, each sorted, with the unchanged resources above them. Two changes are in
@@ -66,7 +66,7 @@ impl Pieces<'_> {
 
     /// The resources that refer to one in either version, each with whether its old version depended on it.
     fn parents(&self, piece: &Piece) -> Vec<(Piece, bool)> {
-        let dropped = self.dropped.get_or_init(|| self.dropped_references());
+        let Rewiring { dropped, added } = self.rewiring.get_or_init(|| self.find_rewiring());
         let mut parents = Vec::new();
         if !dropped.is_empty() {
             let former = self.identifiers(piece).into_iter();
@@ -74,34 +74,45 @@ impl Pieces<'_> {
             parents.extend(former.map(|parent| (parent.clone(), true)));
         }
         self.for_each_referrer(piece, |target, referrer| {
-            let parent = Piece::of(referrer.resource());
-            let matters = |to: &Reference| piece.type_url != CLUSTER || is_needed(to);
-            let is_old = match self.resource(OLD, &parent) {
-                Some(old) if old.same_content(referrer.resource()) => matters(referrer.reference()),
-                Some(old) => old.facts(self.references).references().iter().any(|to| {
-                    *to.name() == target.name && *to.target() == target.type_url && matters(to)
-                }),
-                None => false,
-            };
-            parents.push((parent, is_old));
+            let edge = (target.clone(), Piece::of(referrer.resource()));
+            let is_old = (piece.type_url != CLUSTER || is_needed(referrer.reference()))
+                && !added.contains(&edge);
+            parents.push((edge.1, is_old));
         });
         parents
     }
 
-    /// The referrers that no longer refer to a resource, by that resource. Callers with the same sets share the comparison.
-    fn dropped_references(&self) -> BTreeMap<Piece, Vec<Piece>> {
-        let (mut dropped, none) = (BTreeMap::<_, Vec<_>>::new(), ResourceSet::empty());
-        for (url, old) in self.sides[OLD].sets() {
-            let new = self.sides[NEW].set(url).unwrap_or(&none);
+    /// Callers with the same sets share the comparisons.
+    fn find_rewiring(&self) -> Rewiring {
+        let (mut rewiring, none) = (Rewiring::default(), ResourceSet::empty());
+        let types = self.sides.iter().flat_map(|side| side.sets());
+        for url in BTreeSet::from_iter(types.map(|(url, _)| url)) {
+            let [old, new] = self.sides.map(|side| side.set(url).unwrap_or(&none));
+            let edge = |to: &NewReference| {
+                (
+                    Piece::whole(to.target(), to.name()),
+                    Piece::whole(url, to.referrer()),
+                )
+            };
+            new.for_each_new_reference(old, self.references, |to| {
+                rewiring.added.insert(edge(to));
+            });
             new.for_each_dropped_reference(old, self.references, |to| {
-                let referrers = dropped.entry(Piece::whole(to.target(), to.name()));
-                referrers
-                    .or_default()
-                    .push(Piece::whole(url, to.referrer()));
+                let (target, referrer) = edge(to);
+                rewiring.dropped.entry(target).or_default().push(referrer);
             });
         }
-        dropped
+        rewiring
     }
+}
+
+/// The references that differ between the versions.
+#[derive(Debug, Default)]
+pub(super) struct Rewiring {
+    /// The referrers that no longer refer to a resource, by that resource.
+    dropped: BTreeMap<Piece, Vec<Piece>>,
+    /// Pairs of a resource and a referrer that did not need it before.
+    added: BTreeSet<(Piece, Piece)>,
 }
 
 /// Disjoint sets of resources (union-find).

@@ -325,4 +325,11 @@ fn a_changed_route_that_chooses_its_cluster_affects_all_clusters() {
     let mut new = old.clone();
     new[0].2 = new[0].2.replace("cluster:", "cluster_header:");
     assert_eq!(unlike(&old, &new), "abcd");
+    let below = |more| {
+        [
+            listener("l", "::", &[chain("x", &http("r", more))]),
+            new[0].clone(),
+        ]
+    };
+    assert_eq!(unlike(&below(""), &below("via: \"2\"")), "abcd");
 }

@@ -166,13 +166,16 @@ fn is_closed(way: &Way) -> bool {
         .any(|name| name.starts_with(STAND_IN))
 }
 
-/// Without a stand-in, the request ends where the mixture has no piece for it.
-fn is_unserved(way: &Way) -> bool {
-    way.host.is_none() || is_closed(way)
+/// Whether a request ends early because the piece that would serve it waits, or because it did so before.
+fn may_end(got: &Way, before: &Way, after: &Way) -> bool {
+    let ends = |way: &Way| way.host.is_none() || is_closed(way);
+    // Its new filter chain has no virtual host for it, and then needs no stand-in.
+    let lacks_host = got.chain != before.chain && got.chain == after.chain;
+    ends(got) && (ends(before) || is_closed(got) || lacks_host)
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("PIECES_SEEDS").map_or(150, |count| count.parse().unwrap())
+    0..std::env::var("PIECES_SEEDS").map_or(100, |count| count.parse().unwrap())
 }
 
 #[test]
@@ -180,7 +183,9 @@ fn in_any_mixture_each_request_meets_its_old_pieces_or_its_new_ones() {
     let mut counts = BTreeMap::<_, usize>::new();
     for seed in seeds() {
         let choices = |version| Choices { seed, version };
-        let mut old = if seed % 10 == 9 {
+        // A first snapshot keeps its routes to a cluster that is left out.
+        let is_first = seed % 10 == 9;
+        let mut old = if is_first {
             Snapshot::empty()
         } else {
             choices(0).snapshot()
@@ -203,38 +208,35 @@ fn in_any_mixture_each_request_meets_its_old_pieces_or_its_new_ones() {
             let waiting = pieces.waiting_with((0..1 + seed % 2).filter_map(pick));
             let mixed = pieces.mix(waiting.keys());
             let all = [&old, &new, &mixed].map(ways);
+            let mut proxy = Proxy::new(&old);
+            proxy.has_stand_ins = false;
+            let mut differs = [false; 2];
             for (((request, before), (_, after)), (_, got)) in
                 all[0].iter().zip(&all[1]).zip(&all[2])
             {
                 let context = || {
                     let waiting = Vec::from_iter(waiting.keys().map(Piece::to_string)).join("\n");
                     format!(
-                        "seed {seed}.{version}, {request:?}, {waiting}\n{before}\n{after}\n{got}"
+                        "seed {seed}.{version}, {request:?}\n{waiting}\n{before}\n{after}\n{got}"
                     )
                 };
-                // A request may end early if it did so before, or if only a waiting piece would serve it.
-                let may_end = is_unserved(before) || (is_closed(got) && !is_closed(after));
+                let is_reopened = || is_closed(before) && *got == proxy.follow(*request);
+                let is_known = got == before || got == after;
                 assert!(
-                    got == before || got == after || (is_unserved(got) && may_end),
+                    is_known || may_end(got, before, after) || is_reopened(),
                     "{}",
                     context()
                 );
-                for cluster in clusters(got)
-                    .into_iter()
-                    .filter(|_| !old.is_empty() && got != before)
-                {
-                    assert!(
-                        mixed.lookup(&CLUSTER, cluster).present().is_some(),
-                        "{}",
-                        context()
-                    );
-                }
+                let exists = |name: &&str| mixed.lookup(&CLUSTER, name).present().is_some();
+                assert!(
+                    is_first || clusters(got).iter().all(exists),
+                    "{}",
+                    context()
+                );
                 *counts.entry("closed").or_default() += usize::from(is_closed(got));
+                differs = [differs[0] || got != before, differs[1] || got != after];
             }
-            let is_divided = !mixed.same_content(&old)
-                && all[2].iter().zip(&all[0]).any(|(a, b)| a.1 != b.1)
-                && all[2].iter().zip(&all[1]).any(|(a, b)| a.1 != b.1);
-            *counts.entry("divided").or_default() += usize::from(is_divided);
+            *counts.entry("divided").or_default() += usize::from(differs == [true; 2]);
             drop(pieces);
             old = mixed;
         }

@@ -12,6 +12,8 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 };
 use prost::Message as _;
 
+use crate::pieces::STAND_IN;
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Request {
     pub(super) ip: &'static str,
@@ -58,6 +60,8 @@ impl std::fmt::Display for Way {
 pub(super) struct Proxy<'a> {
     snapshot: &'a Snapshot,
     listeners: Vec<Listener>,
+    /// Without them, the proxy shows what the configuration did before they were added.
+    pub(super) has_stand_ins: bool,
 }
 
 impl<'a> Proxy<'a> {
@@ -69,6 +73,7 @@ impl<'a> Proxy<'a> {
         Self {
             snapshot,
             listeners,
+            has_stand_ins: true,
         }
     }
 
@@ -100,6 +105,8 @@ impl<'a> Proxy<'a> {
             "a listener without a chain"
         );
         way.listener = Some(listener);
+        let counts = |name: &str| self.has_stand_ins || !name.starts_with(STAND_IN);
+        let chains = chains.into_iter().filter(|it| counts(&it.name)).collect();
         way.chain = select_chain(chains, request).or(default);
         let filter = way.chain.as_ref().and_then(|chain| chain.filters.first());
         let Some(filter::ConfigType::TypedConfig(any)) =
@@ -123,7 +130,9 @@ impl<'a> Proxy<'a> {
         };
         let routes = body(&ROUTE, &rds.route_config_name).expect("the route configuration exists");
         let mut routes = RouteConfiguration::decode(routes).unwrap();
-        let hosts = std::mem::take(&mut routes.virtual_hosts).into_iter();
+        let hosts = std::mem::take(&mut routes.virtual_hosts)
+            .into_iter()
+            .filter(|it| counts(&it.name));
         way.host = single(best(hosts, |host| name_rank(&host.domains, request.host)));
         way.routes = Some(routes);
         way
