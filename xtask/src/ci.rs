@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::workspace::Workspace;
 use crate::{
-    adapters, alerts, api, attack, codegen, conformance, dependencies, docs, features,
+    adapters, alerts, api, attack, codegen, conformance, day, dependencies, docs, features,
     first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, msrv, package, page,
     prose, quick, scripts, settings, sizes, status, test, traffic, validate_diff, words, workflows,
 };
@@ -43,6 +43,7 @@ pub(crate) const CI: &[Gate] = &[
     gate("first-contact", "the first steps of README.md and of the guide work with a real Envoy", first_contact::run),
     gate("interop", "a real Envoy obeys", interop::run),
     gate("traffic", "Envoy loses no requests while its configuration changes", traffic::run),
+    gate("day", "the tenants of a busy gateway are independent, and its status is true", day::short),
     gate("grpc", "grpcio loses no calls while its configuration changes", grpc::python),
 ];
 
@@ -50,6 +51,7 @@ pub(crate) const CI: &[Gate] = &[
 #[rustfmt::skip]
 pub(crate) const NIGHTLY: &[Gate] = &[
     gate("steering", "quarantine, rollouts and restarts with real Envoys", traffic::steering),
+    gate("long-day", "the gate day for longer, with a new seed and the stated time limits", day::long),
     gate("grpc-go", "grpc-go loses no calls while its configuration changes", grpc::go),
     gate("attack", "hostile clients do not affect others", attack::run),
     gate("page", "the fleet page works in a browser", page::run),

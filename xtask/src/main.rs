@@ -8,6 +8,7 @@ mod ci;
 mod clients;
 mod codegen;
 mod conformance;
+mod day;
 mod dependencies;
 mod docs;
 mod features;
@@ -84,6 +85,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["codegen", "--check"] => codegen::check(&workspace).map(drop),
         ["attack", rest @ ..] if !rest.is_empty() => attack::run_with(&workspace, rest),
         ["clients", rest @ ..] => clients::run(&workspace, rest),
+        ["day", rest @ ..] if !rest.is_empty() => day::run_with(&workspace, rest),
         ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest),
         ["traffic", "--steering"] => traffic::steering(&workspace).map(drop),
         [program @ ("compare" | "storm"), rest @ ..] => load::run(&workspace, program, rest),
@@ -157,6 +159,10 @@ const CHORES: &[(&str, &str)] = &[
     (
         "clients",
         "print the scenarios that each gRPC implementation passes; --only TEXT selects",
+    ),
+    (
+        "day --seed N",
+        "the gate day with another seed and the stated time limits; --help lists the options",
     ),
     (
         "grpc --runs N",

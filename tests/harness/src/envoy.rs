@@ -16,7 +16,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::{TestError, ensure, eventually, get};
+use crate::{TestError, ensure, eventually, get, send};
 
 /// The name of the control plane's cluster in the bootstrap.
 const CONTROL_PLANE: &str = "control_plane";
@@ -44,6 +44,8 @@ pub struct Bootstrap {
     pub label: Option<(&'static str, &'static str)>,
     /// How long connections of a replaced listener drain, in seconds. Envoy asks clients at once to close them.
     pub drain_seconds: u8,
+    /// The largest program of a regular expression, if it is not that of `build::bootstrap`.
+    pub regex_limit: Option<u32>,
 }
 
 impl Bootstrap {
@@ -59,6 +61,7 @@ impl Bootstrap {
         zone: None,
         label: None,
         drain_seconds: 1,
+        regex_limit: None,
     };
 
     /// Delta on an aggregated stream.
@@ -196,6 +199,16 @@ impl Bootstrap {
         if self.load_reports {
             bootstrap = bootstrap.with_load_reports();
         }
+        if let Some(limit) = self.regex_limit {
+            let kind = Some(prost_types::value::Kind::NumberValue(limit.into()));
+            let key = "re2.max_program_size.error_level".to_owned();
+            let fields = [(key, prost_types::Value { kind })].into();
+            let layers = &mut bootstrap.layered_runtime.get_or_insert_default().layers;
+            layers.push(RuntimeLayer {
+                name: "regex limit of the test".to_owned(),
+                layer_specifier: Some(LayerSpecifier::StaticLayer(prost_types::Struct { fields })),
+            });
+        }
         if let Some(name) = self.runtime_layer {
             let layers = &mut bootstrap.layered_runtime.get_or_insert_default().layers;
             layers.push(RuntimeLayer {
@@ -215,7 +228,7 @@ impl Bootstrap {
 pub struct Envoy {
     admin: SocketAddr,
     log: PathBuf,
-    _process: Child,
+    process: Child,
     _directory: TempDir,
 }
 
@@ -311,7 +324,7 @@ impl Envoy {
         Ok(Self {
             admin,
             log,
-            _process: process,
+            process,
             _directory: directory,
         })
     }
@@ -343,7 +356,8 @@ impl Envoy {
     /// # Errors
     /// It does not answer, or not with JSON.
     pub async fn json(&self, path: &str) -> Result<Value, TestError> {
-        Ok(serde_json::from_str(&get(self.admin, path).await?.body)?)
+        let reply = send(self.admin, "GET", path, &[], "").await?;
+        Ok(serde_json::from_str(&reply.body)?)
     }
 
     /// The address of its listener `name`.
@@ -371,6 +385,11 @@ impl Envoy {
             .rsplit_once(": ")
             .map(|(_, value)| value.parse());
         Ok(value.ok_or_else(|| format!("no stat {name}"))??)
+    }
+
+    /// Kills it, and waits for its end.
+    pub async fn kill(&mut self) -> Result<(), TestError> {
+        Ok(self.process.kill().await?)
     }
 
     /// Its log.

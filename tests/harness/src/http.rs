@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper_util::client::legacy::Client;
@@ -39,13 +39,28 @@ pub async fn get_with(
     path: &str,
     headers: &[(&str, &str)],
 ) -> Result<Reply, TestError> {
-    let client =
-        Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(HttpConnector::new());
-    let mut request = Request::get(format!("http://{server}{path}"));
+    let reply = send(server, "GET", path, headers, "");
+    tokio::time::timeout(Duration::from_secs(5), reply).await?
+}
+
+/// Sends a request with any method and a body, on a new connection.
+///
+/// # Errors
+/// There was no response within a minute.
+pub async fn send(
+    server: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Result<Reply, TestError> {
+    let client = Client::builder(TokioExecutor::new()).build(HttpConnector::new());
+    let uri = format!("http://{server}{path}");
+    let mut request = Request::builder().method(method).uri(uri);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    let request = request.body(Empty::new())?;
+    let request = request.body(Full::<Bytes>::from(body.to_owned()))?;
     let fetch = async {
         let (head, body) = client.request(request).await?.into_parts();
         let body = body.collect().await?.to_bytes();
@@ -59,7 +74,7 @@ pub async fn get_with(
             body: text(&body),
         })
     };
-    tokio::time::timeout(Duration::from_secs(5), fetch).await?
+    tokio::time::timeout(Duration::from_secs(60), fetch).await?
 }
 
 /// Sends a request with a blocking socket, and returns the whole response. `target` is the method and the path.

@@ -25,7 +25,7 @@ pub use certificates::{Authority, Identity, trusting};
 pub use client::{Delta, Request, Responses, Sotw, Stream, Transport, connect};
 pub use envoy::{Bootstrap, Envoy, EnvoyResources};
 pub use forwarder::Forwarder;
-pub use http::{Reply, exchange, get, get_with};
+pub use http::{Reply, exchange, get, get_with, send};
 pub use port::free_address;
 pub use program::Program;
 pub use runner::{Runner, Selection, note};

@@ -13,9 +13,11 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::record::{Answer, Kind, Record, Target};
+use crate::TestError;
 
 /// The timeout of a request: longer than any timeout of Envoy.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,6 +43,24 @@ impl From<SocketAddr> for Server {
             host: address.to_string(),
             tls: None,
         }
+    }
+}
+
+impl Server {
+    /// The certificate that the server presents in a full handshake, as DER.
+    ///
+    /// # Errors
+    /// The server has no TLS, or the handshake failed.
+    pub async fn certificate(&self) -> Result<Vec<u8>, TestError> {
+        let mut config = ClientConfig::clone(self.tls.as_ref().ok_or("the server has no TLS")?);
+        // A resumed session has the certificate of its first handshake.
+        config.resumption = Resumption::disabled();
+        let name = ServerName::try_from(self.host.clone())?;
+        let stream = TcpStream::connect(self.address).await?;
+        let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
+        let stream = timeout(TIMEOUT, handshake).await??;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        Ok(chain.first().ok_or("the chain is empty")?.to_vec())
     }
 }
 

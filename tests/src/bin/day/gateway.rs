@@ -1,0 +1,159 @@
+//! The process of the control plane, and its two HTTP APIs.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use portolan_tests::{TestError, ensure, eventually, free_address, send};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+use tokio::task::JoinSet;
+
+/// The node group of the example.
+pub(crate) const GROUP: &str = "edge";
+const TOKEN: &str = "the-token-of-the-operators";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Setting {
+    Defaults,
+    Quarantine,
+    /// With the quarantine too.
+    Rollouts,
+}
+
+impl fmt::Display for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Defaults => "the defaults",
+            Self::Quarantine => "the quarantine",
+            Self::Rollouts => "rollouts",
+        })
+    }
+}
+
+pub(crate) struct Gateway {
+    pub(crate) xds: SocketAddr,
+    admin: SocketAddr,
+    api: SocketAddr,
+    command: Command,
+    process: Option<Child>,
+    pub(crate) directory: TempDir,
+}
+
+impl Gateway {
+    /// Starts with these documents of tenants.
+    pub(crate) async fn start(
+        program: &Path,
+        setting: Setting,
+        tenants: Vec<(String, Value)>,
+    ) -> Result<Self, TestError> {
+        let directory = TempDir::with_prefix("portolan-day-")?;
+        let file = |name: &str| -> PathBuf { directory.path().join(name) };
+        fs::write(file("token"), TOKEN)?;
+        fs::create_dir(file("tenants"))?;
+        for (name, document) in tenants {
+            fs::write(file(&format!("tenants/{name}.json")), document.to_string())?;
+        }
+        let (xds, admin, api) = (
+            free_address().await?,
+            free_address().await?,
+            free_address().await?,
+        );
+        let (mut command, log) = (Command::new(program), File::create(file("log"))?);
+        command
+            .arg(directory.path())
+            .env("NO_COLOR", "1")
+            .kill_on_drop(true);
+        command.stdout(log.try_clone()?).stderr(log);
+        command.args([
+            format!("--xds={xds}"),
+            format!("--admin={}", admin.port()),
+            format!("--api={}", api.port()),
+        ]);
+        // With port 0, each Envoy chooses its own.
+        command.args([
+            "--http=127.0.0.1:0",
+            "--https=127.0.0.2:0",
+            "--drain-seconds=1",
+        ]);
+        command.args(match setting {
+            Setting::Defaults => &[][..],
+            Setting::Quarantine => &["--quarantine"],
+            Setting::Rollouts => &["--quarantine", "--canary-seconds=1", "--quorum=2"],
+        });
+        let mut gateway = Self {
+            xds,
+            admin,
+            api,
+            command,
+            process: None,
+            directory,
+        };
+        gateway.restart().await?;
+        Ok(gateway)
+    }
+
+    /// Kills the process, and starts another one with its files and ports.
+    pub(crate) async fn restart(&mut self) -> Result<(), TestError> {
+        if let Some(mut process) = self.process.take() {
+            process.kill().await?;
+        }
+        self.process = Some(self.command.spawn()?);
+        let answers = || self.admin("groups");
+        eventually("the control plane", Duration::from_secs(120), answers).await?;
+        Ok(())
+    }
+
+    /// Writes the document of a tenant, or deletes the tenant.
+    pub(crate) async fn write(
+        &self,
+        tenant: &str,
+        document: Option<Value>,
+    ) -> Result<(), TestError> {
+        let (method, body) =
+            document.map_or(("DELETE", String::new()), |it| ("PUT", it.to_string()));
+        let reply = send(self.api, method, &format!("/tenants/{tenant}"), &[], &body).await?;
+        ensure(reply.status == 202, format!("{method} {tenant}: {reply:?}"))
+    }
+
+    /// The status of each of these tenants. The requests run at once, because each waits for the debounce.
+    pub(crate) async fn statuses(
+        &self,
+        tenants: Vec<(usize, String)>,
+    ) -> Result<Vec<(usize, Value)>, TestError> {
+        let (api, mut requests) = (self.api, JoinSet::new());
+        for (id, name) in tenants {
+            requests.spawn(async move { Ok((id, read(api, &format!("/tenants/{name}")).await?)) });
+        }
+        requests.join_all().await.into_iter().collect()
+    }
+
+    pub(crate) async fn admin(&self, path: &str) -> Result<Value, TestError> {
+        read(self.admin, &format!("/api/v1/{path}")).await
+    }
+
+    /// Gives a command for the group. Returns the body of the response, also that of an error.
+    pub(crate) async fn command(&self, name: &str, mut body: Value) -> Result<Value, TestError> {
+        (body["group"], body["author"], body["reason"]) =
+            (json!(GROUP), json!("ada"), json!("a drill"));
+        let (path, token) = (
+            format!("/api/v1/commands/{name}"),
+            format!("Bearer {TOKEN}"),
+        );
+        let headers = [
+            ("authorization", &*token),
+            ("content-type", "application/json"),
+        ];
+        let reply = send(self.admin, "POST", &path, &headers, &body.to_string()).await?;
+        Ok(serde_json::from_str(&reply.body)?)
+    }
+}
+
+async fn read(server: SocketAddr, path: &str) -> Result<Value, TestError> {
+    let reply = send(server, "GET", path, &[], "").await?;
+    ensure(reply.status == 200, format!("GET {path}: {reply:?}"))?;
+    Ok(serde_json::from_str(&reply.body)?)
+}
