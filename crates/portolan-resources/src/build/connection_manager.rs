@@ -2,12 +2,13 @@ use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::ConfigSource;
 use portolan_types::envoy::config::route::v3::RouteConfiguration;
 use portolan_types::envoy::extensions::filters::http::router::v3::Router;
-use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::{PathWithEscapedSlashesAction, RouteSpecifier};
+use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::{PathWithEscapedSlashesAction, RouteSpecifier, StripPortMode};
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::{
     HttpConnectionManager, HttpFilter, Rds, http_filter as http,
 };
 use prost::{Message, Name};
 
+use super::sealed::Sealed;
 use super::{access_log, ads, http_filter};
 
 /// An HTTP connection manager that requests the route configuration `routes`. It has one filter, the router.
@@ -84,6 +85,24 @@ impl HttpConnectionManagerExt for HttpConnectionManager {
         if let Some(RouteSpecifier::Rds(rds)) = &mut self.route_specifier {
             rds.config_source = Some(source);
         }
+        self
+    }
+}
+
+/// Lets a connection manager ignore the port in the host of a request.
+pub trait HostPortExt: Sealed {
+    /// Removes any port from the host, before filters and routes see it. The backend also gets the host without the port.
+    ///
+    /// Otherwise the domain `shop.example` does not match a request for `shop.example:8080`.
+    #[must_use]
+    fn without_host_port(self) -> Self;
+}
+
+impl HostPortExt for HttpConnectionManager {
+    fn without_host_port(mut self) -> Self {
+        // Envoy NACKs a manager with both settings.
+        self.strip_matching_host_port = false;
+        self.strip_port_mode = Some(StripPortMode::StripAnyHostPort(true));
         self
     }
 }

@@ -1,11 +1,12 @@
 use std::net::SocketAddr;
 
-use portolan_types::envoy::config::core::v3::{Address, Locality};
+use portolan_types::envoy::config::core::v3::{Address, HealthStatus, Locality};
 use portolan_types::envoy::config::endpoint::v3::lb_endpoint::HostIdentifier;
 use portolan_types::envoy::config::endpoint::v3::{
     ClusterLoadAssignment, Endpoint, LbEndpoint, LocalityLbEndpoints,
 };
 
+use super::sealed::Sealed;
 use super::socket_address;
 
 /// The endpoints of an EDS cluster, all in one locality.
@@ -108,6 +109,42 @@ impl LocalityExt for LocalityLbEndpoints {
         self.priority = priority;
         self
     }
+}
+
+/// Adds endpoints that are not ready to a [`zone`]. The weight of the zone stays as it is.
+pub trait EndpointHealthExt: Sealed {
+    /// Adds endpoints that shut down. They finish their requests, and get no new ones while other endpoints are healthy.
+    #[must_use]
+    fn with_draining(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self;
+
+    /// Adds endpoints that fail your own health checks. Their share of the requests can move to the next priority.
+    ///
+    /// If less than half of the endpoints are healthy, Envoy by default sends requests to the unhealthy ones too.
+    #[must_use]
+    fn with_unhealthy(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self;
+}
+
+impl EndpointHealthExt for LocalityLbEndpoints {
+    fn with_draining(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self {
+        with_health(self, HealthStatus::Draining, endpoints)
+    }
+
+    fn with_unhealthy(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self {
+        with_health(self, HealthStatus::Unhealthy, endpoints)
+    }
+}
+
+fn with_health(
+    mut zone: LocalityLbEndpoints,
+    status: HealthStatus,
+    endpoints: impl IntoIterator<Item = SocketAddr>,
+) -> LocalityLbEndpoints {
+    let endpoints = endpoints.into_iter().map(|address| LbEndpoint {
+        health_status: status.into(),
+        ..lb_endpoint(address)
+    });
+    zone.lb_endpoints.extend(endpoints);
+    zone
 }
 
 pub(super) fn at(address: Address) -> LbEndpoint {

@@ -34,6 +34,7 @@
 mod access_log;
 mod address;
 mod bootstrap;
+mod circuit_breaker;
 mod client_address;
 mod cluster;
 mod config_source;
@@ -42,6 +43,7 @@ mod cors;
 mod duration;
 mod edge;
 mod endpoint;
+mod ext_authz;
 mod extension;
 mod filter_config;
 mod global_rate_limit;
@@ -49,10 +51,13 @@ mod headers;
 mod health;
 mod jwt;
 mod listener;
+mod name;
 mod overload;
 mod rate_limit;
 mod rbac;
 mod route;
+mod route_action;
+mod route_match;
 mod secret;
 mod text;
 mod tls;
@@ -60,13 +65,17 @@ mod tls;
 pub use access_log::{FileAccessLogExt, file_access_log};
 pub use address::socket_address;
 pub use bootstrap::{AuthorityExt, BootstrapExt, bootstrap, node};
+pub use circuit_breaker::CircuitBreakerExt;
 pub use client_address::TrustedHopsExt;
 pub use cluster::{ClusterExt, aggregate_cluster, eds_cluster, static_cluster, strict_dns_cluster};
 pub use config_source::{ads, delta_service, file_source, rest_service, sotw_service};
-pub use connection_manager::{HttpConnectionManagerExt, http_connection_manager};
+pub use connection_manager::{HostPortExt, HttpConnectionManagerExt, http_connection_manager};
 pub use cors::{CorsPolicyExt, cors, cors_policy};
 pub use edge::EdgeExt;
-pub use endpoint::{LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment};
+pub use endpoint::{
+    EndpointHealthExt, LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment,
+};
+pub use ext_authz::{ext_authz, ext_authz_context};
 pub use extension::{access_log, http_filter, listener_filter, network_filter, transport_socket};
 pub use filter_config::FilterConfigExt;
 pub use global_rate_limit::{global_rate_limit, limit_by_address, limit_by_header, limit_by_value};
@@ -79,13 +88,16 @@ pub use listener::{
     FilterChainExt, GRPC_SERVER_LISTENER_TEMPLATE, api_listener, filter_chain,
     grpc_server_listener, http_filter_chain, http_listener, listener, tcp_listener,
 };
+pub use name::NamedExt;
 pub use overload::OverloadExt;
-pub use rate_limit::local_rate_limit;
+pub use rate_limit::{local_rate_limit, local_rate_limit_per_route};
 pub use rbac::{RbacPolicyExt, authenticated, rbac, rbac_policy, remote_range};
 pub use route::{
     RouteExt, https_redirect, prefix_redirect, prefix_route, retry_policy, route_configuration,
     virtual_host, weighted_route,
 };
+pub use route_action::{RouteActionExt, direct_response, host_redirect};
+pub use route_match::RouteMatchExt;
 pub use secret::{tls_certificate, trusted_ca, watched_tls_certificate};
 pub use tls::{
     DownstreamTlsExt, UpstreamTlsExt, downstream_tls, upstream_tls, upstream_tls_from_file,
@@ -94,18 +106,20 @@ pub use tls::{
 /// All setters of this module, for a glob import.
 pub mod setters {
     pub use super::{
-        AuthorityExt as _, BootstrapExt as _, ClusterExt as _, CorsPolicyExt as _,
-        DownstreamTlsExt as _, EdgeExt as _, FileAccessLogExt as _, FilterChainExt as _,
-        FilterConfigExt as _, HeadersExt as _, HealthCheckExt as _, HttpConnectionManagerExt as _,
-        JwtProviderExt as _, LocalityExt as _, OverloadExt as _, RbacPolicyExt as _, RouteExt as _,
-        TrustedHopsExt as _, UpstreamTlsExt as _,
+        AuthorityExt as _, BootstrapExt as _, CircuitBreakerExt as _, ClusterExt as _,
+        CorsPolicyExt as _, DownstreamTlsExt as _, EdgeExt as _, EndpointHealthExt as _,
+        FileAccessLogExt as _, FilterChainExt as _, FilterConfigExt as _, HeadersExt as _,
+        HealthCheckExt as _, HostPortExt as _, HttpConnectionManagerExt as _, JwtProviderExt as _,
+        LocalityExt as _, NamedExt as _, OverloadExt as _, RbacPolicyExt as _, RouteActionExt as _,
+        RouteExt as _, RouteMatchExt as _, TrustedHopsExt as _, UpstreamTlsExt as _,
     };
 }
 
 mod sealed {
     use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
     use portolan_types::envoy::config::cluster::v3::Cluster;
-    use portolan_types::envoy::config::listener::v3::Listener;
+    use portolan_types::envoy::config::endpoint::v3::LocalityLbEndpoints;
+    use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
     use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
     use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
     use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
@@ -117,8 +131,10 @@ mod sealed {
     impl Sealed for Bootstrap {}
     impl Sealed for Cluster {}
     impl Sealed for ClusterWeight {}
+    impl Sealed for FilterChain {}
     impl Sealed for HttpConnectionManager {}
     impl Sealed for Listener {}
+    impl Sealed for LocalityLbEndpoints {}
     impl Sealed for Route {}
     impl Sealed for RouteConfiguration {}
     impl Sealed for VirtualHost {}

@@ -22,7 +22,6 @@ pub fn local_rate_limit(requests: u32, interval: Duration) -> LocalRateLimit {
         ..RuntimeFractionalPercent::default()
     };
     LocalRateLimit {
-        stat_prefix: "http_local_rate_limiter".to_owned(),
         token_bucket: Some(TokenBucket {
             max_tokens: requests,
             // Envoy rejects 0 here. An empty bucket stays empty anyway.
@@ -31,6 +30,17 @@ pub fn local_rate_limit(requests: u32, interval: Duration) -> LocalRateLimit {
         }),
         filter_enabled: Some(always.clone()),
         filter_enforced: Some(always),
+        ..local_rate_limit_per_route()
+    }
+}
+
+/// An HTTP filter that limits only the routes and virtual hosts that override it with a [`local_rate_limit`].
+///
+/// Use it on a listener with several tenants, where a limit of the filter itself would be one bucket for all of them.
+#[must_use]
+pub fn local_rate_limit_per_route() -> LocalRateLimit {
+    LocalRateLimit {
+        stat_prefix: "http_local_rate_limiter".to_owned(),
         ..LocalRateLimit::default()
     }
 }

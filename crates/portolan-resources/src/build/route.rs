@@ -180,7 +180,7 @@ impl RouteExt for Route {
     }
 }
 
-fn forwarding(mut route: Route, change: impl FnOnce(&mut RouteAction)) -> Route {
+pub(super) fn forwarding(mut route: Route, change: impl FnOnce(&mut RouteAction)) -> Route {
     if let Some(Action::Route(action)) = &mut route.action {
         change(action);
     }
@@ -195,7 +195,7 @@ fn forward(prefix: impl Into<String>, cluster: ClusterSpecifier) -> Route {
     route(prefix, Action::Route(action))
 }
 
-fn redirect(prefix: impl Into<String>, action: RedirectAction) -> Route {
+pub(super) fn redirect(prefix: impl Into<String>, action: RedirectAction) -> Route {
     route(prefix, Action::Redirect(action))
 }
 

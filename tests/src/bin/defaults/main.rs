@@ -6,6 +6,7 @@
 
 mod bootstraps;
 mod gateway;
+mod routes;
 mod rules;
 mod upstreams;
 
@@ -40,6 +41,9 @@ fn main() -> ExitCode {
     });
     runner.add("TLS and ejection of upstreams", async || {
         upstreams::run(&args.envoy).await
+    });
+    runner.add("matches and actions of routes", async || {
+        routes::run(&args.envoy).await
     });
     bootstraps::add(&mut runner, args);
     runner.finish(1)
