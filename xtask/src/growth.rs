@@ -20,8 +20,9 @@ const COUNTED: &str = "growth::counted";
 /// sets.
 const MAX_RATIO: f64 = 1.5;
 
-/// Allowed cost of a step relative to its reference step.
-const MAX_BESIDE: f64 = 1.05;
+/// Allowed cost of a step relative to its reference step. Safe transitions add about 5 % to a push, and a compiler that inlines
+/// differently can add as much again.
+const MAX_BESIDE: f64 = 1.1;
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let valgrind = tools::require(workspace, "valgrind")?;
@@ -119,8 +120,9 @@ impl Growth {
     /// Maximum number of instructions for all sizes.
     fn max_total(self) -> u64 {
         match self {
-            // Sufficient for one pass over a cluster with TLS and a health check, but not for a second one.
-            Self::Validation => 16_000,
+            // Sufficient for one pass over a cluster with TLS and a health check, but not for a second one. A pass takes
+            // about 16,000 instructions; the rest is the margin for other compilers.
+            Self::Validation => 24_000,
             _ => u64::MAX,
         }
     }
@@ -353,10 +355,10 @@ mod tests {
     #[test]
     fn a_promised_cost_is_judged_by_the_total() {
         let validation = |count| cost(Growth::Validation, [count; 3]).finding();
-        assert_eq!(validation(16_000), None);
+        assert_eq!(validation(24_000), None);
         assert_eq!(
-            validation(16_001).as_deref(),
-            Some("push: more than 16000 instructions")
+            validation(24_001).as_deref(),
+            Some("push: more than 24000 instructions")
         );
     }
 
@@ -395,14 +397,14 @@ mod tests {
         };
         let costs = |runs| side_by_side(runs).unwrap().pop().unwrap();
         assert_eq!(
-            costs(vec![run(100, 105), run(100, 90), run(100, 120)]).finding(),
+            costs(vec![run(100, 110), run(100, 90), run(100, 120)]).finding(),
             None
         );
         assert_eq!(
-            costs(vec![run(100, 90), run(100, 106), run(100, 107)])
+            costs(vec![run(100, 90), run(100, 111), run(100, 112)])
                 .finding()
                 .as_deref(),
-            Some("b: 1.060 times the step beside, limit 1.05")
+            Some("b: 1.110 times the step beside, limit 1.1")
         );
         let mut alone = run(1, 1);
         drop(alone.remove(0));
