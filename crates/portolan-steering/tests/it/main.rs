@@ -13,6 +13,7 @@ mod mesh;
 mod model;
 mod quarantine;
 mod released;
+mod released_fleet;
 mod remote;
 mod rollback;
 mod rollout;

@@ -80,12 +80,22 @@ impl Mesh {
         settings: impl Fn(usize) -> SteeringBuilder + 'static,
         nodes: usize,
     ) -> Self {
+        Self::resume(Remote::default(), settings, |group| own(group, 1), nodes).await
+    }
+
+    /// Like [`start`](Self::start), with the decisions of earlier replicas and any first model.
+    pub(crate) async fn resume(
+        store: Remote,
+        settings: impl Fn(usize) -> SteeringBuilder + 'static,
+        translator: impl Fn(&str) -> Snapshot + 'static,
+        nodes: usize,
+    ) -> Self {
         let mut mesh = Self {
-            store: Remote::default(),
+            store,
             replicas: Vec::new(),
             nodes: Vec::new(),
             settings: Box::new(settings),
-            translator: Box::new(|group| own(group, 1)),
+            translator: Box::new(translator),
         };
         mesh.replicas = (0..2).map(|number| mesh.replica(number)).collect();
         (0..nodes).for_each(|number| mesh.add(&format!("g{number}"), number % 2));

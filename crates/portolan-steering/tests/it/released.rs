@@ -27,7 +27,7 @@ const HISTORIES: [(&str, &[&str]); 4] = [
 ];
 const GOOD: &str = "b0092a4c4fa21526";
 
-fn data(name: &str) -> PathBuf {
+pub(crate) fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/format-1")
         .join(name)
@@ -128,7 +128,12 @@ async fn settle() {
 
 async fn decision_store() -> MemoryStore {
     let store = MemoryStore::default();
-    for line in fs::read_to_string(data("decisions.txt")).unwrap().lines() {
+    load_decisions(&store, "decisions.txt").await;
+    store
+}
+
+pub(crate) async fn load_decisions(store: &impl DecisionStore, file: &str) {
+    for line in fs::read_to_string(data(file)).unwrap().lines() {
         let (key, value) = line.split_once(' ').unwrap();
         let byte = |at: usize| u8::from_str_radix(&value[at..at + 2], 16).unwrap();
         let value = match value.starts_with('{') {
@@ -137,7 +142,6 @@ async fn decision_store() -> MemoryStore {
         };
         assert!(store.swap(key, 0, Some(value)).await.unwrap());
     }
-    store
 }
 
 #[test]
