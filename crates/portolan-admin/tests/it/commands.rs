@@ -24,7 +24,7 @@ use crate::bed::{Bed, connect, json};
 const TOKEN: &str = "the-token-of-the-operators";
 const BEARER: (&str, &str) = ("authorization", "Bearer the-token-of-the-operators");
 const JSON: (&str, &str) = ("content-type", "application/json");
-const COMMANDS: [&str; 8] = [
+pub(crate) const COMMANDS: [&str; 8] = [
     "rollback",
     "release",
     "cancel-rollout",
@@ -50,8 +50,8 @@ fn translate(model: &Model, _: &String, out: &mut SnapshotBuilder) -> Result<(),
 }
 
 /// A control plane with one node in the group `edge`.
-struct Plane {
-    bed: Bed,
+pub(crate) struct Plane {
+    pub(crate) bed: Bed,
     admin: Admin,
     publisher: Publisher<Model, String>,
     client: Delta,
@@ -97,7 +97,7 @@ impl Plane {
     }
 
     /// A control plane in which this command has an effect.
-    async fn prepared_for(command: &str) -> Self {
+    pub(crate) async fn prepared_for(command: &str) -> Self {
         let plan = RolloutPlan::new([Step::percent(50).with_soak_time(Duration::from_secs(3600))]);
         let mut plane = Self::start(match command {
             "cancel-rollout" | "complete-rollout" => {
@@ -142,7 +142,7 @@ impl Plane {
         (response.status(), json(response).await)
     }
 
-    async fn give(&self, command: &str, fields: Value) -> (StatusCode, Value) {
+    pub(crate) async fn give(&self, command: &str, fields: Value) -> (StatusCode, Value) {
         self.post(command, &[BEARER, JSON], &body(fields)).await
     }
 

@@ -12,9 +12,10 @@ use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{NodeId, ResourceBuilder, Snapshot, SnapshotWriter};
 use portolan_resources::{TypedResource as _, build};
 use portolan_steering::{DiskStore, RolloutPlan, Steering, Step};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::bed::{Bed, connect, json};
+use crate::commands::{COMMANDS, Plane};
 
 /// Lines such as `/api/v1/fleet .nodes[].id string`. The type `any` is for values that are null in these tests.
 #[derive(Default)]
@@ -138,7 +139,7 @@ async fn the_routes_of_the_fleet_have_the_released_names() {
     let admin = Admin::new(&bed.xds).with_replica("a");
     bed.routes = admin.with_replicas(move || vec![other.clone()]).routes();
     names.get(&bed, "/api/v1/fleet").await;
-    names.assert_released(|line| !line.starts_with("/api/v1/steering"));
+    names.assert_released(|line| line.starts_with('/') && !line.starts_with("/api/v1/steering"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -174,4 +175,36 @@ async fn the_routes_of_steering_have_the_released_names() {
         names.get(&bed, &format!("/api/v1/steering{group}")).await;
     }
     names.assert_released(|line| line.starts_with("/api/v1/steering"));
+}
+
+/// The lines with the prefix `incident:` have the names from before and after each command.
+#[tokio::test(start_paused = true)]
+async fn the_commands_and_the_routes_around_them_have_the_released_names() {
+    let mut names = Names::default();
+    for command in COMMANDS {
+        let plane = Plane::prepared_for(command).await;
+        let mut fields = json!({ "dry_run": true });
+        for _ in 0..2 {
+            let (status, response) = plane.give(command, fields).await;
+            assert_eq!(status, StatusCode::OK, "{command}: {response}");
+            names.add("incident:/api/v1/commands/*", String::new(), &response);
+            fields = json!({ "expect": response["expect"] });
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            for route in [
+                "fleet",
+                "groups",
+                "groups/edge",
+                "groups/edge/history",
+                "groups/edge/history/diff?from=served&to=model",
+                "steering",
+                "steering/edge",
+                "progress",
+                "commands",
+            ] {
+                let value = plane.bed.json(&format!("/api/v1/{route}")).await;
+                names.add(&format!("incident:/api/v1/{route}"), String::new(), &value);
+            }
+        }
+    }
+    names.assert_released(|line| line.starts_with("incident:"));
 }

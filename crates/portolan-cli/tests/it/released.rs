@@ -12,7 +12,59 @@ const LINES: &[&str] = &[
     "bootstrap --id n --cluster c --host h --port 1 --admin 127.0.0.1:2 --sotw",
     "bootstrap --id n --replica a:1 --replica [::1]:2=3 --ca a --cert b --key c",
     "bootstrap --id n --grpc",
+    "serve dir --exclude a --exclude b --envoy envoy --metrics 1 --log-format text",
+    "serve dir --metrics 127.0.0.1:1 --log-format json --admin 127.0.0.1:2 --admin-token-file a --command-token-file b",
+    "serve dir --tls-cert a --tls-key b --client-ca c --client-identity *.{group}.a --client-identity spiffe://a/{group}/*",
+    "serve dir --store a --store-secrets --rollout canary=true,25% --soak 1m --one-rollout --quarantine --quorum 2",
+    "check - --exclude a --format text --deny-warnings",
+    "check a --format json",
+    "check a --format github",
+    "export dir --to a --group g --path-for-envoy /a --binary --warming-time 1s --grace-period 2s --allow-mass-deletion",
+    "export dir --to a --type Cluster --descriptors a --external Secret=s --exclude a",
+    "bootstrap --id n --files a --binary",
+    "completions bash",
+    "completions elvish",
+    "completions fish",
+    "completions powershell",
+    "completions zsh",
+    "reference",
 ];
+
+/// Lines that also take [`CONNECTION`].
+const QUERIES: &[&str] = &[
+    "status",
+    "status g --long",
+    "history g",
+    "diff g",
+    "diff g 1 2 --publications",
+];
+const CONNECTION: &str = "--url https://localhost:1 --token-file a --ca b --cert c --key d --json";
+
+/// Lines that also take [`CONNECTION`] and each of [`CONFIRMATIONS`].
+const CHANGES: &[&str] = &[
+    "rollback g --to previous --until released",
+    "rollback g --until model-changes",
+    "rollback --all --to label",
+    "rollback --all --at 15m",
+    "rollback --all --at 2026-01-31T14:05:00Z",
+    "release g",
+    "release --all",
+    "confirm g --id 1",
+    "confirm --all",
+    "cancel-rollout g",
+    "cancel-rollout --all",
+    "complete-rollout g",
+    "complete-rollout --all",
+    "release-quarantine g",
+    "release-quarantine --all",
+    "end-delays g",
+    "end-delays --node n",
+    "end-delays --all",
+    "resend-nacked g",
+    "resend-nacked --node n",
+    "resend-nacked --all",
+];
+const CONFIRMATIONS: &[&str] = &["-y --reason a --author b --wait 0s", "--yes", "--dry-run"];
 
 /// The command, a flag, and its default.
 const DEFAULTS: &[(&str, &str, &str)] = &[
@@ -20,6 +72,14 @@ const DEFAULTS: &[(&str, &str, &str)] = &[
     ("serve", "--group-by", "cluster"),
     ("bootstrap", "--host", "127.0.0.1"),
     ("bootstrap", "--port", "18000"),
+    ("serve", "--log-format", "text"),
+    ("serve", "--soak", "30s"),
+    ("serve", "--quorum", "3"),
+    ("check", "--format", "text"),
+    ("export", "--warming-time", "2s"),
+    ("export", "--grace-period", "5s"),
+    ("rollback", "--until", "released"),
+    ("rollback", "--wait", "2m"),
 ];
 
 /// Parses the line without running it. With `--help` at the end, the command still fails for an unknown flag before it.
@@ -38,8 +98,15 @@ fn help(line: &str) -> Result<String, String> {
 
 #[test]
 fn all_released_flags_and_values_are_accepted() {
-    for line in LINES {
-        assert_eq!(help(line).err(), None, "{line}");
+    let changes = CHANGES.iter().flat_map(|line| {
+        CONFIRMATIONS
+            .iter()
+            .map(move |flags| format!("{line} {flags}"))
+    });
+    let remote = changes.chain(QUERIES.iter().map(ToString::to_string));
+    let remote = remote.map(|line| format!("{line} {CONNECTION}"));
+    for line in remote.chain(LINES.iter().map(ToString::to_string)) {
+        assert_eq!(help(&line).err(), None, "{line}");
     }
     assert!(help("--version").unwrap().starts_with("portolan "));
     for line in [
