@@ -1,0 +1,264 @@
+//! A health check for rollouts that compares the load reports of canaries and other nodes.
+
+mod errors;
+mod sample;
+#[cfg(test)]
+mod tests;
+mod volume;
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use portolan_core::internal::lock;
+use portolan_server::LoadReports;
+use portolan_steering::{Canary, ConfigId};
+use tokio::sync::broadcast::{self, error::RecvError};
+use tokio::time::{Instant, timeout_at};
+
+use self::errors::Sums;
+use self::sample::Sample;
+use self::volume::{History, Volumes};
+
+/// The reports that a check can be behind. It misses further ones, which makes its sample smaller.
+const BACKLOG: usize = 4096;
+/// The rollouts whose last rates of the other nodes are remembered.
+const MAX_BASELINES: usize = 64;
+
+/// A [health check](crate::steering::RolloutPlan::with_health_check) that fails if the canaries have more errors than the other nodes.
+///
+/// It reads the [load reports](LoadReports) of this replica, and compares:
+///
+/// - the share of failed requests, in all clusters together and in each one. A connection failure and a status of 500 or more are errors.
+/// - the share of requests that never finish, for example because their clients time out first.
+/// - the number of upstream requests, in proportion to the usual traffic of each node. A response that the proxy creates itself is in
+///   no report, so a missing route or a cluster without endpoints only lowers this number.
+///
+/// Reports show neither a status below 500 from a backend, nor a TCP proxy that leads to a closed port.
+///
+/// Each call takes two intervals of the reports, and at most the [longest wait](Self::with_max_wait). Clones share the reports.
+///
+/// ```no_run
+/// use std::time::Duration;
+///
+/// use portolan::ErrorRateCheck;
+/// use portolan::prelude::*;
+/// use portolan::steering::{RolloutPlan, Steering, Step};
+///
+/// # fn translate(_: &(), _: &String, _: &mut SnapshotBuilder) -> Result<(), ResourceError> { Ok(()) }
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let errors = ErrorRateCheck::new();
+/// let plan = RolloutPlan::new([Step::percent(5)]).with_health_check(errors.health_check());
+/// let plane = ControlPlane::builder(NodeId::default(), translate)
+///     .with_steering(Steering::builder().with_rollout(plan))
+///     .start();
+/// let loads = plane.xds().load_reports(Duration::from_secs(5));
+/// errors.follow(&loads);
+/// let routes = plane.xds().routes().add_service(loads.service());
+/// plane.serve(Incoming::bind("127.0.0.1:18000")?).with_routes(routes).until(shutdown_signal()).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct ErrorRateCheck {
+    tolerance: f64,
+    min_requests: u64,
+    max_wait: Duration,
+    allows_idle: bool,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    samples: broadcast::Sender<Sample>,
+    is_following: AtomicBool,
+    /// The requests of the other nodes by rollout, for the steps without other nodes. Newest first.
+    baselines: Mutex<VecDeque<(ConfigId, Sums)>>,
+    history: Mutex<History>,
+}
+
+/// The canaries or the other nodes.
+#[derive(Debug, Default)]
+struct Side {
+    nodes: Volumes,
+    sums: Sums,
+}
+
+impl ErrorRateCheck {
+    /// Creates a check. It fails until you call [`follow`](Self::follow).
+    pub fn new() -> Self {
+        Self {
+            tolerance: 0.02,
+            min_requests: 50,
+            max_wait: Duration::from_secs(30),
+            allows_idle: false,
+            shared: Arc::new(Shared {
+                samples: broadcast::Sender::new(BACKLOG),
+                is_following: AtomicBool::new(false),
+                baselines: Mutex::default(),
+                history: Mutex::default(),
+            }),
+        }
+    }
+
+    /// Sets by how much the share of failed requests may exceed that of the other nodes, from 0 to 1. Default: 0.02, which is two
+    /// percentage points. Fewer than five errors, or a difference that chance explains, fail no check. For a single cluster and for
+    /// unfinished requests, the tolerance is at least 0.1.
+    ///
+    /// # Panics
+    /// Panics if the share is not between 0 and 1.
+    pub fn with_tolerance(mut self, share: f64) -> Self {
+        assert!(
+            (0.0..=1.0).contains(&share),
+            "the tolerance is a share from 0 to 1, not {share}"
+        );
+        self.tolerance = share;
+        self
+    }
+
+    /// Sets for how many requests of all canaries together a call waits. Default: 50.
+    pub fn with_min_requests(mut self, requests: u64) -> Self {
+        self.min_requests = requests;
+        self
+    }
+
+    /// Sets how long a call waits for reports and requests. Default: 30 s. It must be more than two intervals of the reports, and less
+    /// than half of the [timeout](crate::steering::RolloutPlan::with_timeout) of a step.
+    pub fn with_max_wait(mut self, wait: Duration) -> Self {
+        self.max_wait = wait;
+        self
+    }
+
+    /// Lets canaries pass that send no reports or fewer requests, for fleets in which nodes fall idle. The check then misses a change
+    /// that makes the proxies answer requests themselves.
+    pub fn allow_idle_canaries(mut self) -> Self {
+        self.allows_idle = true;
+        self
+    }
+
+    /// Reads these reports from now on, in a task that ends with them.
+    ///
+    /// # Panics
+    /// Panics outside of a Tokio runtime.
+    pub fn follow(&self, loads: &LoadReports) {
+        // The server owns the plan with this check, so the check must not own the reports and their server.
+        let (mut reports, shared) = (loads.subscribe(), Arc::clone(&self.shared));
+        self.shared.is_following.store(true, Ordering::Relaxed);
+        tokio::spawn(async move {
+            while let Some(report) = reports.next().await {
+                shared.add(Sample::of(&report));
+            }
+        });
+    }
+
+    /// The argument for [`RolloutPlan::with_health_check`](crate::steering::RolloutPlan::with_health_check).
+    pub fn health_check(
+        &self,
+    ) -> impl Fn(Canary) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync + use<>
+    {
+        let this = self.clone();
+        move |canary| {
+            let this = this.clone();
+            Box::pin(async move { this.check(&canary).await })
+        }
+    }
+
+    /// Runs the check once, for example as a part of your own.
+    ///
+    /// # Errors
+    /// The reason why the canaries are unhealthy.
+    pub async fn check(&self, canary: &Canary) -> Result<(), String> {
+        let rollout = canary.shared.unwrap_or(canary.config);
+        self.compare(rollout, &canary.nodes, &canary.others).await
+    }
+
+    /// The lists of nodes are sorted.
+    async fn compare(
+        &self,
+        rollout: ConfigId,
+        canaries: &[String],
+        others: &[String],
+    ) -> Result<(), String> {
+        if !self.shared.is_following.load(Ordering::Relaxed) {
+            return Err("the check has no load reports; call `ErrorRateCheck::follow`".to_owned());
+        }
+        let usual = lock(&self.shared.history).rates([canaries, others]);
+        let [canaries, others] = self.collect([canaries, others]).await;
+        let baseline = self.baseline(rollout, others.sums);
+        canaries.sums.compare(&baseline, self.tolerance)?;
+        if self.allows_idle {
+            Ok(())
+        } else if canaries.nodes.is_empty() {
+            let wait = self.max_wait;
+            Err(format!(
+                "no canary sent a load report to this replica within {wait:?}; enable load reports in their bootstrap"
+            ))
+        } else {
+            volume::compare([&canaries.nodes, &others.nodes], &usual)
+        }
+    }
+
+    async fn collect(&self, nodes: [&[String]; 2]) -> [Side; 2] {
+        let (mut samples, began) = (self.shared.samples.subscribe(), Instant::now());
+        // A year is no limit, and fits into each clock.
+        let deadline = began + self.max_wait.min(Duration::from_secs(365 * 86_400));
+        let (mut sides, mut interval) = (<[Side; 2]>::default(), Duration::ZERO);
+        loop {
+            // After two intervals, each node has sent a report that lies wholly within this call.
+            let end = match !sides[0].nodes.is_empty()
+                && sides[0].sums.total.count() >= self.min_requests
+            {
+                true => deadline.min(began + 2 * interval.min(deadline - began)),
+                false => deadline,
+            };
+            let sample = match timeout_at(end, samples.recv()).await {
+                Ok(Ok(sample)) if sample.received <= end => sample,
+                Ok(Err(RecvError::Lagged(_))) => continue,
+                _ => return sides,
+            };
+            let has = |nodes: &&[String]| {
+                nodes
+                    .binary_search_by(|it| it.as_str().cmp(&sample.node))
+                    .is_ok()
+            };
+            let is_new = sample.received.saturating_duration_since(began) >= sample.interval;
+            if let Some(side) = nodes.iter().position(has).filter(|_| is_new) {
+                interval = interval.max(sample.interval);
+                let Side { nodes, sums } = &mut sides[side];
+                sums.add(&sample, !nodes.contains_key(&sample.node));
+                nodes.entry(sample.node.clone()).or_default().add(&sample);
+            }
+        }
+    }
+
+    fn baseline(&self, rollout: ConfigId, others: Sums) -> Sums {
+        let mut known = lock(&self.shared.baselines);
+        let at = known.iter().position(|(id, _)| *id == rollout);
+        let earlier = at
+            .and_then(|at| known.remove(at))
+            .map(|(_, requests)| requests);
+        let is_too_small = |earlier: &Sums| {
+            others.total.count() < self.min_requests.max(1).min(earlier.total.count())
+        };
+        let baseline = earlier.filter(is_too_small).unwrap_or(others);
+        known.truncate(MAX_BASELINES - 1);
+        known.push_front((rollout, baseline.clone()));
+        baseline
+    }
+}
+
+impl Default for ErrorRateCheck {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Shared {
+    fn add(&self, sample: Sample) {
+        lock(&self.history).add(&sample);
+        let _ = self.samples.send(sample);
+    }
+}

@@ -1,0 +1,123 @@
+//! Compares the number of upstream requests of the canaries with that of the other nodes. A request that a proxy answers itself is in
+//! no report, so it only shows as a lower number.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::errors::{SIGNIFICANT, deviance};
+use super::sample::Sample;
+
+/// The time in which a report loses two thirds of its weight in the usual rate of its node.
+const MEMORY: Duration = Duration::from_secs(300);
+/// A node has a usual rate after reports for this time.
+const MIN_HISTORY: Duration = Duration::from_secs(15);
+const MAX_NODES: usize = 100_000;
+/// The least deviation of a healthy node from its expected number of requests, as a share: if that number follows from the node's
+/// usual rate, and if all nodes are taken to be equal. A few other nodes can agree by chance.
+const SPREAD: f64 = 0.2;
+const BLIND_SPREAD: f64 = 0.45;
+/// The standard deviations by which the canaries must fall short.
+const DEVIATIONS: f64 = 3.0;
+/// Canaries with this share of their expected requests always pass.
+const ENOUGH: f64 = 0.8;
+
+/// The usual rates of the nodes, by the hash of their ids.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    hasher: RandomState,
+    nodes: HashMap<u64, (Volume, Instant)>,
+    swept: Option<Instant>,
+}
+
+/// The requests of one node in some time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Volume {
+    requests: f64,
+    seconds: f64,
+}
+
+/// The nodes of one side in one call.
+pub(super) type Volumes = HashMap<Arc<str>, Volume>;
+
+impl History {
+    pub(super) fn add(&mut self, sample: &Sample) {
+        let (now, key) = (sample.received, self.hasher.hash_one(&*sample.node));
+        if self.swept.is_none_or(|at| now >= at + MEMORY) {
+            self.nodes.retain(|_, (_, seen)| now < *seen + MEMORY);
+            self.swept = Some(now);
+        }
+        if self.nodes.len() < MAX_NODES || self.nodes.contains_key(&key) {
+            let (usual, seen) = self.nodes.entry(key).or_insert((Volume::default(), now));
+            let weight = (-now.duration_since(*seen).div_duration_f64(MEMORY)).exp();
+            (usual.requests, usual.seconds) = (usual.requests * weight, usual.seconds * weight);
+            usual.add(sample);
+            *seen = now;
+        }
+    }
+
+    /// The requests per second of those nodes that have reported for long enough.
+    pub(super) fn rates<'a>(&self, nodes: [&'a [String]; 2]) -> HashMap<&'a str, f64> {
+        let rate = |node: &'a String| {
+            let (usual, _) = self.nodes.get(&self.hasher.hash_one(node.as_str()))?;
+            let is_known = usual.seconds >= MIN_HISTORY.as_secs_f64();
+            is_known.then(|| (node.as_str(), usual.requests / usual.seconds))
+        };
+        nodes.into_iter().flatten().filter_map(rate).collect()
+    }
+}
+
+impl Volume {
+    pub(super) fn add(&mut self, sample: &Sample) {
+        self.requests += sample.total().count() as f64;
+        self.seconds += sample.interval.as_secs_f64();
+    }
+}
+
+/// Fails if the canaries send fewer requests than their usual rates and the present traffic of the other nodes predict.
+pub(super) fn compare(sides: [&Volumes; 2], usual: &HashMap<&str, f64>) -> Result<(), String> {
+    // The requests of each node, and its weight. A node without a usual rate may have had the change since its start.
+    let weigh = |rate: &dyn Fn(&str) -> Option<f64>| {
+        sides.map(|side| {
+            let nodes = side.iter().filter(|(_, it)| it.seconds > 0.0);
+            let nodes = nodes.filter_map(|(id, it)| Some((it.requests, rate(id)? * it.seconds)));
+            nodes.collect::<Vec<_>>()
+        })
+    };
+    let (mut weighed, mut spread) = (weigh(&|node| usual.get(node).copied()), SPREAD);
+    if weighed[0].is_empty() || weighed[1].iter().all(|(_, weight)| *weight == 0.0) {
+        (weighed, spread) = (weigh(&|_| Some(1.0)), BLIND_SPREAD);
+    }
+    let sum = |nodes: &[(f64, f64)], term: &dyn Fn(f64, f64) -> f64| -> f64 {
+        nodes
+            .iter()
+            .map(|(count, weight)| term(*count, *weight))
+            .sum()
+    };
+    let [canaries, others] = &weighed;
+    let (sent, seen) = (sum(canaries, &|it, _| it), sum(others, &|it, _| it));
+    let scale = seen / sum(others, &|_, it| it);
+    let expected = scale * sum(canaries, &|_, it| it);
+    if expected.is_nan() || expected <= 0.0 {
+        return Ok(());
+    }
+    let scatter = sum(others, &|count, weight| (count - scale * weight).powi(2))
+        / sum(others, &|_, weight| (scale * weight).powi(2));
+    let nodes = others.len() as f64;
+    let variance = (scatter * nodes / (nodes - 1.0).max(1.0)).max(spread * spread);
+    // A sum varies less than its nodes, unless one of them has most of the weight.
+    let of_sum = |side: &[(f64, f64)]| {
+        (variance * sum(side, &|_, it| it * it) / sum(side, &|_, it| it).powi(2)).ln_1p()
+    };
+    let deviation = (of_sum(canaries) + of_sum(others)).sqrt();
+    let least = expected * (-DEVIATIONS * deviation).exp().min(ENOUGH);
+    if sent < least && deviance(sent, least) >= SIGNIFICANT / 2.0 {
+        return Err(format!(
+            "the canaries sent {sent:.0} upstream requests, but the traffic of the other nodes predicts {expected:.0}"
+        ));
+    }
+    Ok(())
+}
