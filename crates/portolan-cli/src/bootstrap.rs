@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use portolan::resources::build::{self, setters::*};
 use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan::types::envoy::config::cluster::v3::cluster::TransportSocketMatch;
+use portolan::types::envoy::config::core::v3::Node;
 use portolan::types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
 use portolan::types::prost_types::Struct;
 use portolan_files::{GrpcBootstrap, GrpcServer, SubscriptionFiles, to_yaml};
@@ -45,6 +46,12 @@ pub(crate) struct Args {
     /// "default" if you name none.
     #[arg(long, default_value = "", hide_default_value = true)]
     cluster: String,
+    /// A text in the metadata of the node, for example canary=true for `portolan serve --rollout`. Repeat it for each key.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
+    metadata: Vec<(String, String)>,
+    /// Report Envoy's load to the control plane, for `portolan serve --check-error-rates`.
+    #[arg(long, conflicts_with_all = ["grpc", "files"])]
+    load_reports: bool,
     /// Use TLS, and trust the certificate authorities in this PEM file on the client.
     #[arg(long, value_name = "FILE")]
     ca: Option<String>,
@@ -98,7 +105,7 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
     };
     if let Some(directory) = &args.files {
         let files = SubscriptionFiles::new(directory)?.with_format(file_format(args.binary));
-        let mut bootstrap = files.bootstrap(build::node(&args.id, group));
+        let mut bootstrap = files.bootstrap(node(&args, group)?);
         if let Some(address) = args.admin {
             bootstrap = bootstrap.with_admin(address);
         }
@@ -127,7 +134,10 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
             verify_each_replica(&mut server, &replicas, tls);
         }
     }
-    let mut bootstrap = build::bootstrap(build::node(&args.id, group), server);
+    let mut bootstrap = build::bootstrap(node(&args, group)?, server);
+    if args.load_reports {
+        bootstrap = bootstrap.with_load_reports();
+    }
     // With --ca, the authority already has the verified name.
     if let (Some(owner), Some(host), None) = (owner, &args.host, &args.ca) {
         bootstrap = bootstrap.with_authority(Replica::new(host, owner.port()).authority());
@@ -185,11 +195,28 @@ fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
     let single = Replica::new(args.host.as_deref().unwrap_or(DEFAULT_HOST), args.port);
     let mut ranked = rank(&args.replica, &args.cluster).into_iter();
     let first = server(ranked.next().unwrap_or(&single));
-    let bootstrap = GrpcBootstrap::new(build::node(&args.id, &args.cluster), first);
+    let bootstrap = GrpcBootstrap::new(node(&args, &args.cluster)?, first);
     let bootstrap = ranked
         .map(server)
         .fold(bootstrap, GrpcBootstrap::with_fallback);
     Ok(bootstrap.to_json()?)
+}
+
+fn node(args: &Args, group: &str) -> Result<Node, String> {
+    let mut node = build::node(&args.id, group);
+    for (key, value) in &args.metadata {
+        let fields = &mut node.metadata.get_or_insert_default().fields;
+        if fields.insert(key.clone(), value.clone().into()).is_some() {
+            return Err(format!("--metadata has the key {key:?} twice"));
+        }
+    }
+    Ok(node)
+}
+
+fn label(text: &str) -> Result<(String, String), &'static str> {
+    let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
+    let (key, value) = pair.ok_or("expected KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 /// Parses a host name or an IP address. An IPv6 address can be in brackets.

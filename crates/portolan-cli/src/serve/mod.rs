@@ -179,6 +179,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         readiness.set(false);
     };
     let server = server(plane.xds(), incoming, tls, args.rest);
+    let server = args.steering.add_load_reports(server, plane.xds());
     Ok(Box::pin(server.until(signal)).await?)
 }
 

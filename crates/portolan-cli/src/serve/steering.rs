@@ -3,8 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use portolan::ErrorRateCheck;
 use portolan::core::MetadataValue;
+use portolan::server::XdsServer;
+use portolan::server::transport::Serve;
 use portolan::steering::{DiskStore, RolloutPlan, Sharing, Steering, SteeringBuilder, Step};
+
+/// A call of the check takes two intervals.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Store, rollouts and quarantine")]
@@ -16,13 +22,20 @@ pub(super) struct SteeringArgs {
     /// Also write secrets to the store, unencrypted.
     #[arg(long, requires = "store")]
     store_secrets: bool,
-    /// Send each new configuration in steps, and roll it back if a quorum NACKs it. A step is a percentage or KEY=VALUE of the
-    /// nodes' metadata: canary=true,25%. A last step reaches all nodes.
+    /// Send each new configuration in steps, and roll it back if its canaries NACK it or crash. A step is a percentage or KEY=VALUE of
+    /// the nodes' metadata: canary=true,25%. A last step reaches all nodes.
     #[arg(long, value_name = "STEPS", value_delimiter = ',', value_parser = step)]
     rollout: Vec<Step>,
     /// How long the canaries use a configuration before the next step.
     #[arg(long, value_name = "DURATION", default_value = "30s", requires = "rollout", value_parser = duration)]
     soak: Duration,
+    /// Also roll back if the canaries have more failed requests than the other nodes, or far fewer upstream requests. The nodes
+    /// must report their load, see `portolan bootstrap --load-reports`.
+    #[arg(long, requires = "rollout")]
+    check_error_rates: bool,
+    /// Let canaries pass that send no load reports, or fewer requests than the other nodes.
+    #[arg(long, requires = "check_error_rates")]
+    allow_idle_canaries: bool,
     /// Let all groups share one rollout and one verdict. Default: only groups with fewer nodes than the quorum share one.
     #[arg(long, requires = "rollout")]
     one_rollout: bool,
@@ -32,6 +45,8 @@ pub(super) struct SteeringArgs {
     /// How many nodes must NACK to stop a rollout or to quarantine a resource.
     #[arg(long, value_name = "NODES", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     quorum: u16,
+    #[arg(skip)]
+    errors: ErrorRateCheck,
 }
 
 impl SteeringArgs {
@@ -40,7 +55,7 @@ impl SteeringArgs {
     }
 
     /// `None` if nothing needs steering. Commands need it for rollbacks.
-    pub(super) fn builder(self, has_commands: bool) -> Result<Option<SteeringBuilder>, String> {
+    pub(super) fn builder(&self, has_commands: bool) -> Result<Option<SteeringBuilder>, String> {
         if !(has_commands || self.has_store() || self.quarantine || !self.rollout.is_empty()) {
             return Ok(None);
         }
@@ -54,11 +69,7 @@ impl SteeringArgs {
             steering = steering.with_stored_secrets();
         }
         if !self.rollout.is_empty() {
-            let steps = self
-                .rollout
-                .into_iter()
-                .map(|step| step.with_soak_time(self.soak));
-            steering = steering.with_rollout(RolloutPlan::new(steps));
+            steering = steering.with_rollout(self.plan());
         }
         if self.one_rollout {
             steering = steering.with_sharing(Sharing::AllGroups);
@@ -67,6 +78,29 @@ impl SteeringArgs {
             steering = steering.with_quarantine();
         }
         Ok(Some(steering))
+    }
+
+    /// Adds the load reporting service if the rollouts need it.
+    pub(super) fn add_load_reports(&self, serve: Serve, xds: &XdsServer) -> Serve {
+        if !self.check_error_rates {
+            return serve;
+        }
+        let loads = xds.load_reports(REPORT_INTERVAL);
+        self.errors.follow(&loads);
+        serve.with_service(loads.service())
+    }
+
+    fn plan(&self) -> RolloutPlan {
+        let steps = self.rollout.iter().cloned();
+        let plan = RolloutPlan::new(steps.map(|step| step.with_soak_time(self.soak)));
+        let errors = match self.allow_idle_canaries {
+            true => self.errors.clone().allow_idle_canaries(),
+            false => self.errors.clone(),
+        };
+        match self.check_error_rates {
+            true => plan.with_health_check(errors.health_check()),
+            false => plan,
+        }
     }
 }
 

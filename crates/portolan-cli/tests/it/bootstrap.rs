@@ -95,3 +95,22 @@ fn a_host_beside_the_replicas_of_a_grpc_client_is_a_warning() {
     let warning = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success() && warning.contains("--host has no effect"));
 }
+
+#[test]
+fn a_bootstrap_can_have_metadata_and_load_reports() {
+    let text = bootstrap(&["--metadata", "track=a=b", "--load-reports"]);
+    assert!(text.contains("  metadata:\n    track: a=b\n"), "{text}");
+    assert!(text.contains("  load_stats_config:\n"), "{text}");
+    let text = bootstrap(&["--grpc", "--metadata", "canary=true"]);
+    assert!(text.contains(r#""canary": "true""#), "{text}");
+    for (options, error) in [
+        (["--metadata=a=1", "--metadata=a=2"], "twice"),
+        (["--metadata", "=1"], "expected KEY=VALUE"),
+        (["--grpc", "--load-reports"], "cannot be used with"),
+    ] {
+        let mut command = Command::new(PORTOLAN);
+        let output = command.args(["bootstrap", "--id", "a"]).args(options);
+        let text = String::from_utf8(output.output().unwrap().stderr).unwrap();
+        assert!(text.contains(error), "{text}");
+    }
+}
