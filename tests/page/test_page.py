@@ -11,6 +11,7 @@ from playwright.sync_api import Page, expect, sync_playwright
 MARKUP = "<img src=x onerror=\"document.title='run'\">"
 
 SERVICES = [f"service-{number}" for number in range(12)]
+FAULT = "The control plane fails on a change"
 GOOD = ("publish", "edge", *SERVICES)
 
 
@@ -22,16 +23,16 @@ def with_cluster(name: str) -> list[tuple[str, ...]]:
 CAUSES = [
     ([("source", "away")], "The source is unavailable", "refused", ("source", "current")),
     ([("source", "invalid")], "The source is invalid", "line 7", ("source", "current")),
-    (with_cluster("fails"), "The translator failed", "has no port", GOOD),
-    (with_cluster("panics"), "The translation panicked", "out of bounds", GOOD),
-    (with_cluster("hangs"), "The translation timed out", "after 10s", GOOD),
-    (with_cluster("torn"), "A resource is malformed", '"torn"', GOOD),
-    (with_cluster("missing"), "The checks denied the model", "no such Cluster", GOOD),
-    (with_cluster("forbidden"), "A gate denied the model", "<b>forbidden</b>", GOOD),
-    (with_cluster("unapproved"), "A gate holds resources back", "no approval", GOOD),
+    (with_cluster("fails"), "The source is invalid", "has no port", GOOD),
+    (with_cluster("panics"), FAULT, "out of bounds", GOOD),
+    (with_cluster("hangs"), FAULT, "after 10s", GOOD),
+    (with_cluster("torn"), FAULT, '"torn"', GOOD),
+    (with_cluster("missing"), "The source is invalid", "no such Cluster", GOOD),
+    (with_cluster("forbidden"), "The source is invalid", "<b>forbidden</b>", GOOD),
+    (with_cluster("unapproved"), "A part of the source is invalid", "no approval", GOOD),
     (
         [("try", "edge", *SERVICES[:5], *[f"{name}*0" for name in SERVICES[5:]])],
-        "A loss of endpoints is denied",
+        "A mass deletion is denied",
         "5 of 12 endpoints",
         GOOD,
     ),
@@ -97,10 +98,16 @@ class PageTest(unittest.TestCase):
         expect(notices).to_contain_text("Rollout in step 1 of 1", timeout=60_000)
         expect(self.page.locator("#headline")).to_contain_text("A rollout is in progress")
         expect(notices.locator("time")).to_have_count(1)
+        expect(notices.locator(".steps [aria-current]")).to_contain_text("100 %: 3 nodes (edge-1, ")
+        expect(self.page.locator("#headline")).to_contain_text("3 on a new configuration")
         self.fleet.publish("edge", "cart", "search", "invalid-2")
         problems = self.page.locator("#problems")
         expect(problems).to_contain_text("failed in step 1: 3 nodes NACKed", timeout=60_000)
         expect(group).to_contain_text("model, rolled back", timeout=60_000)
+        expect(notices).to_contain_text("A release would send")
+        expect(notices).to_contain_text("added cluster invalid-2")
+        self.page.get_by_role("link", name="Nodes", exact=True).click()
+        expect(self.rows().locator(".state")).to_have_text(["Rolled back"] * 3)
 
     def start_guarded(self) -> None:
         self.fleet.kill()
@@ -118,7 +125,9 @@ class PageTest(unittest.TestCase):
                 expect(problems).to_be_hidden()
                 for command in commands:
                     self.fleet.send(*command)
-                self.expect_headline(f"{title}; 3 of 3 on the last publication")
+                is_rolled_back = commands[-1][0] == "rollback"
+                nodes = "3 on an earlier configuration" if is_rolled_back else "3 of 3 on the last publication"
+                self.expect_headline(f"{title}; {nodes}")
                 expect(self.page).to_have_title(title)
                 expect(problems.locator("li")).to_have_count(1)
                 expect(problems.locator(".reason")).to_contain_text(reason)
@@ -132,7 +141,7 @@ class PageTest(unittest.TestCase):
         self.open()
         expect(self.page.locator("#headline")).to_contain_text("unavailable, and 1 more problem")
         self.page.get_by_role("link", name="Groups", exact=True).click()
-        expect(self.page.locator("#group-list .row")).to_contain_text("The checks denied the model")
+        expect(self.page.locator("#group-list .row")).to_contain_text("The source is invalid")
         self.page.locator("#problems").get_by_role("link", name="edge").click()
         expect(self.page.locator("#group .problems")).to_contain_text("still follow the model")
         expect(self.page.locator(".findings")).to_contain_text('"missing": there is no such Cluster')

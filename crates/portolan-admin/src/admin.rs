@@ -12,15 +12,16 @@ use portolan_cache::SnapshotCacheWriter;
 use portolan_core::{GroupKey, Peer};
 use portolan_server::XdsServer;
 use portolan_steering::Steering;
+use portolan_translator::PublishStatus;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
 use crate::blocking::Blocking;
 use crate::commands::Desk;
 use crate::fleet::{self, Fleet};
+use crate::gaps::Origins;
 use crate::groups::{self, GroupStore, Groups};
 use crate::history::Histories;
-use crate::problems::Origins;
 use crate::read_access::Operators;
 use crate::replica::{Replica, Replicas};
 use crate::reply::Problem;
@@ -45,14 +46,11 @@ use crate::{Commands, Token, client_status, compare, config_dump, node, page, pr
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Admin {
-    xds: XdsServer,
     operators: Operators,
     token: Option<Token>,
     commands: Option<Commands>,
     replica: Option<Arc<str>>,
     replicas: Replicas,
-    groups: Option<Arc<dyn GroupStore>>,
-    steering: Option<Steering>,
     pub(crate) origins: Origins,
 }
 
@@ -60,15 +58,12 @@ impl Admin {
     /// Creates a view of the nodes of a server.
     pub fn new(xds: &XdsServer) -> Self {
         Self {
-            xds: xds.clone(),
             operators: Operators::default(),
             token: None,
             commands: None,
             replica: None,
             replicas: Replicas(Arc::new(Vec::new)),
-            groups: None,
-            steering: None,
-            origins: Origins::default(),
+            origins: Origins::new(xds.clone()),
         }
     }
 
@@ -77,14 +72,30 @@ impl Admin {
     /// [`SnapshotCache::with_publications`](portolan_cache::SnapshotCache::with_publications) sets how many publications there
     /// are.
     pub fn with_groups<K: GroupKey>(mut self, groups: &SnapshotCacheWriter<K>) -> Self {
-        self.groups = Some(Arc::new(groups.clone()));
+        self.origins.groups = Some(Arc::new(groups.clone()));
         self
     }
 
     /// Adds the rollbacks, rollouts and quarantines of the groups. Default: none.
     pub fn with_steering(mut self, steering: &Steering) -> Self {
-        self.steering = Some(steering.clone());
         self.origins.steering = Some(steering.clone());
+        self
+    }
+
+    /// Adds the problems of a publish loop and of its model sources to the headline, and the findings of its checks to the
+    /// pages of the groups. Default: none, so the page knows only what was published.
+    ///
+    /// ```
+    /// use portolan_admin::Admin;
+    /// use portolan_server::XdsServer;
+    /// use portolan_translator::Publisher;
+    ///
+    /// fn admin(xds: &XdsServer, publisher: &Publisher<Vec<String>, String>) -> Admin {
+    ///     Admin::new(xds).with_publish_status(publisher.status())
+    /// }
+    /// ```
+    pub fn with_publish_status(mut self, status: PublishStatus) -> Self {
+        self.origins.publishing = Some(status);
         self
     }
 
@@ -178,7 +189,7 @@ impl Admin {
     /// ```
     pub fn routes(&self) -> Router {
         self.operators
-            .guard(&self.xds, self.all_routes(Router::new()))
+            .guard(&self.origins.xds, self.all_routes(Router::new()))
     }
 
     /// The routes behind their tokens, without the rule for operators. `further` routes only read.
@@ -187,11 +198,10 @@ impl Admin {
             self.replica.clone(),
             self.replicas.with_token(self.token.clone()),
         );
-        let fleet =
-            Arc::new(Fleet::new(self.xds.clone(), name, replicas).with_origins(&self.origins));
+        let fleet = Arc::new(Fleet::new(self.origins.clone(), name, replicas));
         let histories = Histories {
-            store: self.groups.clone(),
-            steering: self.steering.clone(),
+            store: self.origins.groups.clone(),
+            steering: self.origins.steering.clone(),
             blocking: Blocking::new(),
         };
         let desk = Desk {
@@ -202,7 +212,6 @@ impl Admin {
                 blocking: Blocking::new(),
                 ..histories.clone()
             },
-            publishing: self.origins.publishing.clone(),
         };
         let (log, commands) = desk.routes();
         let reading = further
@@ -227,21 +236,21 @@ impl Admin {
             .route("/api/v1/nodes/{id}/compare", post(compare::post))
             .route("/config_dump", get(config_dump::get))
             .route_layer(from_fn_with_state(Arc::clone(&fleet), fleet::forward))
-            .with_state(self.xds.clone());
+            .with_state(self.origins.xds.clone());
         let client_status = Routes::new(client_status::service(fleet));
         // Without tonic's fallback, your own server answers unknown paths.
         let client_status = client_status.into_axum_router().reset_fallback();
         let routes = page::routes().merge(list).merge(nodes);
         let routes = routes.merge(client_status);
-        let routes = routes.merge(crate::steering::routes(self.steering.clone()));
-        match &self.groups {
+        let routes = routes.merge(crate::steering::routes(self.origins.steering.clone()));
+        match &self.origins.groups {
             Some(store) => routes.merge(self.group_routes(store)),
             None => routes,
         }
     }
 
     fn group_routes(&self, store: &Arc<dyn GroupStore>) -> Router {
-        let groups = Groups::new(Arc::clone(store), self.xds.clone()).with_origins(&self.origins);
+        let groups = Groups::new(Arc::clone(store), self.origins.clone());
         Router::new()
             .route("/api/v1/groups", get(groups::list))
             .route("/api/v1/groups/{name}", get(groups::get))
@@ -268,7 +277,7 @@ impl Admin {
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
         // A server of the user can have its own reflection service, so `routes` has none.
         let routes = self.all_routes(client_status::reflection());
-        let mut routes = self.operators.guard_listener(&self.xds, routes);
+        let mut routes = self.operators.guard_listener(&self.origins.xds, routes);
         if listener.local_addr()?.ip().is_loopback() {
             routes = routes.layer(from_fn(only_local));
         }

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use http::Uri;
 use portolan_cache::{PastPublication, SnapshotCacheWriter};
-use portolan_core::{Generation, GroupKey, Name, Resource, Snapshot, TypeUrl};
+use portolan_core::well_known::SECRET;
+use portolan_core::{Generation, GroupKey, Name, Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_server::{NodeStatus, StreamStatus, XdsServer};
 use portolan_steering::ConfigId;
 use serde::Serialize;
 
+use crate::api::{ChangeCounts, GroupJson, GroupProblemsJson, GroupsJson};
 use crate::blocking::Blocking;
 use crate::findings::Findings;
-use crate::history::{Counts, Difference, Types};
-use crate::problems::{Line, Origins};
+use crate::gaps::{Origins, lines, titles};
+use crate::history::{Difference, Types};
 use crate::query::Query;
 use crate::reply::{Json, Problem};
 use crate::secret_summary::SecretSummary;
@@ -29,6 +31,9 @@ const MAX_NODES: usize = 100;
 /// The cache with the groups, whatever their keys are.
 pub(crate) trait GroupStore: Debug + Send + Sync {
     fn groups(&self) -> Vec<StoredGroup>;
+
+    /// The names of the groups that have secrets, with these secrets.
+    fn secrets(&self) -> Vec<(String, ResourceSet)>;
 
     /// The publications of a group, oldest first, or `None` if there is no such group.
     fn publications(&self, name: &str) -> Option<Vec<PastPublication>>;
@@ -54,6 +59,15 @@ impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
         Self::groups(self).into_iter().map(stored).collect()
     }
 
+    fn secrets(&self) -> Vec<(String, ResourceSet)> {
+        let of_group = |key| {
+            let set = self.get(&key)?.set(&SECRET)?.clone();
+            (!set.is_empty()).then(|| (self.group_name(&key), set))
+        };
+        let keys = Self::groups(self).into_iter();
+        keys.filter_map(of_group).collect()
+    }
+
     fn publications(&self, name: &str) -> Option<Vec<PastPublication>> {
         Some(Self::publications(self, &key_of(self, name)?))
     }
@@ -72,24 +86,17 @@ fn key_of<K: GroupKey>(cache: &SnapshotCacheWriter<K>, name: &str) -> Option<K> 
 #[derive(Debug)]
 pub(crate) struct Groups {
     store: Arc<dyn GroupStore>,
-    xds: XdsServer,
     origins: Origins,
     blocking: Blocking,
 }
 
 impl Groups {
-    pub(crate) fn new(store: Arc<dyn GroupStore>, xds: XdsServer) -> Self {
+    pub(crate) fn new(store: Arc<dyn GroupStore>, origins: Origins) -> Self {
         Self {
             store,
-            xds,
-            origins: Origins::default(),
+            origins,
             blocking: Blocking::new(),
         }
-    }
-
-    pub(crate) fn with_origins(mut self, origins: &Origins) -> Self {
-        self.origins = origins.clone();
-        self
     }
 
     /// Runs a function that can take long on the pool for blocking work.
@@ -108,62 +115,42 @@ impl Groups {
 }
 
 /// Answers `GET /api/v1/groups`.
-pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<GroupList>, Problem> {
+pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<GroupsJson>, Problem> {
     let read = |groups: &Groups| {
         let mut nodes = BTreeMap::<String, usize>::new();
-        for node in groups.xds.status().nodes() {
+        for node in groups.origins.xds.status().nodes() {
             if let Some(group) = group_of(&node) {
                 *nodes.entry(group.to_owned()).or_default() += 1;
             }
         }
-        let mut problems = groups.origins.titles();
-        let mut all = groups.store.groups();
-        let omitted = all.len().saturating_sub(MAX_GROUPS);
-        all.truncate(MAX_GROUPS);
-        let listed = all.into_iter().map(
-            |StoredGroup {
-                 name,
-                 last,
-                 configuration,
-             }| ListedGroup {
-                configuration: configuration
-                    .as_ref()
-                    .map(|first| ConfigId::of(first.snapshot())),
-                configured_at: configuration.as_ref().and_then(published_at),
-                nodes: nodes.get(&name).copied().unwrap_or_default(),
-                publication: last.as_ref().map(|last| last.generation().get()),
-                published_at: last.as_ref().and_then(published_at),
-                label: last.as_ref().and_then(|last| label(last.snapshot())),
+        let (gaps, steering) = (groups.origins.gaps(), groups.origins.steering.as_ref());
+        let (problems, all) = (titles(&gaps), groups.store.groups());
+        let describe = |group: &StoredGroup| {
+            let (name, last) = (group.name.as_str(), group.last.as_ref());
+            let first = group.configuration.as_ref();
+            let configuration = first.map(|first| ConfigId::of(first.snapshot()));
+            // The publications start anew with each process, but a store keeps the time of steering.
+            let placement = steering.and_then(|steering| steering.placement(name));
+            let since = placement.filter(|it| Some(it.served) == configuration);
+            let since = since.and_then(|it| it.since).map(crate::time::text);
+            GroupJson {
+                name: name.to_owned(),
+                nodes: nodes.get(name).copied().unwrap_or_default(),
+                publication: last.map(|last| last.generation().get()),
+                published_at: last.and_then(published_at),
+                label: last.and_then(|last| label(last.snapshot())),
                 resources: last.map_or(0, |last| last.snapshot().len()),
-                problem: problems.remove(&name),
-                name,
-            },
-        );
-        Ok(GroupList {
-            omitted,
-            groups: listed.collect(),
+                problem: problems.get(name).map(|title| (*title).to_owned()),
+                configuration,
+                configured_at: since.or_else(|| first.and_then(published_at)),
+            }
+        };
+        Ok(GroupsJson {
+            omitted: all.len().saturating_sub(MAX_GROUPS),
+            groups: all.iter().take(MAX_GROUPS).map(describe).collect(),
         })
     };
     groups.run(read).await
-}
-
-#[derive(Serialize)]
-pub(crate) struct GroupList {
-    omitted: usize,
-    groups: Vec<ListedGroup>,
-}
-
-#[derive(Serialize)]
-struct ListedGroup {
-    name: String,
-    nodes: usize,
-    publication: Option<u64>,
-    published_at: Option<String>,
-    label: Option<String>,
-    resources: usize,
-    problem: Option<String>,
-    configuration: Option<ConfigId>,
-    configured_at: Option<String>,
 }
 
 /// The group of a node's newest stream.
@@ -178,7 +165,7 @@ pub(crate) fn label(snapshot: &Snapshot) -> Option<String> {
     labels.next().map(ToString::to_string)
 }
 
-fn published_at(publication: &PastPublication) -> Option<String> {
+pub(crate) fn published_at(publication: &PastPublication) -> Option<String> {
     publication.published().map(crate::time::text)
 }
 
@@ -189,7 +176,7 @@ pub(crate) async fn get(
 ) -> Result<Json<GroupDetails>, Problem> {
     let read = |groups: &Groups| {
         let publications = groups.publications(&name)?;
-        let nodes = groups.xds.status().nodes();
+        let nodes = groups.origins.xds.status().nodes();
         let nodes: Vec<_> = nodes.filter(|node| group_of(node) == Some(&name)).collect();
         let last = publications.last().map(PastPublication::snapshot);
         let mut described = Vec::with_capacity(publications.len());
@@ -206,10 +193,15 @@ pub(crate) async fn get(
         let origins = status
             .map(|status| status.origins(&name))
             .unwrap_or_default();
+        let gaps = groups.origins.gaps();
         Ok(GroupDetails {
-            problems: groups.origins.lines_of(&name),
+            problems: GroupProblemsJson {
+                problems: lines(gaps.iter().filter(|gap| gap.group.as_ref() == Some(&name))),
+            },
             findings: findings.as_deref().map(Findings::of).unwrap_or_default(),
-            resources: last.map_or_else(Vec::new, |last| resources(last, &groups.xds, &origins)),
+            resources: last.map_or_else(Vec::new, |last| {
+                resources(last, &groups.origins.xds, &origins)
+            }),
             publications: described,
             name,
         })
@@ -223,7 +215,8 @@ pub(crate) struct GroupDetails {
     /// Newest first.
     publications: Vec<Published>,
     resources: Vec<ListedResource>,
-    problems: Vec<Line>,
+    #[serde(flatten)]
+    problems: GroupProblemsJson,
     findings: Findings,
 }
 
@@ -238,7 +231,7 @@ struct Published {
     /// Some of the other nodes.
     not_acked_by: Vec<String>,
     /// Compared with the publication before, if that is stored.
-    changes: Option<Counts>,
+    changes: Option<ChangeCounts>,
 }
 
 impl Published {
@@ -250,7 +243,8 @@ impl Published {
         let number = publication.generation();
         let others = nodes.iter().filter(|node| !has_acked(node, number));
         let others: Vec<_> = others.map(|node| node.id().to_owned()).collect();
-        let changes = previous.map(|old| Counts::between(old, publication.snapshot(), Types::All));
+        let changes =
+            previous.map(|old| ChangeCounts::between(old, publication.snapshot(), Types::All));
         Self {
             number: number.get(),
             published_at: published_at(publication),
@@ -338,9 +332,17 @@ pub(crate) async fn diff(
     uri: Uri,
 ) -> Result<Json<Difference<u64>>, Problem> {
     let query = Query::of(&uri);
-    let (from, to) = (query.number("from")?, query.number("to")?);
+    let number = |name| query.get(name).map(|_| query.number(name)).transpose();
+    let (from, to) = (number("from")?, number("to")?);
     let read = move |groups: &Groups| {
         let mut publications = groups.publications(&name)?;
+        let newest = publications
+            .last()
+            .map_or(0, |last| last.generation().get());
+        let to = to.unwrap_or(newest);
+        let numbers = publications.iter().map(|it| it.generation().get());
+        let from = from.or_else(|| numbers.filter(|number| *number < to).max());
+        let from = from.ok_or_else(|| Problem::not_found("no earlier publication is stored"))?;
         publications.extend(groups.store.configurations(&name).into_iter().flatten());
         let find = |number: u64| {
             let mut publications = publications.iter();

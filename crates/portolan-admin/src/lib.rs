@@ -17,6 +17,8 @@
 //! The page `docs/reference/http-api.md` in the repository has all routes, with their parameters and fields.
 
 mod admin;
+#[doc(hidden)]
+pub mod api;
 mod blocking;
 mod client_status;
 mod commands;
@@ -24,12 +26,12 @@ mod compare;
 mod config_dump;
 mod findings;
 mod fleet;
+mod gaps;
 mod groups;
 mod history;
 mod nack;
 mod node;
 mod page;
-mod problems;
 mod progress;
 mod query;
 mod read_access;

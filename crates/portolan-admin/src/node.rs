@@ -12,11 +12,10 @@ use portolan_server::{
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::fleet::Description;
+use crate::api::{NodeDescription, NodeVerdict};
 use crate::nack::Nack;
 use crate::reply::{Json, Problem};
 use crate::type_names::type_name;
-use crate::verdict::Verdict;
 
 /// How long a busy stream can take to report its resources. Without them, the response lacks the latest versions.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -33,8 +32,8 @@ pub(crate) async fn get(
     // A stream is listed here before it is removed from the node.
     let ended = status.ended_streams(&id);
     let status = match (&connected, ended.last()) {
-        (Some(node), _) => NodeState::of(node, &holdings, status.resource_types()),
-        (None, Some(last)) => NodeState::of_ended(last),
+        (Some(node), _) => NodeFacts::of(node, &holdings, status.resource_types()),
+        (None, Some(last)) => NodeFacts::of_ended(last),
         (None, None) => return Err(Problem::not_found("this node is not connected")),
     };
     let details = NodeDetails {
@@ -49,26 +48,26 @@ pub(crate) async fn get(
 struct NodeDetails<'a> {
     id: String,
     #[serde(flatten)]
-    status: NodeState<'a>,
+    status: NodeFacts<'a>,
     /// Newest first.
     ended_streams: Vec<Ended>,
 }
 
 #[derive(Serialize)]
-struct NodeState<'a> {
+struct NodeFacts<'a> {
     #[serde(flatten)]
-    description: Description<'a>,
+    description: NodeDescription<'a>,
     #[serde(flatten)]
-    verdict: Verdict,
+    verdict: NodeVerdict,
     locality: String,
     streams: Vec<Stream>,
 }
 
-impl<'a> NodeState<'a> {
+impl<'a> NodeFacts<'a> {
     fn of_ended(stream: &'a EndedStream) -> Self {
         Self {
-            description: Description::of_ended(stream),
-            verdict: Verdict::of_ended(stream),
+            description: NodeDescription::of_ended(stream),
+            verdict: NodeVerdict::of_ended(stream),
             locality: String::new(),
             streams: Vec::new(),
         }
@@ -81,8 +80,8 @@ impl<'a> NodeState<'a> {
             Stream::of(stream, held.map_or(&[], |(_, held)| held), types)
         };
         Self {
-            description: Description::of(node),
-            verdict: Verdict::of_node(node, types),
+            description: NodeDescription::of(node),
+            verdict: NodeVerdict::of_node(node, types),
             locality: locality(node.node().locality()),
             streams: node.streams().iter().map(stream).collect(),
         }
@@ -135,7 +134,7 @@ impl Stream {
         let of_type = |ty: &TypeStatus| {
             let mut of_types = holdings.iter();
             let held = of_types.find(|held| held.type_url == *ty.type_url());
-            Type::of(ty, held, Verdict::of_type(stream, ty, types))
+            Type::of(ty, held, NodeVerdict::of_type(stream, ty, types))
         };
         Self {
             number: info.id(),
@@ -157,7 +156,7 @@ struct Type {
     name: String,
     type_url: String,
     #[serde(flatten)]
-    verdict: Verdict,
+    verdict: NodeVerdict,
     latest_version: Option<String>,
     sent_version: Option<String>,
     acked_version: Option<String>,
@@ -170,7 +169,7 @@ struct Type {
 }
 
 impl Type {
-    fn of(ty: &TypeStatus, holdings: Option<&Holdings>, verdict: Verdict) -> Self {
+    fn of(ty: &TypeStatus, holdings: Option<&Holdings>, verdict: NodeVerdict) -> Self {
         let sent = ty.sent().map(ResponseStatus::version);
         let latest = holdings.and_then(|held| held.latest_version.as_ref());
         let held = holdings.map(|held| {

@@ -12,16 +12,15 @@ use futures_util::future::join_all;
 use http::{HeaderMap, Uri};
 use portolan_core::{Generation, LogLimit, ResourceTypes};
 use portolan_server::{NodeStatus, StreamStatus, TypeStatus};
-use portolan_steering::{ConfigId, Hold, HoldCause, Steering};
-use serde::{Deserialize, Serialize};
+use portolan_steering::{ConfigId, HoldCause};
 
+use crate::api::{NamedReason, NamedReasons, NodeState, NodeVerdict, ProgressJson};
 use crate::fleet::Fleet;
 use crate::groups::group_of;
 use crate::history::{Histories, is_configuration};
 use crate::query::Query;
 use crate::replica::Scope;
 use crate::reply::Json;
-use crate::verdict::{self, Verdict};
 
 /// The number of listed entries of each kind.
 const MAX_LISTED: usize = 20;
@@ -32,40 +31,12 @@ pub(crate) fn routes(fleet: Arc<Fleet>, histories: Histories) -> Router {
         .with_state((fleet, histories))
 }
 
-#[derive(Debug, Default, Deserialize, Serialize)]
-struct Progress {
-    acked: usize,
-    nacked: Listed,
-    waiting: Listed,
-    /// Groups with a rollout in progress.
-    rolling_out: Listed,
-    /// Groups whose nodes lack the model for another reason.
-    held: Listed,
-    /// Replicas that are unreachable, or serve another configuration than this one.
-    replicas: Listed,
-    /// The configuration of each group. Only replicas get it.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    served: BTreeMap<String, ConfigId>,
-}
-
-#[derive(Debug, Default, Deserialize, Serialize)]
-struct Listed {
-    count: usize,
-    first: Vec<Item>,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-struct Item {
-    name: String,
-    reason: String,
-}
-
-impl Listed {
+impl NamedReasons {
     fn push(&mut self, name: &str, reason: &str) {
         self.count += 1;
         if self.first.len() < MAX_LISTED {
             let (name, reason) = (LogLimit::cut(name), LogLimit::cut(reason));
-            self.first.push(Item { name, reason });
+            self.first.push(NamedReason { name, reason });
         }
     }
 
@@ -80,14 +51,14 @@ async fn read(
     State((fleet, histories)): State<(Arc<Fleet>, Histories)>,
     headers: HeaderMap,
     uri: Uri,
-) -> Json<Progress> {
+) -> Json<ProgressJson> {
     let (scope, query) = (Scope::of(&headers), Query::of(&uri));
     let [group, node] = ["group", "node"].map(|name| query.get(name).map(String::from));
     let others = fleet.others(scope);
     let path = format!("/api/v1/progress?{}", uri.query().unwrap_or_default());
     let answers = join_all(others.iter().map(|replica| replica.get(&path))).await;
     let blocking = histories.blocking.clone();
-    let read = move || Progress::of(&fleet, &histories, group.as_deref(), node.as_deref());
+    let read = move || ProgressJson::of(&fleet, &histories, group.as_deref(), node.as_deref());
     let mut progress = blocking.run(read).await;
     for (replica, answer) in others.iter().zip(answers) {
         let parse = |body: axum::body::Bytes| {
@@ -104,7 +75,7 @@ async fn read(
     Json(progress)
 }
 
-impl Progress {
+impl ProgressJson {
     fn of(fleet: &Fleet, histories: &Histories, group: Option<&str>, node: Option<&str>) -> Self {
         let is_meant = |name: &str| group.is_none_or(|group| group == name);
         let (mut progress, mut changed) = (Self::default(), BTreeMap::new());
@@ -127,22 +98,19 @@ impl Progress {
                 );
             }
         }
-        let holds = histories.steering.iter().flat_map(Steering::holds);
-        for Hold {
-            group,
-            cause,
-            reason,
-            ..
-        } in holds.filter(|hold| node.is_none() && is_meant(&hold.group))
-        {
-            match cause {
-                HoldCause::Rollout => progress.rolling_out.push(&group, &reason),
-                HoldCause::Rollback | HoldCause::NoEarlierConfig | HoldCause::Quarantine => {
-                    progress.held.push(&group, &reason)
-                }
-                _ => {}
+        let gaps = node.is_none().then(|| fleet.origins.gaps());
+        let gaps = gaps.iter().flatten();
+        for gap in gaps.filter(|gap| group.is_none_or(|group| gap.concerns(group))) {
+            let name = gap.group.as_deref().or(gap.source.as_deref());
+            let name = name.unwrap_or_default();
+            if gap.cause == HoldCause::Rollout.name() {
+                progress.rolling_out.push(name, &gap.reason);
+            } else if gap.kind.holds_configuration() {
+                progress.held.push(name, &gap.reason);
             }
         }
+        let steered = histories.steering.as_ref().zip(group);
+        progress.configuration = steered.and_then(|(it, group)| Some(it.placement(group)?.served));
         progress
     }
 
@@ -152,7 +120,7 @@ impl Progress {
             ty.is_rejecting() || is_configuration(ty.type_url())
         };
         let verdicts = node.types().filter(is_open);
-        let worst = verdicts.map(|(stream, ty)| Verdict::of_type(stream, ty, types));
+        let worst = verdicts.map(|(stream, ty)| NodeVerdict::of_type(stream, ty, types));
         let worst = worst.max_by_key(|verdict| verdict.state);
         let has_settled = |stream: &StreamStatus| {
             let settled = stream.group_settlement().map(|last| last.generation());
@@ -167,7 +135,7 @@ impl Progress {
             has_settled(stream) || (has_group_numbers && stream.generation() >= changed)
         };
         match worst.and_then(|worst| Some((worst.state, worst.reason?))) {
-            Some((verdict::State::Nacking, reason))
+            Some((NodeState::Nacking, reason))
                 if node.streams().iter().all(is_sent) && !node.types().any(is_resent) =>
             {
                 self.nacked.push(node.id(), &reason);

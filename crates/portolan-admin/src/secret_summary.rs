@@ -1,5 +1,5 @@
 use std::iter::from_fn;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -35,10 +35,44 @@ impl SecretSummary {
             Some(Type::GenericSecret(_)) => ("generic_secret", None),
             None => ("empty", None),
         };
-        let expires = certificates.and_then(inline).and_then(first_expiry);
+        let validities = certificates.and_then(inline).map(validities);
+        let expires = validities.into_iter().flatten().map(|(_, end)| end).min();
         Some(Self {
             kind,
             expires_at: expires.map(crate::time::text),
+        })
+    }
+}
+
+/// The times at which a secret needs attention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Lifetime {
+    pub(crate) last_tenth: SystemTime,
+    pub(crate) end: SystemTime,
+}
+
+impl Lifetime {
+    /// `None` without inline certificates.
+    pub(crate) fn of_secret(resource: &Resource) -> Option<Self> {
+        match Secret::decode(resource.body()).ok()?.r#type? {
+            Type::TlsCertificate(tls) => Self::of_chain(inline(&tls.certificate_chain?)?),
+            // A bundle of authorities often has expired ones, and works until the last one expires.
+            Type::ValidationContext(ca) => {
+                Self::all(inline(&ca.trusted_ca?)?).max_by_key(|it| it.end)
+            }
+            _ => None,
+        }
+    }
+
+    /// A chain ends with the first of its certificates that expires.
+    pub(crate) fn of_chain(pem: &[u8]) -> Option<Self> {
+        Self::all(pem).min_by_key(|it| it.end)
+    }
+
+    fn all(pem: &[u8]) -> impl Iterator<Item = Self> + use<> {
+        validities(pem).into_iter().map(|(start, end)| Self {
+            last_tenth: end - end.duration_since(start).unwrap_or_default() / 10,
+            end,
         })
     }
 }
@@ -51,31 +85,33 @@ fn inline(source: &DataSource) -> Option<&[u8]> {
     }
 }
 
-/// When the first of these certificates expires.
-fn first_expiry(pem: &[u8]) -> Option<SystemTime> {
+/// The start and the end of each certificate's validity.
+fn validities(pem: &[u8]) -> Vec<(SystemTime, SystemTime)> {
     let pem = String::from_utf8_lossy(pem);
     let blocks = pem.split("-----BEGIN ").skip(1);
-    let expiries = blocks.filter_map(|block| {
+    let validities = blocks.filter_map(|block| {
         // The parts are the label, the content, and the rest.
         let content = block.split("-----").nth(1)?;
         let content: String = content.split_whitespace().collect();
-        not_after(&STANDARD.decode(content).ok()?)
+        validity(&STANDARD.decode(content).ok()?)
     });
-    UNIX_EPOCH.checked_add(expiries.min()?)
+    validities.collect()
 }
 
-/// The end of a certificate's validity since the Unix epoch (RFC 5280, section 4.1). Returns `None` for other structures, such
+/// A certificate's validity (RFC 5280, section 4.1). Returns `None` for other structures, such
 /// as keys. A complete X.509 parser would add about 20 crates for this one field.
-fn not_after(certificate: &[u8]) -> Option<Duration> {
+fn validity(certificate: &[u8]) -> Option<(SystemTime, SystemTime)> {
     let (certificate, _) = AnyRef::from_der_partial(certificate).ok()?;
     let signed = elements(certificate).next()?;
     // The validity follows the optional version, the serial number, the algorithm and the issuer.
     let mut fields = elements(signed).skip_while(|field| field.tag().is_context_specific());
-    let end = elements(fields.nth(3)?).nth(1)?;
-    match end.tag() {
-        Tag::UtcTime => Some(end.decode_as::<UtcTime>().ok()?.to_unix_duration()),
-        _ => Some(end.decode_as::<GeneralizedTime>().ok()?.to_unix_duration()),
-    }
+    let mut times = elements(fields.nth(3)?).map(|time| {
+        UNIX_EPOCH.checked_add(match time.tag() {
+            Tag::UtcTime => time.decode_as::<UtcTime>().ok()?.to_unix_duration(),
+            _ => time.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
+        })
+    });
+    Some((times.next()?.unwrap_or(UNIX_EPOCH), times.next()??))
 }
 
 /// The elements of a sequence, up to the first invalid one.
@@ -109,9 +145,9 @@ mod tests {
         // From 2050, a certificate has another type of time.
         let valid = certificate(2060).replace('\n', "\r\n");
         let pem = format!("subject=a\n{key}{damaged}\n{valid}");
-        let expiry = first_expiry(pem.as_bytes()).map(crate::time::text);
+        let expiry = Lifetime::of_chain(pem.as_bytes()).map(|it| crate::time::text(it.end));
         assert_eq!(expiry.as_deref(), Some("2060-02-03T00:00:00.000Z"));
-        assert_eq!(first_expiry(key.as_bytes()), None);
+        assert_eq!(Lifetime::of_chain(key.as_bytes()), None);
     }
 
     #[test]

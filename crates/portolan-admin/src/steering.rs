@@ -4,19 +4,21 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use portolan_steering::{
-    Event, FleetStatus, GroupStatus, Hold, HoldCause, QuarantineStatus, Revision, SharedRollout,
-    Steering,
+    Event, FleetStatus, GroupStatus, Hold, QuarantineStatus, Revision, SharedRollout, Steering,
 };
 use serde_json::{Value, json};
 
+use crate::api::{
+    DecisionJson, GroupRolloutJson, RollbackJson, SharedRolloutJson, StageJson, SteeredFleetJson,
+    SteeredGroupJson, SteeringJson, StepJson,
+};
+use crate::gaps::GapKind;
 use crate::reply::{Json, Problem};
 use crate::time;
 use crate::type_names::type_name;
 
 /// The number of listed groups.
 const MAX_GROUPS: usize = 100;
-/// The causes that withhold nothing.
-const WARNINGS: [HoldCause; 2] = [HoldCause::SmallGroup, HoldCause::NameClash];
 
 pub(crate) fn routes(steering: Option<Steering>) -> Router {
     Router::new()
@@ -25,7 +27,7 @@ pub(crate) fn routes(steering: Option<Steering>) -> Router {
         .with_state(steering)
 }
 
-async fn list(State(steering): State<Option<Steering>>) -> Json<Value> {
+async fn list(State(steering): State<Option<Steering>>) -> Json<SteeringJson> {
     let read = move || {
         let statuses = steering.iter().flat_map(Steering::statuses);
         let mut groups: Vec<_> = statuses.filter(|status| !status.holds.is_empty()).collect();
@@ -33,7 +35,7 @@ async fn list(State(steering): State<Option<Steering>>) -> Json<Value> {
         groups.sort_by_key(|status| {
             let rollout = status.rollout.as_ref().and_then(|it| it.shared);
             let rollback = status.rollback.as_ref().and_then(|it| it.shared);
-            let is_warning = |hold: &Hold| WARNINGS.contains(&hold.cause);
+            let is_warning = |hold: &Hold| GapKind::of_hold(hold.cause).is_warning();
             (
                 status.holds.iter().all(is_warning),
                 rollout.or(rollback).is_some(),
@@ -45,12 +47,18 @@ async fn list(State(steering): State<Option<Steering>>) -> Json<Value> {
             .take(MAX_GROUPS)
             .map(|status| summary(&status))
             .collect();
-        json!({
-            "enabled": steering.is_some(),
-            "groups": listed,
-            "omitted": groups.count(),
-            "fleet": steering.as_ref().map(|steering| fleet(&steering.fleet_status())),
-        })
+        let plan = steering.iter().flat_map(Steering::planned_steps);
+        let plan = plan.map(|step| StepJson {
+            percent: step.percent,
+            soak_seconds: step.soak.as_secs(),
+        });
+        SteeringJson {
+            enabled: steering.is_some(),
+            groups: listed,
+            omitted: groups.count(),
+            fleet: steering.as_ref().map(|it| fleet(&it.fleet_status())),
+            plan: plan.collect(),
+        }
     };
     Json(
         tokio::task::spawn_blocking(read)
@@ -62,7 +70,7 @@ async fn list(State(steering): State<Option<Steering>>) -> Json<Value> {
 async fn details(
     State(steering): State<Option<Steering>>,
     Path(name): Path<String>,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<SteeredGroupJson>, Problem> {
     let status = steering.and_then(|steering| steering.status(&name));
     let status =
         status.ok_or_else(|| Problem::not_found("there is no steered group with this name"))?;
@@ -75,70 +83,84 @@ async fn details(
             "omitted": config.omitted,
         })
     });
-    let mut details = summary(&status);
-    details["history"] = history.collect();
-    details["events"] = status.events.iter().map(event).collect();
-    Ok(Json(details))
+    Ok(Json(SteeredGroupJson {
+        history: Some(history.collect()),
+        events: Some(status.events.iter().map(event).collect()),
+        ..summary(&status)
+    }))
 }
 
-fn fleet(status: &FleetStatus) -> Value {
-    json!({
-        "rollback": status.rollback.as_ref().map(|rollback| json!({
+fn fleet(status: &FleetStatus) -> SteeredFleetJson {
+    let rollback = status.rollback.as_ref().map(|rollback| {
+        json!({
             "label": if let Revision::Label(label) = &rollback.to { Some(label) } else { None },
             "time": if let Revision::Time(at) = rollback.to { Some(time::text(at)) } else { None },
             "since": time::text(rollback.since),
-        })),
-        "rollouts": status.rollouts.iter().map(shared).collect::<Value>(),
-        "events": status.events.iter().map(event).collect::<Value>(),
-    })
+        })
+    });
+    SteeredFleetJson {
+        rollback: rollback.into(),
+        rollouts: status.rollouts.iter().map(shared).collect(),
+        events: status.events.iter().map(event).collect(),
+    }
 }
 
-fn shared(rollout: &SharedRollout) -> Value {
-    json!({
-        "id": rollout.id,
-        "since": time::text(rollout.since),
-        "step": rollout.step,
-        "steps": rollout.steps,
-        "groups": rollout.groups,
-        "names": rollout.names,
-        "nodes": rollout.nodes,
-        "acked": rollout.acked,
-        "nacked": rollout.nacked,
-        "waiting": rollout.waiting,
-        "failure": rollout.failure,
-    })
+fn shared(rollout: &SharedRollout) -> SharedRolloutJson {
+    SharedRolloutJson {
+        id: rollout.id,
+        since: time::text(rollout.since),
+        stage: StageJson {
+            step: rollout.step,
+            steps: rollout.steps,
+            acked: rollout.acked,
+            nacked: rollout.nacked,
+            waiting: rollout.waiting,
+            soak_ends: None,
+            waits_for: None,
+        },
+        groups: rollout.groups,
+        names: rollout.names.clone(),
+        nodes: rollout.nodes,
+        failure: rollout.failure.clone(),
+    }
 }
 
-fn event(event: &Event) -> Value {
-    json!({ "at": time::text(event.at), "kind": event.kind, "text": event.text })
+fn event(event: &Event) -> DecisionJson {
+    DecisionJson::new(event.at, event.kind, &event.text)
 }
 
-fn summary(status: &GroupStatus) -> Value {
-    json!({
-        "name": status.name,
-        "model": status.model,
-        "served": status.served,
-        "restored": status.is_restored,
-        "errors": status.errors,
-        "holds": status.holds.iter().map(hold).collect::<Value>(),
-        "rollback": status.rollback.as_ref().map(|rollback| json!({
-            "until": rollback.until,
-            "reason": rollback.reason,
-            "shared": rollback.shared,
-        })),
-        "rollout": status.rollout.as_ref().map(|rollout| json!({
-            "to": rollout.to,
-            "step": rollout.step,
-            "steps": rollout.steps,
-            "acked": rollout.acked,
-            "nacked": rollout.nacked,
-            "waiting": rollout.waiting,
-            "overtaken": rollout.overtaken,
-            "shared": rollout.shared,
-            "joining": rollout.is_joining,
-        })),
-        "quarantine": status.quarantine.iter().map(quarantined).collect::<Value>(),
-    })
+fn summary(status: &GroupStatus) -> SteeredGroupJson {
+    SteeredGroupJson {
+        name: status.name.clone(),
+        model: status.model,
+        served: status.served,
+        restored: status.is_restored,
+        errors: status.errors.clone(),
+        holds: status.holds.iter().map(hold).collect(),
+        rollback: status.rollback.as_ref().map(|rollback| RollbackJson {
+            until: rollback.until,
+            reason: rollback.reason.clone(),
+            shared: rollback.shared,
+        }),
+        rollout: status.rollout.as_ref().map(|rollout| GroupRolloutJson {
+            to: rollout.to,
+            stage: StageJson {
+                step: rollout.step,
+                steps: rollout.steps,
+                acked: rollout.acked,
+                nacked: rollout.nacked,
+                waiting: rollout.waiting,
+                soak_ends: None,
+                waits_for: None,
+            },
+            overtaken: rollout.overtaken.clone(),
+            shared: rollout.shared,
+            joining: rollout.is_joining,
+        }),
+        quarantine: status.quarantine.iter().map(quarantined).collect(),
+        history: None,
+        events: None,
+    }
 }
 
 fn hold(hold: &Hold) -> Value {

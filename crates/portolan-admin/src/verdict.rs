@@ -5,36 +5,13 @@ use std::time::SystemTime;
 use portolan_core::ResourceTypes;
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
-use serde::{Deserialize, Serialize};
 
-/// Ordered by urgency.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum State {
-    /// The client ACKed everything that was sent. It may still keep removed clusters for a while.
-    Latest,
-    /// The client has no open stream.
-    Disconnected,
-    /// An update was not sent yet, or not answered.
-    Behind,
-    /// The client NACKed a resource and keeps an earlier version.
-    Nacking,
-}
+use crate::api::{NodeState, NodeVerdict};
 
-/// A state with its beginning and its reason.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub(crate) struct Verdict {
-    pub(crate) state: State,
-    #[serde(with = "crate::time")]
-    pub(crate) since: SystemTime,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) reason: Option<String>,
-}
-
-impl Verdict {
+impl NodeVerdict {
     fn latest(since: SystemTime) -> Self {
         Self {
-            state: State::Latest,
+            state: NodeState::Latest,
             since,
             reason: None,
         }
@@ -42,7 +19,7 @@ impl Verdict {
 
     fn behind(since: SystemTime, reason: impl Into<String>) -> Self {
         Self {
-            state: State::Behind,
+            state: NodeState::Behind,
             since,
             reason: Some(reason.into()),
         }
@@ -52,7 +29,7 @@ impl Verdict {
     /// since its last ACK.
     fn worse(self, other: Self) -> Self {
         let is_older = match self.state {
-            State::Latest => other.since > self.since,
+            NodeState::Latest => other.since > self.since,
             _ => other.since < self.since,
         };
         match other.state > self.state || (other.state == self.state && is_older) {
@@ -63,7 +40,7 @@ impl Verdict {
 
     pub(crate) fn of_ended(stream: &EndedStream) -> Self {
         Self {
-            state: State::Disconnected,
+            state: NodeState::Disconnected,
             since: stream.ended(),
             reason: Some(stream.reason().to_owned()),
         }
@@ -92,7 +69,7 @@ impl Verdict {
             *reason += &format!("; {delay}");
         }
         match stream.unsettled_since() {
-            Some(since) if worst.state == State::Latest => {
+            Some(since) if worst.state == NodeState::Latest => {
                 Self::of_unsettled(stream, types, since).unwrap_or(worst)
             }
             _ => worst,
@@ -132,7 +109,7 @@ impl Verdict {
         let resource_type = || types.get(ty.type_url().as_str());
         if let Some(rejection) = ty.rejection() {
             return Self {
-                state: State::Nacking,
+                state: NodeState::Nacking,
                 since: rejection.since(),
                 reason: Some(format!(
                     "{} NACK: {}",

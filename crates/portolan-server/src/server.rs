@@ -292,6 +292,25 @@ impl XdsServer {
         self.0.open_streams.wake_all();
     }
 
+    /// The certificate chains in PEM format that [`serve`](Self::serve) presents to clients.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_certificates(&self) -> Vec<Arc<[u8]>> {
+        #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
+        return Vec::from_iter(
+            portolan_core::internal::lock(&self.0.tls)
+                .iter()
+                .map(|tls| tls.chain()),
+        );
+        #[cfg(not(any(feature = "tls-aws-lc", feature = "tls-ring")))]
+        Vec::new()
+    }
+
+    #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
+    pub(crate) fn note_tls(&self, tls: &crate::transport::Tls) {
+        portolan_core::internal::lock(&self.0.tls).push(tls.clone());
+    }
+
     pub(crate) fn lenders(&self) -> &Lenders {
         &self.0.lenders
     }

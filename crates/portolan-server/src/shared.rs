@@ -36,6 +36,9 @@ pub(crate) struct Shared {
     pub(crate) open_streams: OpenStreams,
     pub(crate) listeners: Listeners,
     pub(crate) lenders: Lenders,
+    /// The TLS settings with which the server listens.
+    #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
+    pub(crate) tls: std::sync::Mutex<Vec<crate::transport::Tls>>,
     pub(crate) observatory: Observatory,
     pub(crate) announcer: Announcer,
     pub(crate) log: ClientLog,
@@ -61,6 +64,8 @@ impl Shared {
             open_streams: OpenStreams::default(),
             listeners: Listeners::default(),
             lenders: Lenders::default(),
+            #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
+            tls: std::sync::Mutex::default(),
             source,
             session,
             config,

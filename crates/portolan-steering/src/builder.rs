@@ -89,6 +89,14 @@ impl SteeringBuilder {
         self
     }
 
+    /// For a cache that only a publish loop clears, which it does after the last node has left. The last 1,000 such groups then keep
+    /// their history for a day.
+    #[doc(hidden)]
+    pub fn keeping_histories(mut self) -> Self {
+        self.settings.keeps_histories = true;
+        self
+    }
+
     /// Sets the store for decisions. Default: the disk if there is one, or else a [`MemoryStore`].
     ///
     /// Rollouts pause while a store that you set here fails, because another replica may have stopped them.

@@ -79,13 +79,19 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
             .steering
             .groups
             .find(&self.writer.group_name(group), group)?;
-        Some(driver.group().newest_model()?.snapshot.clone())
+        let group = driver.group();
+        let model = group.newest_model().filter(|_| !group.is_only_history());
+        Some(model?.snapshot.clone())
     }
 
     /// Also deletes the history of the group, in memory and on the disk. Its decisions remain, and for a day also the
     /// history that a rollback needs if the decision store does not have it.
     fn clear(&self, group: &H::Key) {
-        self.lease(group).clear_if(Removal::Unused, |_| true);
+        let lease = self.lease(group);
+        lease.clear_if(Removal::Unused, |_| true);
+        if lease.group().is_only_history() {
+            self.steering.groups.note_absent(&lease.name);
+        }
     }
 
     fn groups(&self) -> Vec<H::Key> {

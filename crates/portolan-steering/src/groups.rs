@@ -1,7 +1,7 @@
 //! The groups of a replica: their names, their lifetime, and the watch on the decision store.
 
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -27,6 +27,8 @@ use crate::stores::{RETRY, Stores};
 /// The least time between two listings of the store. It grows with the records, because a listing has all of them.
 const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_PER_RECORD: Duration = Duration::from_micros(200);
+/// The number of groups without nodes that keep their history.
+const MAX_ABSENT: usize = 1_000;
 const HOUR: Duration = Duration::from_secs(3600);
 /// Ages of a record, in hours. A replica renews the records of its groups, and deletes others.
 const RENEWAL: u32 = 6;
@@ -48,6 +50,8 @@ struct State {
     entries: BTreeMap<String, Entry>,
     /// The groups with decisions in the store; `None` until it has answered. Other groups need not wait for it.
     listed: Option<Arc<BTreeMap<String, u64>>>,
+    /// The groups that lost their last node and kept their history, oldest first.
+    absent: VecDeque<String>,
     tasks: JoinSet<()>,
 }
 
@@ -227,6 +231,20 @@ impl Groups {
             groups,
             "restored snapshots from the disk; new clients get them until the source provides a model"
         );
+    }
+
+    /// Notes a group that only remains for its history, and deletes the oldest such group above the limit.
+    pub(crate) fn note_absent(&self, name: &str) {
+        let oldest = {
+            let absent = &mut lock(&self.state).absent;
+            absent.retain(|other| other != name);
+            absent.push_back(name.to_owned());
+            (absent.len() > MAX_ABSENT).then(|| absent.pop_front())
+        };
+        if let Some(driver) = oldest.flatten().and_then(|name| self.get(&name)) {
+            driver.clear_if(Removal::Unused, Group::is_only_history);
+            lock(&self.state).remove_if_unused(&driver.name);
+        }
     }
 
     /// Deletes restored groups that no node uses, unless the model source is still unreachable.

@@ -78,6 +78,8 @@ pub use crate::event::{Event, EventKind};
 pub use crate::fleet::{
     FleetRollbackPreview, FleetRollbackStatus, FleetStatus, GroupRollback, SharedRollout,
 };
+#[doc(hidden)]
+pub use crate::group::{PlacedNode, Placement, PlannedStep, Reception};
 pub use crate::hold::{Hold, HoldCause};
 pub use crate::order::Revision;
 pub use crate::plan::{Canary, RolloutPlan, Step};

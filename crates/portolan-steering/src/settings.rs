@@ -26,6 +26,8 @@ pub enum Sharing {
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) history: usize,
+    /// Whether a group keeps its history after the publisher has cleared it.
+    pub(crate) keeps_histories: bool,
     pub(crate) plan: Option<RolloutPlan>,
     pub(crate) quarantines: bool,
     pub(crate) quorum: usize,
@@ -67,6 +69,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             history: 16,
+            keeps_histories: false,
             plan: None,
             quarantines: false,
             quorum: 3,

@@ -6,7 +6,7 @@ use crate::archive::has_inline_secret;
 use crate::config::{ConfigId, STEERED, Target, changed, describe, set_of};
 use crate::decisions::{Change, Decisions, Until};
 use crate::driver::Driver;
-use crate::group::Group;
+use crate::group::{Group, PlacedNode, Placement, PlannedStep, Reception};
 use crate::groups::Groups;
 use crate::hold::{Hold, HoldCause};
 use crate::order::Revision;
@@ -31,6 +31,8 @@ pub struct Steering {
     pub(crate) groups: Arc<Groups>,
     /// The author and the reason of the commands.
     pub(crate) requester: Option<Arc<str>>,
+    /// The only configuration that a release or the completion of a rollout may send.
+    expected: Option<ConfigId>,
 }
 
 impl Steering {
@@ -38,6 +40,7 @@ impl Steering {
         Self {
             groups,
             requester: None,
+            expected: None,
         }
     }
 
@@ -51,9 +54,50 @@ impl Steering {
             .take(MAX_REQUESTER)
             .map(|c| if c.is_control() { ' ' } else { c });
         Self {
-            groups: Arc::clone(&self.groups),
             requester: Some(text.collect::<String>().into()),
+            ..self.clone()
         }
+    }
+
+    /// Returns a handle on which the release of a group and the completion of its rollout fail unless they send this configuration.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expecting(&self, config: ConfigId) -> Self {
+        Self {
+            expected: Some(config),
+            ..self.clone()
+        }
+    }
+
+    /// Cheaper than [`status`](Self::status).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn placement(&self, group: &str) -> Option<Placement> {
+        self.groups.get(group)?.group().placement()
+    }
+
+    /// The nodes of a group on this replica during a rollout.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn placed_nodes(&self, group: &str) -> Vec<PlacedNode> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(Vec::new, |driver| driver.group().placed_nodes())
+    }
+
+    /// Empty without a rollout plan.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn planned_steps(&self) -> Vec<PlannedStep> {
+        let plan = self.groups.settings.plan.iter();
+        plan.flat_map(|it| &it.steps).map(PlannedStep::of).collect()
+    }
+
+    /// An entry for each configuration in the history of a group.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn receptions(&self, group: &str) -> Vec<Reception> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(Vec::new, |driver| driver.group().receptions())
     }
 
     /// A configuration from the [history](GroupStatus::history) of a group, in the last snapshot that had it. The snapshot can
@@ -281,6 +325,7 @@ impl Steering {
         let (has_effect, cohort) = {
             let (driver, view) = (self.driver(group)?, self.groups.fleet.view());
             let state = driver.group();
+            self.check_expected(&state, state.target().map(|model| model.id))?;
             // The group would take the verdict on its model again.
             let listed = state
                 .target()
@@ -302,9 +347,22 @@ impl Steering {
             Some(cohort) => self.retry_cohort(cohort).await,
             None => Ok(()),
         };
-        self.command(group, |_, model| Ok(vec![Change::Release(model)]))
-            .await?;
+        self.command(group, |state, model| {
+            self.check_expected(state, Some(model.id))?;
+            Ok(vec![Change::Release(model)])
+        })
+        .await?;
         retried.map(|()| has_effect)
+    }
+
+    /// A model that waits for the disk is about to replace the configuration that the command would send.
+    fn check_expected(&self, group: &Group, sent: Option<ConfigId>) -> Result<(), SteeringError> {
+        let [newest, adopted] =
+            [group.newest_model(), group.archive.model()].map(|it| Some(it?.id));
+        match self.expected {
+            Some(id) if sent != Some(id) || newest != adopted => Err(SteeringError::Outdated(id)),
+            _ => Ok(()),
+        }
     }
 
     /// The running cohort of a group's rollout.
@@ -331,7 +389,11 @@ impl Steering {
         let (completes, mut ended) = (matches!(change, RolloutChange::Complete), None);
         let driver = self.driver(group)?;
         if let Some(cohort) = self.cohort(&driver).await {
-            driver.change(Group::note_command);
+            driver.change(|state| {
+                self.check_expected(state, state.decisions().rollout().map(|it| it.to))?;
+                state.note_command();
+                Ok::<_, SteeringError>(())
+            })?;
             match completes {
                 true => self.complete_shared_rollout(cohort).await?,
                 false => self.cancel_shared_rollout(cohort).await?,
@@ -344,6 +406,7 @@ impl Steering {
                 .rollout()
                 .ok_or(SteeringError::NoRollout)?
                 .to;
+            self.check_expected(state, Some(to))?;
             if completes && state.archive.config(to).is_none() {
                 return Err(SteeringError::UnknownConfig(to));
             }
@@ -442,4 +505,7 @@ pub enum SteeringError {
     /// Another replica stored a later rollback or release of the fleet, so the command had no effect.
     #[error("another replica stored a later command; check the status of the fleet")]
     Overruled,
+    /// The command of an operator was meant for this configuration, but the group has a newer one. Nothing changed.
+    #[error("a newer configuration has replaced {0}")]
+    Outdated(ConfigId),
 }

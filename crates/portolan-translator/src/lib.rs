@@ -270,6 +270,8 @@ pub use gate::{Gate, GateError, Proposal};
 pub use group_watch::{GroupWatch, WatchedGroups};
 pub use malformed::MalformedResource;
 pub use mass_deletion::{Loss, MassDeletion, MassDeletionGuard};
+#[doc(hidden)]
+pub use model_source::PartlyInvalid;
 pub use model_source::{Feed, Follower, ModelSource, Polled, SourceState, SourceStatus};
 pub use past_denial::PastDenial;
 pub use publish_error::PublishError;

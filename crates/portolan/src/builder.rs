@@ -294,7 +294,11 @@ where
         #[cfg(feature = "steering")]
         let (steering, writer, source) = match self.steering {
             Some(steering) => {
-                let cache = Arc::new(steering.start(snapshots.clone(), reader));
+                let cache = Arc::new(
+                    steering
+                        .keeping_histories()
+                        .start(snapshots.clone(), reader),
+                );
                 (
                     Some(cache.steering().clone()),
                     Arc::clone(&cache) as _,
@@ -309,7 +313,12 @@ where
         #[cfg(feature = "metrics")]
         let publish_loop = publish_loop.with_observer(times);
         let (publisher, publish_loop) = publish_loop.with_tracker(tracker).build();
+        #[cfg(not(all(feature = "admin", feature = "metrics")))]
         publish_loop.spawn();
+        #[cfg(all(feature = "admin", feature = "metrics"))]
+        portolan_admin::Admin::new(&xds)
+            .with_groups(&snapshots)
+            .record_metrics_during(publish_loop.spawn());
         ControlPlane {
             publisher,
             snapshots,

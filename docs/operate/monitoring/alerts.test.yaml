@@ -16,6 +16,42 @@ tests:
     - exp_labels: { severity: warning }
       exp_annotations: { summary: "2 streams run an earlier configuration, because their clients NACKed a resource" }
   - { alertname: PortolanNodesNack, eval_time: 60m }
+- name: a certificate has expired
+  interval: 1m
+  input_series:
+  - { series: 'portolan_certificates{state="expired"}', values: 0x9 2x19 0x40 }
+  alert_rule_test:
+  - { alertname: PortolanCertificateExpired, eval_time: 9m }
+  - alertname: PortolanCertificateExpired
+    eval_time: 10m
+    exp_alerts:
+    - exp_labels: { severity: critical }
+      exp_annotations: { summary: "2 certificates have expired, so handshakes with them fail" }
+  - { alertname: PortolanCertificateExpired, eval_time: 60m }
+- name: a certificate is not renewed
+  interval: 1m
+  input_series:
+  - { series: 'portolan_certificates{state="expiring"}', values: 0x9 2x19 0x40 }
+  alert_rule_test:
+  - { alertname: PortolanCertificateExpiring, eval_time: 14m }
+  - alertname: PortolanCertificateExpiring
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: { severity: warning }
+      exp_annotations: { summary: "2 certificates are in the last tenth of their life" }
+  - { alertname: PortolanCertificateExpiring, eval_time: 60m }
+- name: all nodes disconnect
+  interval: 1m
+  input_series:
+  - { series: 'portolan_streams{method="delta"}', values: 3x9 0x19 3x40 }
+  alert_rule_test:
+  - { alertname: PortolanNoNodes, eval_time: 11m }
+  - alertname: PortolanNoNodes
+    eval_time: 12m
+    exp_alerts:
+    - exp_labels: { severity: critical }
+      exp_annotations: { summary: "All nodes have disconnected, so no change reaches a proxy" }
+  - { alertname: PortolanNoNodes, eval_time: 60m }
 - name: a client does not answer
   interval: 1m
   input_series:

@@ -91,6 +91,23 @@ groups:
     labels: { severity: warning }
     annotations:
       summary: "Clients were sent a cluster without endpoints, so its requests fail"
+  - alert: PortolanCertificateExpired
+    expr: max(portolan_certificates{state="expired"}) > 0
+    labels: { severity: critical }
+    annotations:
+      summary: "{{ $value }} certificates have expired, so handshakes with them fail"
+  - alert: PortolanCertificateExpiring
+    expr: max(portolan_certificates{state="expiring"}) > 0
+    for: 5m
+    labels: { severity: warning }
+    annotations:
+      summary: "{{ $value }} certificates are in the last tenth of their life"
+  - alert: PortolanNoNodes
+    expr: sum(portolan_streams) == 0 and sum(max_over_time(portolan_streams[1d])) > 0
+    for: 2m
+    labels: { severity: critical }
+    annotations:
+      summary: "All nodes have disconnected, so no change reaches a proxy"
 # These alerts need a job that scrapes /stats/prometheus of each Envoy. They also work while the control plane is down.
 - name: envoy
   rules:

@@ -146,7 +146,7 @@ impl World {
         let server = self.serve(&[]).await?;
         self.envoys[0] = self.start_envoy(1).await?;
         let status = self
-            .eventually(&["status"], 1, "3 on the latest publication")
+            .eventually(&["status"], 1, "3 on an earlier configuration")
             .await?;
         contains(
             &status,

@@ -10,14 +10,18 @@ use portolan_core::{GroupKey, LogLimit};
 use portolan_translator::{ConfirmError, DeletionId, PublishStatus, Publisher};
 
 use super::Desk;
-use super::plan::{Affected, Plan, all_succeeded, fingerprint, nothing_to_do};
+use super::plan::{Plan, all_succeeded, fingerprint, nothing_to_do};
 use super::request::Arguments;
+use crate::api::AffectedGroup;
 use crate::reply::Problem;
 
 /// A publisher, whatever its types are.
 pub(super) trait Confirm: Send + Sync {
     /// Confirms a deletion in each of these groups.
     fn confirm(&self, deletions: Vec<(String, DeletionId)>) -> BoxFuture<'_, Result<(), Problem>>;
+
+    /// Waits until the loop has processed every model from before this call.
+    fn flush(&self) -> BoxFuture<'_, ()>;
 }
 
 impl<M, K, D> Confirm for (Publisher<M, K, D>, SnapshotCacheWriter<K>)
@@ -43,6 +47,10 @@ where
         }
         join_all(confirmations).map(all_succeeded).boxed()
     }
+
+    fn flush(&self) -> BoxFuture<'_, ()> {
+        self.0.flush().map(drop).boxed()
+    }
 }
 
 fn problem(error: ConfirmError) -> Problem {
@@ -65,16 +73,22 @@ impl Desk {
             .as_ref()
             .and_then(|commands| commands.confirm.as_ref());
         let confirm = confirm
-            .filter(|_| self.publishing.is_some())
+            .filter(|_| self.fleet.origins.publishing.is_some())
             .map(Arc::clone);
         let confirm = confirm.ok_or_else(|| {
             Problem::unsupported("the commands of this control plane have no publisher")
         })?;
         let (mut deletions, mut groups) = (Vec::new(), Vec::new());
-        for problem in self.publishing.iter().flat_map(PublishStatus::problems) {
+        for problem in self
+            .fleet
+            .origins
+            .publishing
+            .iter()
+            .flat_map(PublishStatus::problems)
+        {
             if let Some(id) = problem.deletion.filter(|_| arguments.covers(&problem.name)) {
                 deletions.push((problem.name.to_string(), id));
-                groups.push(Affected {
+                groups.push(AffectedGroup {
                     name: problem.name.to_string(),
                     effect: problem.reason.to_string(),
                 });

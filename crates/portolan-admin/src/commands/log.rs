@@ -6,33 +6,18 @@ use std::time::{Instant, SystemTime};
 
 use portolan_core::internal::lock;
 use portolan_core::{LogLimit, Peer};
-use serde::Serialize;
 
-use super::plan::Report;
 use super::request::{Command, Signature};
+use crate::api::{CommandRecord, CommandReport};
 use crate::reply::Problem;
 
 const MAX_RECORDS: usize = 100;
 
 /// The last commands of this process. The log of the process has all of them.
 pub(super) struct Log {
-    records: Mutex<VecDeque<Record>>,
+    records: Mutex<VecDeque<CommandRecord>>,
     start: Instant,
     denials: Mutex<LogLimit>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct Record {
-    #[serde(with = "crate::time")]
-    at: SystemTime,
-    command: &'static str,
-    target: String,
-    author: String,
-    reason: String,
-    client: Option<String>,
-    succeeded: bool,
-    /// The summary of the command, or its error.
-    result: String,
 }
 
 impl Log {
@@ -42,11 +27,11 @@ impl Log {
         target: String,
         Signature { author, reason }: Signature,
         peer: &Peer,
-        result: &Result<Report, Problem>,
+        result: &Result<CommandReport, Problem>,
     ) {
         let (command, client, succeeded) = (command.name(), client(peer), result.is_ok());
         let result = LogLimit::cut(match result {
-            Ok(report) => report.summary(),
+            Ok(report) => &report.summary,
             Err(problem) => problem.text(),
         });
         // Fields of the type `str` are printed with escapes, so a reason cannot forge a line.
@@ -62,9 +47,9 @@ impl Log {
         );
         let mut records = lock(&self.records);
         records.truncate(MAX_RECORDS - 1);
-        records.push_front(Record {
+        records.push_front(CommandRecord {
             at: SystemTime::now(),
-            command,
+            command: command.to_owned(),
             target,
             author,
             reason,
@@ -87,7 +72,7 @@ impl Log {
     }
 
     /// Newest first.
-    pub(super) fn records(&self) -> Vec<Record> {
+    pub(super) fn records(&self) -> Vec<CommandRecord> {
         let records = lock(&self.records);
         records.iter().cloned().collect()
     }

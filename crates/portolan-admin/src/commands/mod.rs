@@ -6,6 +6,7 @@ mod log;
 mod plan;
 mod request;
 mod rollback;
+mod source;
 mod steering;
 mod streams;
 
@@ -18,16 +19,16 @@ use axum::extract::{Path, Request, State};
 use axum::routing::{get, post};
 use portolan_cache::SnapshotCacheWriter;
 use portolan_core::GroupKey;
-use portolan_translator::{PublishStatus, Publisher};
-use serde_json::{Value, json};
+use portolan_translator::Publisher;
 
 use self::access::Access;
 pub use self::access::Caller;
 use self::deletions::Confirm;
 use self::log::Log;
-use self::plan::{Plan, Report};
+use self::plan::Plan;
 use self::request::{Arguments, Command, Signature};
 use crate::Token;
+use crate::api::{CommandReport, CommandsJson};
 use crate::fleet::Fleet;
 use crate::history::Histories;
 use crate::reply::{Json, Problem};
@@ -127,7 +128,6 @@ pub(crate) struct Desk {
     pub(crate) commands: Option<Commands>,
     pub(crate) fleet: Arc<Fleet>,
     pub(crate) histories: Histories,
-    pub(crate) publishing: Option<PublishStatus>,
 }
 
 impl Desk {
@@ -158,28 +158,36 @@ impl Desk {
         command: Command,
         arguments: Arguments,
         signature: Option<Signature>,
-    ) -> Result<Report, Problem> {
+    ) -> Result<CommandReport, Problem> {
         let blocking = self.histories.blocking.clone();
         let expected = arguments.expect.clone();
-        let plan = blocking.run(move || self.plan(command, &arguments)).await?;
+        let unread = match arguments.read_source {
+            true => self.read_source().await,
+            false => None,
+        };
+        let mut plan = blocking.run(move || self.plan(command, &arguments)).await?;
+        plan.report.warnings.extend(unread);
         plan.check(expected.as_deref())?;
         plan.finish(signature).await
     }
 }
 
-async fn overview(State(desk): State<Arc<Desk>>) -> Json<Value> {
+async fn overview(State(desk): State<Arc<Desk>>) -> Json<CommandsJson> {
     let log = desk
         .commands
         .as_ref()
         .map(|commands| commands.log.records());
-    Json(json!({ "enabled": log.is_some(), "log": log.unwrap_or_default() }))
+    Json(CommandsJson {
+        enabled: log.is_some(),
+        log: log.unwrap_or_default(),
+    })
 }
 
 async fn receive(
     State(desk): State<Arc<Desk>>,
     Path(name): Path<String>,
     request: Request,
-) -> Result<Json<Report>, Problem> {
+) -> Result<Json<CommandReport>, Problem> {
     let commands = desk.commands.clone();
     let commands = commands.ok_or_else(|| {
         Problem::denied("the command routes of this control plane are off").with_code("off")

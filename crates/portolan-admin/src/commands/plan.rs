@@ -5,13 +5,11 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use portolan_core::LogLimit;
-use portolan_steering::ConfigId;
-use serde::Serialize;
 
 use super::Desk;
 use super::request::Signature;
+use crate::api::{AffectedGroup, CommandReport};
 use crate::groups::group_of;
-use crate::history::Difference;
 use crate::replica::Scope;
 use crate::reply::Problem;
 
@@ -21,40 +19,8 @@ const MAX_GROUPS: usize = 100;
 type Action = dyn FnOnce(Signature) -> BoxFuture<'static, Result<(), Problem>> + Send;
 
 pub(super) struct Plan {
-    pub(super) report: Report,
+    pub(super) report: CommandReport,
     action: Box<Action>,
-}
-
-/// The response to a command.
-#[derive(Debug, Default, Serialize)]
-pub(super) struct Report {
-    /// `false` for a dry run.
-    done: bool,
-    summary: String,
-    pub(super) warnings: Vec<String>,
-    groups: Vec<Affected>,
-    group_count: usize,
-    /// The affected nodes on this replica.
-    pub(super) nodes: usize,
-    /// The change for the nodes, if the command affects one group.
-    pub(super) diff: Option<Difference<ConfigId>>,
-    /// The target of a rollback of one group.
-    pub(super) to: Option<ConfigId>,
-    /// Identifies the state for which the plan was made.
-    pub(super) expect: Option<String>,
-}
-
-/// A group, and the effect on it.
-#[derive(Debug, Serialize)]
-pub(super) struct Affected {
-    pub(super) name: String,
-    pub(super) effect: String,
-}
-
-impl Report {
-    pub(super) fn summary(&self) -> &str {
-        &self.summary
-    }
 }
 
 impl Desk {
@@ -62,7 +28,7 @@ impl Desk {
     pub(super) fn new_plan<F>(
         &self,
         summary: String,
-        mut groups: Vec<Affected>,
+        mut groups: Vec<AffectedGroup>,
         action: impl FnOnce(Signature) -> F + Send + 'static,
     ) -> Plan
     where
@@ -81,12 +47,12 @@ impl Desk {
         let group_count = groups.len();
         groups.truncate(MAX_GROUPS);
         Plan {
-            report: Report {
+            report: CommandReport {
                 summary,
                 groups,
                 group_count,
                 nodes,
-                ..Report::default()
+                ..CommandReport::default()
             },
             action: Box::new(|signature| action(signature).boxed()),
         }
@@ -120,7 +86,10 @@ impl Plan {
     }
 
     /// Carries the plan out, if it has a signature.
-    pub(super) async fn finish(mut self, signature: Option<Signature>) -> Result<Report, Problem> {
+    pub(super) async fn finish(
+        mut self,
+        signature: Option<Signature>,
+    ) -> Result<CommandReport, Problem> {
         if let Some(signature) = signature {
             (self.action)(signature).await?;
             self.report.done = true;

@@ -42,6 +42,11 @@ impl Command {
         })
     }
 
+    /// Whether the command sends the model to nodes that do not have it.
+    pub(super) fn sends_model(self) -> bool {
+        matches!(self, Self::Release | Self::CompleteRollout)
+    }
+
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Rollback => "rollback",
@@ -70,6 +75,10 @@ pub(super) struct Arguments {
     /// The `expect` of a dry run.
     pub(super) expect: Option<String>,
     pub(super) dry_run: bool,
+    /// Lets the source be read first, and refuses the command while a group lacks its content.
+    pub(super) read_source: bool,
+    /// Ends that refusal.
+    pub(super) force: bool,
     author: Option<String>,
     reason: Option<String>,
 }
@@ -98,6 +107,8 @@ impl Arguments {
             Some("only end-delays and resend-nacked take a `node`")
         } else if has_rollback_fields && command != Command::Rollback {
             Some("only rollback takes `to`, `time` and `until`")
+        } else if (self.read_source || self.force) && !command.sends_model() {
+            Some("only release and complete-rollout take `read_source` and `force`")
         } else if self.time.is_some() && (self.to.is_some() || !self.all) {
             Some("`time` needs `all`, and excludes `to`")
         } else if command == Command::ConfirmDeletion && !self.dry_run && self.expect.is_none() {

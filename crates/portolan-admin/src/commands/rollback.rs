@@ -3,9 +3,10 @@
 use portolan_steering::{GroupRollback, Revision, Until};
 
 use super::Desk;
-use super::plan::{Affected, Plan, nothing_to_do};
+use super::plan::{Plan, nothing_to_do};
 use super::request::{Arguments, Signature};
 use super::steering::problem;
+use crate::api::AffectedGroup;
 use crate::reply::Problem;
 
 impl Desk {
@@ -17,7 +18,7 @@ impl Desk {
         };
         let (steering, history) = (self.steering()?, self.histories.of(&group)?);
         let target = history.find(arguments.to.as_deref().unwrap_or("previous"))?;
-        let (to, title, name) = (target.id, target.title(), arguments.describe_target());
+        let (to, title, name) = (target.json.id, target.title(), arguments.describe_target());
         let status = steering
             .status(&group)
             .ok_or_else(|| Problem::unknown_group(&group))?;
@@ -39,6 +40,7 @@ impl Desk {
             .collect();
         warnings.extend(
             target
+                .json
                 .denied
                 .then(|| format!("{to} was itself rolled back before")),
         );
@@ -46,6 +48,19 @@ impl Desk {
             (status.model == to)
                 .then(|| format!("{to} is the newest model, so this only freezes the group")),
         );
+        warnings.extend(
+            target
+                .reception
+                .and_then(|it| match (it.has_ack, it.has_nack) {
+                    (_, true) => Some(format!("nodes have NACKed {to}")),
+                    (false, _) => Some(format!("no node on this replica has ever had {to}")),
+                    _ if it.periods_ago.is_none() => Some(format!("only canaries have had {to}")),
+                    _ => None,
+                }),
+        );
+        warnings.extend(history.updates_since(target).map(|updates| {
+            format!("a rollback does not restore {updates}, which changed later; revert them in the source")
+        }));
         let effect = match &status.rollout {
             Some(rollout) => format!("the rollout of {} ends, and all nodes get {to}", rollout.to),
             None => format!("from {} to {title}", history.served().title()),
@@ -56,8 +71,8 @@ impl Desk {
             .and_then(|rollout| history.find(&rollout.to.to_string()).ok());
         let diff = canaries
             .unwrap_or_else(|| history.served())
-            .difference_to(target);
-        let groups = vec![Affected {
+            .preview_to(target);
+        let groups = vec![AffectedGroup {
             name: group.clone(),
             effect,
         }];
@@ -132,11 +147,11 @@ impl Desk {
             ] => {
                 let history = self.histories.of(group)?;
                 let [from, to] = [from, to].map(|id| history.find(&id.to_string()).ok());
-                from.zip(to).map(|(from, to)| from.difference_to(to))
+                from.zip(to).map(|(from, to)| from.preview_to(to))
             }
             _ => None,
         };
-        let groups = preview.changed.into_iter().map(|change| Affected {
+        let groups = preview.changed.into_iter().map(|change| AffectedGroup {
             effect: format!("from {} to {}", change.from, change.to),
             name: change.group,
         });

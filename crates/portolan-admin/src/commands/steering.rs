@@ -8,8 +8,9 @@ use portolan_core::LogLimit;
 use portolan_steering::{ConfigId, GroupStatus, HoldCause, Steering, SteeringError};
 
 use super::Desk;
-use super::plan::{Affected, Plan, all_succeeded, fingerprint, nothing_to_do};
+use super::plan::{Plan, all_succeeded, fingerprint, nothing_to_do};
 use super::request::{Arguments, Command, Signature};
+use crate::api::AffectedGroup;
 use crate::reply::Problem;
 
 /// The number of groups whose commands wait for the store at the same time.
@@ -40,7 +41,7 @@ impl Desk {
             let history = self.histories.of(&status.name)?;
             // This replica can lack the configuration that the nodes have.
             let served = history.find(&status.served.to_string()).ok();
-            plan.report.diff = served.map(|served| served.difference_to(history.model()));
+            plan.report.diff = served.map(|served| served.preview_to(history.model()));
         }
         Ok(plan)
     }
@@ -60,16 +61,19 @@ impl Desk {
                 .filter_map(|status| Some(status.rollout.as_ref()?.to))
         };
         plan.report.expect = fingerprint(targets());
-        let skipped = "the remaining steps and their checks are skipped";
-        plan.report
-            .warnings
-            .extend(completes.then(|| skipped.to_owned()));
+        let warning = match completes {
+            true => "the remaining steps and their checks are skipped",
+            false => {
+                "the change stays in the source, so the next commit brings it back; `portolan rollback` lasts until you release it"
+            }
+        };
+        plan.report.warnings.push(warning.to_owned());
         if let ([status], Some(target)) = (&statuses[..], targets().next()) {
             let history = self.histories.of(&status.name)?;
             let (base, target) = (history.served(), history.find(&target.to_string()).ok());
             plan.report.diff = target.map(|target| match completes {
-                true => base.difference_to(target),
-                false => target.difference_to(base),
+                true => base.preview_to(target),
+                false => target.preview_to(base),
             });
         }
         Ok(plan)
@@ -112,7 +116,7 @@ impl Desk {
         };
         let selected = statuses.into_iter().filter_map(|status| {
             let (name, effect) = (status.name.clone(), effect(command, &status)?);
-            Some((status, Affected { name, effect }))
+            Some((status, AffectedGroup { name, effect }))
         });
         let (statuses, groups): (Vec<_>, Vec<_>) = selected.unzip();
         let lack = match command {
@@ -144,14 +148,28 @@ impl Desk {
                 "{groups} groups share this rollout, and the command acts on all of them: {names}"
             )
         });
-        let names: Vec<_> = groups.iter().map(|group| group.name.clone()).collect();
+        let outdated = match command.sends_model() {
+            true => self.check_models(arguments, &statuses)?,
+            false => Vec::new(),
+        };
+        // The model can also change between the check of `expect` and the command.
+        let sent = |status: &GroupStatus| match command {
+            _ if arguments.expect.is_none() => None,
+            Command::Release => Some(status.model),
+            Command::CompleteRollout => status.rollout.as_ref().map(|rollout| rollout.to),
+            _ => None,
+        };
+        let names = statuses.iter().map(|it| (it.name.clone(), sent(it)));
+        let names: Vec<_> = names.collect();
         let action = move |signature: Signature| async move {
             let has_effect =
                 give_all(signature.sign(&steering), command, names, is_for_all).await?;
             has_effect.then_some(()).ok_or(nothing)
         };
         let mut plan = self.new_plan(summary, groups, action);
-        plan.report.warnings.extend(warning);
+        plan.report
+            .warnings
+            .extend(outdated.into_iter().chain(warning));
         Ok((plan, statuses))
     }
 }
@@ -161,13 +179,12 @@ fn effect(command: Command, status: &GroupStatus) -> Option<String> {
     let of = |cause: HoldCause| status.holds.iter().filter(move |hold| hold.cause == cause);
     match command {
         Command::Release => {
-            let hold = RELEASED.into_iter().flat_map(of).next()?;
-            Some(format!(
-                "gets the model {}; now: {} {}",
-                status.model,
-                hold.cause.name(),
-                hold.reason
-            ))
+            let hold = RELEASED.into_iter().flat_map(of).next();
+            let now = hold.map(|hold| format!("{} {}", hold.cause.name(), hold.reason));
+            // A group without nodes has no holds.
+            let now =
+                now.or_else(|| Some(format!("rollback {}", status.rollback.as_ref()?.reason)))?;
+            Some(format!("gets the model {}; now: {now}", status.model))
         }
         Command::ReleaseQuarantine => {
             let holds = [HoldCause::Quarantine, HoldCause::Probing]
@@ -207,7 +224,7 @@ fn shared(command: Command, status: &GroupStatus) -> Option<ConfigId> {
 async fn give_all(
     steering: Steering,
     command: Command,
-    mut groups: Vec<String>,
+    mut groups: Vec<(String, Option<ConfigId>)>,
     is_for_all: bool,
 ) -> Result<bool, Problem> {
     let of_fleet = match command {
@@ -217,13 +234,16 @@ async fn give_all(
     };
     // Thousands of groups can follow one decision. They must not cause a write to the store each.
     let mut seen = HashSet::new();
-    groups.retain(|group| {
+    groups.retain(|(group, _)| {
         let status = steering
             .status(group)
             .filter(|status| effect(command, status).is_some());
         status.is_some_and(|status| shared(command, &status).is_none_or(|id| seen.insert(id)))
     });
-    let commands = iter(groups).map(move |name| give(steering.clone(), command, name));
+    let commands = iter(groups).map(move |(name, sent)| {
+        let steering = sent.map_or_else(|| steering.clone(), |id| steering.expecting(id));
+        give(steering, command, name)
+    });
     let results: Vec<_> = commands.buffer_unordered(MAX_PARALLEL).collect().await;
     let has_effect =
         of_fleet.is_ok() || results.iter().any(|(_, result)| matches!(result, Ok(true)));
@@ -262,6 +282,9 @@ pub(super) fn problem(error: SteeringError) -> Problem {
         | SteeringError::UnknownConfig(_)
         | SteeringError::UnknownRevision(_) => Problem::not_found(text),
         SteeringError::NotStored(_) => Problem::busy(text).with_code("not_stored"),
+        SteeringError::Outdated(_) => {
+            Problem::conflict(format!("nothing happened, because {text}")).with_code("outdated")
+        }
         _ => Problem::conflict(text),
     }
 }

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, HashSet};
 use portolan_server::{NodeStatus, StreamStatus, TypeStatus};
 
 use super::Desk;
-use super::plan::{Affected, Plan, nothing_to_do};
+use super::plan::{Plan, nothing_to_do};
 use super::request::{Arguments, Command};
+use crate::api::AffectedGroup;
 use crate::groups::group_of;
 use crate::reply::Problem;
 
@@ -60,7 +61,7 @@ impl Desk {
                 },
             );
         }
-        let groups = groups.into_iter().map(|(name, nodes)| Affected {
+        let groups = groups.into_iter().map(|(name, nodes)| AffectedGroup {
             name,
             effect: format!("nodes with a {lack}: {nodes}"),
         });

@@ -5,11 +5,10 @@ use std::time::{Duration, SystemTime};
 
 use portolan_core::ResourceTypes;
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus, XdsServer};
-use serde::{Deserialize, Serialize};
 use tonic::Code;
 
+use crate::api::{AssignmentJson, NodeDescription, NodeJson, NodeState, NodeVerdict};
 use crate::type_names::type_name;
-use crate::verdict::{State, Verdict};
 
 /// How long a node without a stream is listed. After this time, it was probably stopped.
 const MEMORY: Duration = Duration::from_secs(600);
@@ -19,35 +18,13 @@ const MEMORY: Duration = Duration::from_secs(600);
 pub(super) struct ListedNode {
     pub(super) id: Box<str>,
     pub(super) replica: Option<Box<str>>,
-    pub(super) state: State,
+    pub(super) group: Option<Box<str>>,
+    /// Only the entries of other replicas have it. That of an own node changes without a change of the node.
+    pub(super) assigned: Option<AssignmentJson>,
+    pub(super) state: NodeState,
     pub(super) since: SystemTime,
     connected_at: SystemTime,
     pub(super) json: Vec<u8>,
-}
-
-/// The JSON of an entry.
-#[derive(Debug, Deserialize, Serialize)]
-pub(super) struct Fields<'a> {
-    id: Cow<'a, str>,
-    /// The name of the node's replica, unless it is this one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    replica: Option<Box<str>>,
-    #[serde(flatten)]
-    description: Description<'a>,
-    #[serde(flatten)]
-    verdict: Verdict,
-    /// Number of types to which the node subscribes.
-    types: usize,
-    /// The types that are not on the latest version.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    late: Vec<Cow<'static, str>>,
-    /// Whether the server denied the last stream of a disconnected node.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    denied: bool,
-    /// The newest publication of the group that the client ACKed on all of its streams.
-    publication: Option<u64>,
-    #[serde(with = "crate::time")]
-    connected_at: SystemTime,
 }
 
 impl ListedNode {
@@ -58,12 +35,14 @@ impl ListedNode {
         ended.iter().map(Self::of_ended).collect()
     }
 
-    fn encode(fields: Fields<'_>) -> Self {
+    fn encode(fields: NodeJson<'_>) -> Self {
         let mut json = Vec::with_capacity(256);
         serde_json::to_writer(&mut json, &fields).expect("maps have keys of text");
         Self {
             id: fields.id.into(),
             replica: fields.replica,
+            group: fields.description.group.map(Into::into),
+            assigned: fields.assigned,
             state: fields.verdict.state,
             since: fields.verdict.since,
             connected_at: fields.connected_at,
@@ -72,8 +51,8 @@ impl ListedNode {
     }
 
     /// A node of another replica. Each replica has its own numbers for publications.
-    pub(super) fn of_replica(fields: Fields<'_>, name: &str) -> Self {
-        Self::encode(Fields {
+    pub(super) fn of_replica(fields: NodeJson<'_>, name: &str) -> Self {
+        Self::encode(NodeJson {
             replica: Some(name.into()),
             publication: None,
             ..fields
@@ -84,37 +63,38 @@ impl ListedNode {
     /// stream of a node that moved, until its keepalive fails.
     pub(super) fn recency(&self) -> (bool, SystemTime) {
         match self.state {
-            State::Disconnected => (false, self.since),
+            NodeState::Disconnected => (false, self.since),
             _ => (true, self.connected_at),
         }
     }
 
     pub(super) fn of(node: &NodeStatus, types: &ResourceTypes) -> Self {
         let connected = node.streams().iter().map(StreamStatus::connected_since);
-        let verdict = Verdict::of_node(node, types);
+        let verdict = NodeVerdict::of_node(node, types);
         let late = match verdict.state {
-            State::Latest => Vec::new(),
+            NodeState::Latest => Vec::new(),
             _ => late_types(node, types),
         };
-        Self::encode(Fields {
+        Self::encode(NodeJson {
             id: node.id().into(),
             replica: None,
-            description: Description::of(node),
+            description: NodeDescription::of(node),
             verdict,
             types: node.types().count(),
             late,
             denied: false,
             publication: publication(node),
             connected_at: connected.min().expect("a connected node has a stream"),
+            assigned: None,
         })
     }
 
     fn of_ended(stream: &EndedStream) -> Self {
-        Self::encode(Fields {
+        Self::encode(NodeJson {
             id: stream.node().into(),
             replica: None,
-            description: Description::of_ended(stream),
-            verdict: Verdict::of_ended(stream),
+            description: NodeDescription::of_ended(stream),
+            verdict: NodeVerdict::of_ended(stream),
             types: 0,
             late: Vec::new(),
             denied: matches!(
@@ -123,13 +103,14 @@ impl ListedNode {
             ),
             publication: None,
             connected_at: stream.opened(),
+            assigned: None,
         })
     }
 }
 
 fn late_types(node: &NodeStatus, types: &ResourceTypes) -> Vec<Cow<'static, str>> {
     let is_late = |(stream, ty): &(&StreamStatus, &TypeStatus)| {
-        Verdict::of_type(stream, ty, types).state != State::Latest
+        NodeVerdict::of_type(stream, ty, types).state != NodeState::Latest
     };
     let late = node.types().filter(is_late);
     late.map(|(_, ty)| type_name(ty.type_url())).collect()
@@ -146,16 +127,7 @@ fn publication(node: &NodeStatus) -> Option<u64> {
     node.streams().iter().map(acked).min().flatten()
 }
 
-/// The node's description of itself.
-#[derive(Debug, Default, Deserialize, Serialize)]
-pub(crate) struct Description<'a> {
-    cluster: Cow<'a, str>,
-    /// The group of the newest stream.
-    group: Option<Cow<'a, str>>,
-    client: String,
-}
-
-impl<'a> Description<'a> {
+impl<'a> NodeDescription<'a> {
     pub(crate) fn of_ended(stream: &'a EndedStream) -> Self {
         Self {
             group: stream.group().map(Cow::from),

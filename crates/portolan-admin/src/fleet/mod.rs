@@ -1,10 +1,11 @@
 //! `GET /api/v1/fleet`: all nodes with their states.
 
+mod assignments;
 mod listed_node;
 mod reading;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::extract::{Path, Request, State as Shared};
 use axum::middleware::Next;
@@ -15,10 +16,9 @@ use portolan_server::{NodeSummaries, XdsServer};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
-pub(crate) use self::listed_node::Description;
 use self::listed_node::ListedNode;
 use self::reading::Reading;
-use crate::problems::Origins;
+use crate::gaps::Origins;
 use crate::query::Query;
 use crate::replica::{Replica, Replicas, Scope};
 use crate::reply::{Problem, json};
@@ -43,7 +43,8 @@ pub(crate) struct Fleet {
     pub(crate) xds: XdsServer,
     replica: Option<Arc<str>>,
     replicas: Replicas,
-    origins: Origins,
+    pub(crate) origins: Origins,
+    started: SystemTime,
     connected: Mutex<NodeSummaries<ListedNode>>,
     of_fleet: Newest,
     top: Newest,
@@ -53,23 +54,19 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    pub(crate) fn new(xds: XdsServer, replica: Option<Arc<str>>, replicas: Replicas) -> Self {
+    pub(crate) fn new(origins: Origins, replica: Option<Arc<str>>, replicas: Replicas) -> Self {
         Self {
-            xds,
+            xds: origins.xds.clone(),
             replica,
             replicas,
-            origins: Origins::default(),
+            origins,
+            started: SystemTime::now(),
             connected: Mutex::default(),
             of_fleet: Mutex::default(),
             top: Mutex::default(),
             of_replica: Mutex::default(),
             waiting: Semaphore::new(MAX_WAITING),
         }
-    }
-
-    pub(crate) fn with_origins(mut self, origins: &Origins) -> Self {
-        self.origins = origins.clone();
-        self
     }
 
     /// The other replicas that a request with this scope covers.
@@ -99,7 +96,7 @@ impl Fleet {
         });
         let answers = join_all(answers).await;
         let fleet = Arc::clone(self);
-        let read = move || Reading::new(&fleet, max, &answers);
+        let read = move || Reading::new(&fleet, scope, max, &answers);
         let reading = tokio::task::spawn_blocking(read).await;
         let reading = reading.expect("reading the status does not panic");
         Arc::clone(newest.insert(Arc::new(reading)))

@@ -7,17 +7,14 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
 use http::HeaderValue;
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::Fleet;
-use super::listed_node::{Fields, ListedNode};
-use crate::problems::Line;
-use crate::replica::Replica;
-use crate::verdict::State;
-
-/// The age from which a node that is behind needs attention. Clusters can take some seconds to warm.
-const LONG: Duration = Duration::from_secs(30);
+use super::assignments::Assignments;
+use super::listed_node::ListedNode;
+use crate::api::{FleetJson, NodeCounts, NodeState, PATIENCE, ProblemJson, ReplicaJson};
+use crate::gaps::{Gap, GapKind, lines};
+use crate::replica::{Replica, Scope};
 
 /// The list of another replica, or the reason why it is unreachable.
 pub(super) type Answer = (Replica, Result<Bytes, String>);
@@ -33,10 +30,11 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    pub(super) fn new(fleet: &Fleet, max: usize, answers: &[Answer]) -> Self {
+    pub(super) fn new(fleet: &Fleet, scope: Scope, max: usize, answers: &[Answer]) -> Self {
         let (at, now) = (Instant::now(), SystemTime::now());
         let mut others = ListedNode::of_ended_streams(&fleet.xds, now);
-        let mut problems = fleet.origins.lines();
+        let gaps = fleet.origins.gaps();
+        let mut problems = lines(&gaps);
         let other_replicas = answers
             .iter()
             .map(|answer| add(&mut others, &mut problems, answer));
@@ -53,7 +51,16 @@ impl Reading {
                 elsewhere.insert(node.id.clone(), replica.clone());
             }
         }
-        let summary = Summary::of(&nodes, now);
+        // Other replicas may have the nodes.
+        if scope == Scope::Fleet {
+            problems.extend(lines(&lost_nodes(fleet, &nodes, now)));
+        }
+        let steering = fleet.origins.steering.as_ref();
+        let assignments = steering.map(|steering| Assignments::new(&gaps, steering));
+        let (assignments, mut summary) = (assignments.unwrap_or_default(), NodeCounts::default());
+        for node in &nodes {
+            summary.add(node.state, age(node.since, now), assignments.of(node));
+        }
         if nodes.len() > max {
             let by_attention = |a: &&ListedNode, b: &&ListedNode| {
                 let by_name = || padded(&a.id).cmp(padded(&b.id));
@@ -63,15 +70,16 @@ impl Reading {
             nodes.truncate(max);
             nodes.sort_unstable_by_key(|node| &node.id);
         }
-        let listed = Listed {
+        let listed = FleetJson {
             generated_at: now,
-            replica: fleet.replica.as_deref(),
+            replica: fleet.replica.as_deref().map(str::to_owned),
             other_replicas,
             omitted: summary.nodes - nodes.len(),
             summary,
             problems,
+            nodes: Vec::new(),
         };
-        let body = listed.json(&nodes);
+        let body = encode(&listed, &nodes, &assignments);
         Self {
             at,
             tag: tag(&body),
@@ -89,16 +97,16 @@ impl Reading {
 /// The order of the page: by state, and then the problem that has lasted longest.
 fn urgency(node: &ListedNode, now: SystemTime) -> (u8, SystemTime) {
     match node.state {
-        State::Nacking => (0, node.since),
-        State::Behind if is_long(node, now) => (1, node.since),
-        State::Disconnected => (2, node.since),
-        State::Behind => (3, node.since),
-        State::Latest => (4, now),
+        NodeState::Nacking => (0, node.since),
+        NodeState::Behind if age(node.since, now) > PATIENCE => (1, node.since),
+        NodeState::Disconnected => (2, node.since),
+        NodeState::Behind => (3, node.since),
+        NodeState::Latest => (4, now),
     }
 }
 
-fn is_long(node: &ListedNode, now: SystemTime) -> bool {
-    now.duration_since(node.since).is_ok_and(|age| age > LONG)
+fn age(since: SystemTime, now: SystemTime) -> Duration {
+    now.duration_since(since).unwrap_or_default()
 }
 
 /// A name whose numbers have eight digits, so that `edge-9` is before `edge-10`.
@@ -121,41 +129,31 @@ fn current_entries<'a>(entries: impl Iterator<Item = &'a ListedNode>) -> Vec<&'a
 }
 
 /// Adds the nodes and the problems of another replica.
-fn add<'a>(
+fn add(
     nodes: &mut Vec<ListedNode>,
-    problems: &mut Vec<Line>,
-    (replica, body): &'a Answer,
-) -> OtherReplica<'a> {
-    #[derive(Deserialize)]
-    struct List {
-        nodes: Vec<Fields<'static>>,
-        /// Replicas of earlier releases have no such field.
-        #[serde(default)]
-        problems: Vec<Line>,
-    }
+    problems: &mut Vec<ProblemJson>,
+    (replica, body): &Answer,
+) -> ReplicaJson {
     let name = replica.name();
     let added = body.clone().and_then(|body| {
-        let list = serde_json::from_slice::<List>(&body);
+        let list = serde_json::from_slice::<FleetJson>(&body);
         let list = list.map_err(|error| format!("invalid list of nodes: {error}"))?;
-        nodes.extend(
-            list.nodes
-                .into_iter()
-                .map(|node| ListedNode::of_replica(node, name)),
-        );
+        let listed = list.nodes.into_iter();
+        nodes.extend(listed.map(|node| ListedNode::of_replica(node, name)));
         for mut problem in list.problems {
             problem.replica = Some(name.to_owned());
             problems.push(problem);
         }
         Ok(())
     });
-    OtherReplica {
-        name,
+    ReplicaJson {
+        name: name.to_owned(),
         nodes: 0,
         error: added.err(),
     }
 }
 
-/// The `ETag` of an encoded [`Listed`]. It covers all fields after the time.
+/// The `ETag` of an encoded fleet. It covers all fields after the time.
 fn tag(body: &[u8]) -> HeaderValue {
     let mut hasher = DefaultHasher::new();
     body.splitn(2, |byte| *byte == b',')
@@ -165,67 +163,47 @@ fn tag(body: &[u8]) -> HeaderValue {
     HeaderValue::try_from(tag).expect("a tag has only hexadecimal digits")
 }
 
-#[derive(Serialize)]
-struct Listed<'a> {
-    #[serde(with = "crate::time")]
-    generated_at: SystemTime,
-    replica: Option<&'a str>,
-    other_replicas: Vec<OtherReplica<'a>>,
-    summary: Summary,
-    omitted: usize,
-    problems: Vec<Line>,
-}
-
-impl Listed<'_> {
-    /// The JSON of these fields, followed by the field `nodes`.
-    fn json(&self, nodes: &[&ListedNode]) -> Vec<u8> {
-        let mut json = serde_json::to_vec(self).expect("maps have keys of text");
-        json.pop();
-        json.extend(b",\"nodes\":[");
-        json.reserve(nodes.iter().map(|node| node.json.len() + 2).sum());
-        for node in nodes {
-            json.extend(&node.json);
-            json.push(b',');
+/// The JSON of a fleet, with these nodes in its empty list.
+fn encode(fleet: &FleetJson, nodes: &[&ListedNode], assignments: &Assignments<'_>) -> Vec<u8> {
+    let mut json = serde_json::to_vec(fleet).expect("maps have keys of text");
+    json.truncate(json.len() - b"]}".len());
+    json.reserve(nodes.iter().map(|node| node.json.len() + 2).sum());
+    for node in nodes {
+        json.extend(&node.json);
+        if let Some(assigned) = assignments.of(node).filter(|_| node.assigned.is_none()) {
+            json.pop();
+            json.extend(b",\"assigned\":");
+            serde_json::to_writer(&mut json, assigned).expect("an assignment has no map");
+            json.push(b'}');
         }
-        json.pop_if(|last| *last == b',');
-        json.extend(b"]}");
-        json
+        json.push(b',');
     }
+    json.pop_if(|last| *last == b',');
+    json.extend(b"]}");
+    json
 }
 
-#[derive(Serialize)]
-struct OtherReplica<'a> {
-    name: &'a str,
-    nodes: usize,
-    /// The reason why the replica is unreachable.
-    error: Option<String>,
-}
-
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
-struct Summary {
-    nodes: usize,
-    latest: usize,
-    nacking: usize,
-    behind: usize,
-    behind_over_30s: usize,
-    disconnected: usize,
-}
-
-impl Summary {
-    fn of(nodes: &[&ListedNode], now: SystemTime) -> Self {
-        let mut summary = Self::default();
-        for node in nodes {
-            summary.nodes += 1;
-            match node.state {
-                State::Latest => summary.latest += 1,
-                State::Nacking => summary.nacking += 1,
-                State::Disconnected => summary.disconnected += 1,
-                State::Behind => {
-                    summary.behind += 1;
-                    summary.behind_over_30s += usize::from(is_long(node, now));
-                }
-            }
+/// The gap of a fleet that had nodes, and has had none for a while.
+fn lost_nodes(fleet: &Fleet, nodes: &[&ListedNode], now: SystemTime) -> Option<Gap> {
+    if nodes.iter().any(|it| it.state != NodeState::Disconnected) {
+        return None;
+    }
+    // The list forgets a node after some minutes, but the fleet is still without it.
+    let ended = fleet.xds.status().all_ended_streams();
+    let ended = ended.iter().filter(|it| it.group().is_some());
+    let elsewhere = nodes.iter().filter(|it| it.replica.is_some());
+    let ends = ended.map(|it| (it.ended(), it.node()));
+    let last = ends.chain(elsewhere.map(|it| (it.since, &*it.id))).max();
+    let (since, reason) = match last {
+        Some((since, node)) => (since, format!("the last one was {node:?}")),
+        None => {
+            let mut groups = fleet.origins.steering.as_ref()?.statuses();
+            groups.find(|group| group.is_restored)?;
+            (
+                fleet.started,
+                "no node has reconnected since the restart".to_owned(),
+            )
         }
-        summary
-    }
+    };
+    (age(since, now) > PATIENCE).then(|| Gap::new(GapKind::NoNodes, "no_nodes", &reason, since))
 }

@@ -10,6 +10,8 @@ use serde_json::Value;
 
 use super::drains::Drain;
 use super::fields::Fields;
+use super::updates::describe_updates;
+use crate::api::ChangeCounts;
 use crate::type_names::type_name;
 
 /// The number of shown resources, and of shown drains.
@@ -45,6 +47,8 @@ pub(crate) struct Difference<N> {
     changes: Vec<ShownChange>,
     drains: Vec<Drain>,
     omitted_drains: usize,
+    /// Names the changed resources of the types that the comparison does not cover.
+    pub(super) also_changed: Option<String>,
 }
 
 impl<N> Difference<N> {
@@ -64,18 +68,14 @@ impl<N> Difference<N> {
                 .collect(),
             drains,
             omitted_drains,
+            also_changed: (types == Types::Configuration)
+                .then(|| describe_updates(old, new))
+                .flatten(),
         }
     }
 }
 
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Counts {
-    added: usize,
-    changed: usize,
-    removed: usize,
-}
-
-impl Counts {
+impl ChangeCounts {
     pub(crate) fn between(old: &Snapshot, new: &Snapshot, types: Types) -> Self {
         let mut counts = Self::default();
         for change in changes(old, new, types) {

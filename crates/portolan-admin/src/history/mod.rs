@@ -3,6 +3,7 @@
 mod difference;
 mod drains;
 mod fields;
+mod updates;
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -13,10 +14,11 @@ use axum::routing::get;
 use http::Uri;
 use portolan_cache::PastPublication;
 use portolan_core::Snapshot;
-use portolan_steering::{ConfigId, GroupStatus, Steering};
-use serde::Serialize;
+use portolan_steering::{ConfigId, GroupStatus, Reception, Steering};
 
-pub(crate) use self::difference::{Counts, Difference, Types, is_configuration};
+pub(crate) use self::difference::{Difference, Types, is_configuration};
+use self::updates::{describe_updates, updates};
+use crate::api::{ChangeCounts, ConfigurationJson, HistoryJson, Reach};
 use crate::blocking::Blocking;
 use crate::groups::{GroupStore, label};
 use crate::query::Query;
@@ -64,32 +66,19 @@ impl Histories {
 }
 
 /// The configurations of a group, newest first. There is at least one.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub(crate) struct History {
     name: String,
     steered: bool,
     entries: Vec<Entry>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub(crate) struct Entry {
-    pub(crate) id: ConfigId,
-    #[serde(with = "crate::time")]
-    since: SystemTime,
-    label: Option<String>,
-    /// The last publication that changed the group to this configuration.
-    publication: Option<u64>,
-    model: bool,
-    served: bool,
-    on_canaries: bool,
-    /// Whether some nodes keep it from a rollout that a newer one has replaced.
-    overtaken: bool,
-    pub(crate) denied: bool,
-    omitted: usize,
-    /// Compared with the next older entry.
-    changes: Option<Counts>,
-    #[serde(skip)]
+    pub(crate) json: ConfigurationJson,
     snapshot: Snapshot,
+    /// `None` without steering.
+    pub(crate) reception: Option<Reception>,
 }
 
 impl History {
@@ -104,14 +93,14 @@ impl History {
         let by_id = || {
             self.entries
                 .iter()
-                .find(|entry| entry.id.to_string() == name)
+                .find(|entry| entry.json.id.to_string() == name)
         };
         if let Some(entry) = by_role.or_else(by_id) {
             return Ok(entry);
         }
         let is_meant = |entry: &&Entry| {
-            entry.label.as_deref() == Some(name)
-                || (name.len() >= MIN_PREFIX && entry.id.to_string().starts_with(name))
+            entry.json.label.as_deref() == Some(name)
+                || (name.len() >= MIN_PREFIX && entry.json.id.to_string().starts_with(name))
         };
         let (name, group) = (portolan_core::LogLimit::cut(name), &self.name);
         match self.entries.iter().filter(is_meant).collect::<Vec<_>>()[..] {
@@ -121,7 +110,7 @@ impl History {
             ))),
             [first, second, ..] => Err(Problem::invalid(format!(
                 "{name:?} names several configurations, among them {} and {}; use an id",
-                first.id, second.id
+                first.json.id, second.json.id
             ))),
         }
     }
@@ -131,22 +120,40 @@ impl History {
     }
 
     pub(crate) fn served(&self) -> &Entry {
-        let served = self.entries.iter().find(|entry| entry.served);
+        let served = self.entries.iter().find(|entry| entry.json.served);
         served.unwrap_or_else(|| self.model())
     }
 
-    /// The configuration before the change that is in question. If nodes lack the model, they still have it. A repeated
+    /// The last earlier configuration that all nodes had. If nodes lack the model, they still have that one. A repeated
     /// rollback therefore does not go further back by accident.
     fn previous(&self) -> Result<&Entry, Problem> {
         let older = &self.entries[1..];
-        let served = older.iter().find(|entry| entry.served);
-        let previous = served.or_else(|| older.iter().find(|entry| !entry.denied));
-        previous.ok_or_else(|| {
+        let served = older.iter().find(|entry| entry.json.served);
+        // A node that NACKs all recent configurations must not send the group back to the time before them.
+        let is_nack_lasting = self.model().reception.is_some_and(|it| it.has_nack);
+        let candidates = older.iter().filter(|entry| !entry.json.denied);
+        let ranked = candidates.filter_map(|entry| {
+            let Some(reception) = entry.reception else {
+                return Some(((false, false, 0), entry));
+            };
+            let is_nacked = reception.has_nack && !is_nack_lasting;
+            Some((
+                (!reception.has_ack, is_nacked, reception.periods_ago?),
+                entry,
+            ))
+        });
+        let best = || Some(ranked.min_by_key(|(rank, _)| *rank)?.1);
+        served.or_else(best).ok_or_else(|| {
             let group = &self.name;
             Problem::not_found(format!(
-                "group {group:?} has no earlier configuration on this replica"
+                "group {group:?} has no earlier configuration on this replica that all its nodes had"
             ))
         })
+    }
+
+    /// Names the resources that have changed since an entry was replaced, and that a rollback to it leaves alone.
+    pub(crate) fn updates_since(&self, entry: &Entry) -> Option<String> {
+        describe_updates(&entry.snapshot, &self.model().snapshot)
     }
 }
 
@@ -156,28 +163,33 @@ impl Entry {
         status: &GroupStatus,
         published: &[PastPublication],
     ) -> Vec<Self> {
+        let (receptions, rollout) = (steering.receptions(&status.name), status.rollout.as_ref());
         let entries = status.history.iter().filter_map(|config| {
             let mut published = published.iter().rev();
             let publication = published.find(|past| ConfigId::of(past.snapshot()) == config.id);
-            Some(Self {
+            let reception = receptions.iter().find(|it| it.id == config.id).copied();
+            let json = ConfigurationJson {
                 id: config.id,
                 since: config.since,
                 label: config.label.clone(),
                 publication: publication.map(|past| past.generation().get()),
                 model: config.id == status.model,
                 served: config.id == status.served,
-                on_canaries: status
-                    .rollout
-                    .as_ref()
-                    .is_some_and(|rollout| rollout.to == config.id),
-                overtaken: status
-                    .rollout
-                    .as_ref()
-                    .is_some_and(|rollout| rollout.overtaken.contains(&config.id)),
+                on_canaries: rollout.is_some_and(|it| it.to == config.id),
+                overtaken: rollout.is_some_and(|it| it.overtaken.contains(&config.id)),
                 denied: config.is_denied,
+                reached: reception.map(|it| match (it.has_ack, it.periods_ago) {
+                    (false, _) => Reach::None,
+                    (true, Some(_)) if !it.has_nack => Reach::All,
+                    (true, _) => Reach::Some,
+                }),
                 omitted: config.omitted,
                 changes: None,
+            };
+            Some(Self {
+                json,
                 snapshot: steering.configuration(&status.name, config.id)?,
+                reception,
             })
         });
         entries.collect()
@@ -188,11 +200,11 @@ impl Entry {
         let mut entries = Vec::<Self>::new();
         for (age, past) in published.iter().rev().enumerate() {
             let (id, label) = (ConfigId::of(past.snapshot()), label(past.snapshot()));
-            if let Some(later) = entries.iter_mut().find(|entry| entry.id == id) {
-                later.label = label.or_else(|| later.label.take());
+            if let Some(later) = entries.iter_mut().find(|entry| entry.json.id == id) {
+                later.json.label = label.or_else(|| later.json.label.take());
                 continue;
             }
-            entries.push(Self {
+            let json = ConfigurationJson {
                 id,
                 since: past.published().unwrap_or(SystemTime::UNIX_EPOCH),
                 label,
@@ -202,9 +214,14 @@ impl Entry {
                 on_canaries: false,
                 overtaken: false,
                 denied: false,
+                reached: None,
                 omitted: 0,
                 changes: None,
+            };
+            entries.push(Self {
+                json,
                 snapshot: past.snapshot().clone(),
+                reception: None,
             });
         }
         entries
@@ -212,33 +229,49 @@ impl Entry {
 
     /// The id and the label, for a sentence.
     pub(crate) fn title(&self) -> String {
-        match &self.label {
-            Some(label) => format!("{} (label {label:?})", self.id),
-            None => self.id.to_string(),
+        match &self.json.label {
+            Some(label) => format!("{} (label {label:?})", self.json.id),
+            None => self.json.id.to_string(),
         }
     }
 
     pub(crate) fn difference_to(&self, to: &Self) -> Difference<ConfigId> {
-        let ends = [(self.id, &self.snapshot), (to.id, &to.snapshot)];
+        let ends = [(self.json.id, &self.snapshot), (to.json.id, &to.snapshot)];
         Difference::between(ends, Types::Configuration)
+    }
+
+    /// The difference for the preview of a command, which changes no other type.
+    pub(crate) fn preview_to(&self, to: &Self) -> serde_json::Value {
+        let mut difference = self.difference_to(to);
+        difference.also_changed = None;
+        serde_json::json!(difference)
     }
 }
 
 async fn list(
     State(histories): State<Histories>,
     Path(name): Path<String>,
-) -> Result<Json<History>, Problem> {
+) -> Result<Json<HistoryJson>, Problem> {
     let blocking = histories.blocking.clone();
     let read = move || {
-        let mut history = histories.of(&name)?;
-        for at in 1..history.entries.len() {
-            let (old, new) = (
-                &history.entries[at].snapshot,
-                &history.entries[at - 1].snapshot,
-            );
-            history.entries[at - 1].changes = Some(Counts::between(old, new, Types::Configuration));
-        }
-        Ok(Json(history))
+        let history = histories.of(&name)?;
+        let entries = history.entries.iter().enumerate().map(|(at, new)| {
+            let count = |old: &Entry| {
+                ChangeCounts::between(&old.snapshot, &new.snapshot, Types::Configuration)
+            };
+            ConfigurationJson {
+                changes: history.entries.get(at + 1).map(count),
+                ..new.json.clone()
+            }
+        });
+        let publications = histories.store.and_then(|store| store.publications(&name));
+        Ok(Json(HistoryJson {
+            steered: history.steered,
+            entries: entries.collect(),
+            previous: history.previous().ok().map(|entry| entry.json.id),
+            updates: updates(&publications.unwrap_or_default()),
+            name,
+        }))
     };
     blocking.run(read).await
 }

@@ -3,10 +3,12 @@
 import { showGroup } from "./group_view.js";
 import { showGroups } from "./groups_view.js";
 import { showNode } from "./node_view.js";
+import { noteNodes } from "./steering.js";
 
 /** Shows the node, the group or the list of groups of the address `current`. `isNew` fetches them again. */
 export function showDetails(nodes, current, isNew) {
   showNode(nodes, current.view ? "" : current.node, isNew);
+  noteNodes(nodes);
   showGroups(nodes, current, isNew);
   showGroup(nodes, current, isNew);
 }

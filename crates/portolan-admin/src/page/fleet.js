@@ -3,12 +3,18 @@
 /** The time after which a node that is behind needs attention. */
 const PATIENCE = 30_000;
 
-/** The states of nodes, in the order of attention. A node that was behind for a short time is `updating`. */
+/**
+ * The states of nodes, in the order of attention. A node that was behind for a short time is `updating`. During a
+ * rollback or a rollout, a node that has ACKed everything is `shown` with its role.
+ */
 export const STATES = new Map([
   ["nacking", "NACK"],
   ["behind", "Behind"],
   ["disconnected", "Disconnected"],
   ["updating", "Updating"],
+  ["canary", "Canary"],
+  ["rolled_back", "Rolled back"],
+  ["waiting", "Waiting"],
   ["latest", "Latest"],
 ]);
 
@@ -25,11 +31,20 @@ export function prepare(nodes, replica) {
     node.reported = node.state;
     node.replica ??= replica;
     node.group ??= "";
-    node.reason ??= "";
+    node.reason ??= assignment(node.assigned);
     node.start = node.state === "latest" ? 0 : Date.parse(node.since);
     node.order = orderOf(node.id);
   }
   return nodes;
+}
+
+/** The configuration of a node whose group is rolled back or has a rollout. */
+function assignment(assigned) {
+  if (!assigned) return "";
+  const { configuration, role, step } = assigned;
+  if (role === "canary") return `has the new configuration ${configuration} since step ${step}`;
+  const until = step === null ? "" : ` until step ${step}`;
+  return `has the earlier configuration ${configuration}${until}`;
 }
 
 /** Sorts numbers in names by value: edge-9 is before edge-10. */
@@ -48,7 +63,8 @@ export function sort(nodes, now) {
   for (const node of nodes) {
     node.state =
       node.reported === "behind" && now - node.start < PATIENCE ? "updating" : node.reported;
-    node.rank = RANKS.get(node.state) ?? 0;
+    node.shown = (node.state === "latest" && node.assigned?.role) || node.state;
+    node.rank = RANKS.get(node.shown) ?? 0;
   }
   return nodes.sort(
     (a, b) =>
@@ -63,18 +79,23 @@ export function sort(nodes, now) {
  * become `behind` since.
  */
 export function summarize(nodes, summary) {
-  const { latest, nacking, disconnected } = summary;
+  const { earlier, canaries, nacking, disconnected } = summary;
+  const latest = summary.latest - earlier - canaries;
   const listed = nodes.filter((node) => node.state === "behind").length;
   const behind = Math.max(listed, summary.behind_over_30s);
-  return { nacking, behind, disconnected, updating: summary.behind - behind, latest };
+  const updating = summary.behind - behind;
+  return { nacking, behind, disconnected, updating, canary: canaries, earlier, latest };
 }
+
+/** Whether a node has ACKed the newest configuration of its group. */
+export const hasLatest = ({ shown }) => shown === "latest" || shown === "canary";
 
 /** The nodes that match all filters of the address. */
 export function select(nodes, { state, replica, group, type, publication, text }) {
   const words = (text ?? "").toLowerCase().split(/\s+/).filter(Boolean);
   return nodes.filter(
     (node) =>
-      (!state || node.state === state) &&
+      (!state || node.shown === state) &&
       (!replica || node.replica === replica) &&
       (!group || node.group === group) &&
       (!type || node.late?.includes(type)) &&

@@ -3,6 +3,7 @@
 import * as address from "./address.js";
 import { showChange } from "./change.js";
 import { h, render } from "./dom.js";
+import { hasLatest } from "./fleet.js";
 import { listenToFolds } from "./fold.js";
 import { followHistory, historySection } from "./history.js";
 import { problemSections } from "./problems.js";
@@ -52,7 +53,7 @@ function compared(publications, { from, to }) {
 function draw() {
   const current = address.read();
   if (current.view !== "group") return;
-  const latest = nodes.filter((node) => node.state === "latest").length;
+  const latest = nodes.filter(hasLatest).length;
   const isHeld = group.data?.problems.some((problem) => !problem.warning);
   const heading = h(
     "header",

@@ -2,6 +2,7 @@
 
 import * as address from "./address.js";
 import { h, render } from "./dom.js";
+import { hasLatest } from "./fleet.js";
 import { List } from "./list.js";
 import { Document } from "./service.js";
 import { count, number, shorten, since } from "./text.js";
@@ -26,7 +27,7 @@ export function showGroups(nodes, current, isNew) {
   if (current.view !== "groups") return;
   late = new Map();
   for (const node of nodes) {
-    if (node.state !== "latest") late.set(node.group, (late.get(node.group) ?? 0) + 1);
+    if (!hasLatest(node) && node.state !== "disconnected") late.set(node.group, (late.get(node.group) ?? 0) + 1);
   }
   if (isNew || !groups.path) groups.load("api/v1/groups");
   draw();

@@ -36,18 +36,21 @@ export function showHeadline(summary, problems) {
     render(headline, allOnLatest(nodes));
     return;
   }
-  let latest = problem ? "on the last publication" : "on the latest";
-  if (rollout) latest = "on their assigned version";
+  const latest = problem ? "on the last publication" : "on the latest";
+  const isSteered = summary.canary + summary.earlier > 0;
   const part = (state, text) =>
     summary[state] > 0 && h(`a.${state}`, { href: address.link({ state }) }, text);
   const parts = [
     problem && h("span.nacking", problem),
     rollout,
-    h(
-      "a",
-      { href: address.link({ state: "latest" }) },
-      `${number(summary.latest)} of ${number(nodes)} ${latest}`,
-    ),
+    (summary.latest > 0 || !isSteered) &&
+      h(
+        "a",
+        { href: address.link({ state: "latest" }) },
+        `${number(summary.latest)} of ${number(nodes)} ${latest}`,
+      ),
+    part("canary", `${number(summary.canary)} on a new configuration`),
+    summary.earlier > 0 && `${number(summary.earlier)} on an earlier configuration`,
     part("nacking", `${number(summary.nacking)} NACK`),
     part("behind", `${number(summary.behind)} behind for more than 30 s`),
     part("disconnected", `${number(summary.disconnected)} disconnected`),

@@ -16,6 +16,7 @@ import { count, since } from "./text.js";
  * @property {boolean} on_canaries
  * @property {boolean} overtaken
  * @property {boolean} denied
+ * @property {string | null} reached
  * @property {number} omitted
  */
 
@@ -29,6 +30,10 @@ import { count, since } from "./text.js";
  */
 
 /** @typedef {{ listener: string | null, filter_chain: string | null }} Drain */
+
+/** @typedef {{ changes: Change[], omitted: number, drains: Drain[], omitted_drains: number, also_changed: string | null }} Difference */
+
+/** @typedef {{ publication: number, at: string, text: string }} Update */
 
 /** The history changes without a change of any node, for example during a rollback. */
 const INTERVAL = 2000;
@@ -57,12 +62,15 @@ export function followHistory(draw) {
 
 /** @param {Record<string, string>} current The address. */
 export function historySection({ name, older, newer }) {
-  /** @type {{ name: string, steered: boolean, entries: Entry[] } | null} */
+  /** @type {{ name: string, steered: boolean, entries: Entry[], previous: string | null, updates: Update[] } | null} */
   const group = /** @type {any} */ (history.data);
   if (group?.name !== name) return null;
   const { entries } = group;
-  const earlier = entries.slice(1);
-  const previous = earlier.find((entry) => entry.served) ?? earlier.find((entry) => !entry.denied);
+  const previous = entries.find(({ id }) => id === group.previous);
+  const rows = [
+    ...entries.map((entry) => ({ at: entry.since, make: () => row(entry, from, to) })),
+    ...group.updates.map((update) => ({ at: update.at, make: () => updateRow(update) })),
+  ].sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
   const from = entries.find(({ id }) => id === older) ?? previous;
   const to = entries.find(({ id }) => id === newer) ?? entries[0];
   const path = from ? `${history.path}/diff?from=${from.id}&to=${to.id}` : null;
@@ -73,11 +81,11 @@ export function historySection({ name, older, newer }) {
     { "data-key": "history" },
     h(
       "section",
-      h("h3", "History", h("small", "without changes of endpoints and secrets")),
+      h("h3", "History", h("small", "a rollback restores no endpoints and secrets")),
       h(
         "table",
         h("thead", h("tr", ...titles.map((title) => h("th", title)))),
-        h("tbody", ...entries.map((entry) => row(entry, from, to))),
+        h("tbody", ...rows.map(({ make }) => make())),
       ),
       from && commandLine("diff", {}, name, from.id, to.id),
       from && group.steered && action("rollback", { to: from.id }, name),
@@ -94,12 +102,15 @@ export function historySection({ name, older, newer }) {
  * @param {Entry} to
  */
 function row(entry, from, to) {
+  const isPast = !entry.served && !entry.on_canaries;
   const states = [
     entry.model && "model",
     entry.served && "served",
     entry.on_canaries && "on canaries",
     entry.overtaken && "overtaken, still on some nodes",
     entry.denied && "rolled back",
+    isPast && entry.reached === "none" && "never served",
+    isPast && entry.reached === "some" && "reached only some nodes",
     entry.omitted > 0 && `${count(entry.omitted, "resource")} with secrets not stored`,
   ];
   /** @type {(side: string, chosen: Entry | undefined) => HTMLElement} */
@@ -123,10 +134,29 @@ function row(entry, from, to) {
   );
 }
 
+/** @param {Update} update */
+function updateRow({ publication, at, text }) {
+  return h(
+    "tr.empty",
+    { "data-key": publication },
+    h("td", { colspan: 2 }),
+    h("td", { colspan: 3 }, `Publication ${publication} changed ${text}`),
+    h("td", since(at)),
+  );
+}
+
 function changes() {
-  /** @type {{ changes: Change[], omitted: number, drains: Drain[], omitted_drains: number } | null} */
+  /** @type {Difference | null} */
   const data = /** @type {any} */ (difference.data);
   if (!data) return difference.error && h("p.empty", "The difference cannot be loaded.");
+  return [changeList(data), data.also_changed && h("p.empty", `Also changed: ${data.also_changed}.`)];
+}
+
+/**
+ * The changed fields of each resource, and the connections that the change drains.
+ * @param {Difference} data
+ */
+export function changeList(data) {
   if (data.changes.length === 0) return h("p.empty", "No resource differs.");
   const drains = data.drains
     .slice(0, MAX_LISTED)

@@ -10,11 +10,12 @@ import { clock, count, duration, since, version } from "./text.js";
 
 const panel = document.getElementById("node");
 const node = new Document(draw);
-let replica = "";
+/** The entry of the node in the list of the fleet. */
+let listed;
 
 /** Shows the node with this id, or closes the panel if it is empty. `isNew` fetches the node again. */
 export function showNode(fleet, id, isNew) {
-  replica = id && fleet.find((listed) => listed.id === id)?.replica;
+  listed = fleet.find((entry) => entry.id === id);
   const path = id ? `api/v1/nodes/${encodeURIComponent(id)}` : null;
   panel.hidden = !id;
   if (path !== node.path) panel.scrollTop = 0;
@@ -53,15 +54,17 @@ function describe(node) {
   const group =
     node.group &&
     h("a", { href: address.link({ view: "group", name: node.group }), class: "name" }, node.group);
+  const role = node.state === "latest" && listed?.assigned?.role;
   const dump = `config_dump?node_id=${encodeURIComponent(node.id)}`;
   return [
-    h("p", stateMark(stateAt(node.state, node.since, clock.now())), " for ", since(node.since)),
+    h("p", stateMark(role || stateAt(node.state, node.since, clock.now())), " for ", since(node.since)),
     facts([
       ["Group", group],
+      ["Configuration", listed?.assigned?.configuration],
       ["Cluster", node.cluster],
       ["Client", node.client],
       ["Locality", node.locality],
-      ["Replica", replica],
+      ["Replica", listed?.replica],
     ]),
     node.streams.map(stream),
     !replica && remedies(node),

@@ -62,7 +62,7 @@ export function showNodes(nodes, current) {
 function nodeRow(node) {
   const current = address.read();
   return h("div.row", { role: "row" }, [
-    h("span", { role: "gridcell" }, stateMark(node.state)),
+    h("span", { role: "gridcell" }, stateMark(node.shown)),
     h(
       "span.name",
       { role: "gridcell" },
@@ -108,7 +108,7 @@ function showFilters(nodes, selected, current) {
   const types = new Set();
   const publications = new Set();
   for (const node of nodes) {
-    states.add(node.state);
+    states.add(node.shown);
     groups.add(node.group);
     for (const type of node.late ?? []) types.add(type);
     if (node.group === current.group && node.publication) publications.add(node.publication);

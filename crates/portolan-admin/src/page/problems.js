@@ -14,6 +14,7 @@ import { count, number, since } from "./text.js";
  * @property {string[]} groups
  * @property {number} group_count
  * @property {string} reason
+ * @property {{ name: string, reason: string }[]} other_reasons
  * @property {string} since
  * @property {string | null} deletion
  * @property {boolean | null} frozen
@@ -85,7 +86,7 @@ function line(problem) {
   const hasOneDeletion = deletion !== null && problem.group_count === 1;
   return h(
     problem.warning ? "li.warning" : "li",
-    { "data-key": JSON.stringify([cause, source, replica]) },
+    { "data-key": JSON.stringify([cause, source, replica, problem.group_count > 0]) },
     h(
       "p",
       h("b", problem.title),
@@ -95,6 +96,9 @@ function line(problem) {
       since(problem.since),
       ": ",
       h("span.reason", problem.reason),
+    ),
+    problem.other_reasons.map(({ name, reason }) =>
+      h("p", name && [h("span.name", name), ": "], h("span.reason", reason)),
     ),
     h(
       "p.next",
@@ -114,7 +118,7 @@ function remedy({ command, group, id }) {
 
 /** @param {Problem} problem */
 function place({ source, groups, group_count }) {
-  if (source !== null) return [" (", h("span.name", source), ", all groups)"];
+  if (source !== null && group_count === 0) return [" (", h("span.name", source), ", all groups)"];
   const shown = groups.slice(0, MAX_GROUPS);
   const rest = group_count - shown.length;
   return [

@@ -5,9 +5,12 @@ const HOLD_SECONDS = 25;
 const TIMEOUT = (HOLD_SECONDS + 10) * 1000;
 const LONGEST_PAUSE = 8000;
 
+/** A browser refuses to fetch a relative path if the address of the page contains a password. */
+const absolute = (path) => new URL(path, location.origin + location.pathname);
+
 /** Fetches JSON. The error of a failed request has a text for the reader, and the HTTP status if there was one. */
 export async function get(path, signal) {
-  const response = await fetch(path, { signal });
+  const response = await fetch(absolute(path), { signal });
   const body = await response.json().catch(() => ({}));
   if (response.ok) return body;
   throw Object.assign(new Error(body.error ?? `HTTP status ${response.status}`), {
@@ -41,11 +44,11 @@ export function follow({ previewed, changed, confirmed, failed }) {
           await previewed(await get("api/v1/fleet?top", signal));
         }
         const response = await (etag
-          ? fetch(`api/v1/fleet?wait=${HOLD_SECONDS}`, {
+          ? fetch(absolute(`api/v1/fleet?wait=${HOLD_SECONDS}`), {
               headers: { "If-None-Match": etag },
               signal,
             })
-          : fetch("api/v1/fleet", { signal }));
+          : fetch(absolute("api/v1/fleet"), { signal }));
         if (response.status === 304) {
           confirmed();
         } else if (response.ok) {

@@ -3,14 +3,27 @@
 import * as address from "./address.js";
 import { h, render } from "./dom.js";
 import { noteRollout } from "./head.js";
+import { changeList } from "./history.js";
 import { Document } from "./service.js";
-import { count, number, since } from "./text.js";
+import { clock, count, duration, number, since } from "./text.js";
 
 const INTERVAL = 2000;
+/** The number of rollbacks whose difference the banner shows, and of the nodes that a step names. */
+const MAX_ROLLBACKS = 3;
+const MAX_NAMES = 3;
 
 const banner = document.getElementById("steering");
 const overview = new Document(drawBanner);
+const releases = Array.from({ length: MAX_ROLLBACKS }, () => new Document(drawBanner));
 let details = null;
+/** The nodes that a rollout has reached or will reach. */
+let placed = [];
+
+/** Takes the nodes of the fleet. */
+export function noteNodes(nodes) {
+  placed = nodes.filter((node) => node.assigned?.step);
+  drawBanner();
+}
 
 /** Keeps the notices up to date. Calls `changed` when the sections of the shown group have new data. */
 export function followSteering(changed) {
@@ -26,38 +39,78 @@ export function followSteering(changed) {
   load();
 }
 
-/** Shows the rollouts in progress, a shared one only once. The list of problems has all other holds. */
+/** Shows the rollouts in progress, a shared one only once, and what the release of a rollback would send. */
 function drawBanner() {
   const { groups = [], fleet, omitted } = overview.data ?? {};
   const shared = (fleet?.rollouts ?? []).filter((rollout) => rollout.failure === null);
   const own = groups.filter(({ rollout }) => rollout && !rollout.shared && !rollout.joining);
   const isJoining = groups.some(({ rollout }) => rollout?.joining);
-  const link = (name) => h("a.name", { href: address.link({ view: "group", name }) }, name);
-  const line = (subject, rollout, start, extent = "") =>
+  const line = (subject, rollout, start, isMember, extent = "") =>
     h(
       "li",
       subject,
       h("b", `Rollout in step ${rollout.step} of ${rollout.steps}`),
       `${number(rollout.acked)} ACKed, ${number(rollout.nacked)} NACKed, ${number(rollout.waiting)} waiting${extent}`,
       start && ["; for ", since(start)],
+      steps(rollout, placed.filter(isMember)),
     );
   const members = ({ groups: total, names }) => {
     if (names.length === 0) return count(total, "group");
     return [link(names[0]), total > 1 && ` and ${count(total - 1, "other group")}`];
   };
   const isInProgress = isJoining || shared.length + own.length > 0;
-  banner.hidden = !isInProgress;
+  const rollbacks = groups.filter(({ rollback, model, served }) => rollback && model !== served);
+  const unsent = releases.map((difference, at) => release(difference, rollbacks[at]));
+  banner.hidden = !isInProgress && !unsent.some(Boolean);
   noteRollout(isInProgress);
   render(
     banner,
-    shared.map((it) => line(members(it), it, it.since, ` of ${count(it.nodes, "node")}`)),
+    shared.map((it) => {
+      const isMember = ({ group }) => shared.length === 1 ? !own.some(({ name }) => name === group) : it.names.includes(group);
+      return line(members(it), it, it.since, isMember, ` of ${count(it.nodes, "node")}`);
+    }),
     isJoining && h("li", "Changed groups are about to start a shared rollout"),
-    own.map(({ name, rollout, holds }) =>
-      line(link(name), rollout, holds.find(({ cause }) => cause === "rollout")?.since),
-    ),
+    own.map(({ name, rollout, holds }) => {
+      const start = holds.find(({ cause }) => cause === "rollout")?.since;
+      return line(link(name), rollout, start, ({ group }) => group === name);
+    }),
+    unsent,
     // The groups of shared rollouts come last in the list.
     omitted > 0 && own.includes(groups.at(-1)) && h("li.empty", count(omitted, "more steered group")),
   );
+}
+
+const link = (name) => h("a.name", { href: address.link({ view: "group", name }) }, name);
+
+/** The steps of a rollout with the nodes of each one. The current step has the time until the next. */
+function steps({ step, soak_ends, waits_for }, nodes) {
+  const left = Date.parse(soak_ends) - clock.now();
+  const wait = left > 0 ? `next step in ${duration(left)}` : "waits for its canaries";
+  const entry = ({ percent, soak_seconds }, at) => {
+    const names = nodes.filter((node) => node.assigned.step === at + 1).map((node) => node.id);
+    const more = names.length > MAX_NAMES ? ", …" : "";
+    const isCurrent = at + 1 === step;
+    return h(
+      "li",
+      { "aria-current": isCurrent && "step" },
+      `${at + 1}. ${percent === null ? "labelled" : `${percent} %`}: ${count(names.length, "node")}`,
+      names.length > 0 && ` (${names.slice(0, MAX_NAMES).join(", ")}${more})`,
+      at + 1 < step && ", passed",
+      isCurrent && `, ${waits_for ? `waits for ${waits_for}` : wait}`,
+      at + 1 > step && soak_seconds > 0 && `, soaks for ${duration(soak_seconds * 1000)}`,
+    );
+  };
+  return h("ol.steps", overview.data.plan.map(entry));
+}
+
+/** The change that the nodes of a rolled-back group would get from a release. */
+function release(difference, group) {
+  const history = group && `api/v1/groups/${encodeURIComponent(group.name)}/history`;
+  const path = group ? `${history}/diff?from=${group.served}&to=${group.model}` : null;
+  if (path !== difference.path) difference.load(path);
+  if (!difference.data) return null;
+  const title = h("b", "A release would send");
+  return h("li", { "data-key": path }, link(group.name), title, changeList(difference.data));
 }
 
 const partName = ({ type, name, virtual_host }) =>

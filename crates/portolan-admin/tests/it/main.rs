@@ -3,12 +3,14 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod bed;
+mod certificates;
 mod client_status;
 mod commands;
 mod compare;
 mod fleet;
 mod groups;
 mod history;
+mod on_call;
 mod operators;
 mod page;
 mod released;

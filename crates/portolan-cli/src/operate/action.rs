@@ -3,12 +3,13 @@
 use std::io::{BufRead as _, Read as _};
 use std::time::Duration;
 
+use portolan::admin::api::CommandReport;
 use serde_json::{Value, json};
 
-use super::output::{Fields as _, Lines, count, print_json};
+use super::output::{Lines, count, print_json};
 use super::progress::Watch;
 use super::{Exit, diff};
-use crate::remote::{Failure, Remote, variable};
+use crate::remote::{Failure, Remote, typed, variable};
 
 /// The heading of the flags that all these commands have.
 pub(crate) const HEADING: &str = "Changes";
@@ -44,16 +45,11 @@ pub(super) struct Action {
 impl Action {
     pub(super) async fn run(mut self, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
         let path = format!("commands/{}", self.route);
-        self.body["dry_run"] = true.into();
-        let preview = remote.post(&path, &self.body).await?;
-        if !preview["summary"].is_string() {
-            return Err("the answer is not the preview of a command; check --url"
-                .to_owned()
-                .into());
-        }
+        let answer = self.preview(&path, remote).await?;
+        let preview: CommandReport = typed(&answer)?;
         match (json, self.args.dry_run) {
             (false, _) => describe(&preview).print(),
-            (true, true) => print_json(&json!({ "command": preview })),
+            (true, true) => print_json(&json!({ "command": answer })),
             (true, false) if !self.args.yes => describe(&preview).print_to_stderr(),
             (true, false) => {}
         }
@@ -62,11 +58,13 @@ impl Action {
         }
         self.sign()?;
         // The command must do what the person has seen, although the state can change in between.
-        for field in ["to", "expect"]
-            .into_iter()
-            .filter(|field| preview[field].is_string())
-        {
-            self.body[field] = preview[field].clone();
+        for (field, value) in [
+            ("to", preview.to.map(String::from)),
+            ("expect", preview.expect),
+        ] {
+            if let Some(value) = value {
+                self.body[field] = value.into();
+            }
         }
         self.body["dry_run"] = false.into();
         let report = remote
@@ -84,8 +82,9 @@ impl Action {
             limit: self.args.wait,
             ends_hold: matches!(
                 self.route,
-                "release" | "complete-rollout" | "release-quarantine"
+                "release" | "complete-rollout" | "release-quarantine" | "confirm-deletion"
             ),
+            to: preview.to,
             is_quiet: json,
         };
         let (progress, exit) = watch.run(remote).await;
@@ -93,6 +92,24 @@ impl Action {
             print_json(&json!({ "command": report, "progress": progress }));
         }
         Ok(exit)
+    }
+
+    async fn preview(&mut self, path: &str, remote: &mut Remote) -> Result<Value, Failure> {
+        self.body["dry_run"] = true.into();
+        match remote.post(path, &self.body).await {
+            Err(failure)
+                if failure.text.contains("unknown field") && self.body["read_source"] == true =>
+            {
+                eprintln!(
+                    "WARNING: this control plane is of an earlier release, so it may not have read the last changes of the source"
+                );
+                if let Some(fields) = self.body.as_object_mut() {
+                    fields.retain(|name, _| name != "read_source" && name != "force");
+                }
+                remote.post(path, &self.body).await
+            }
+            answer => answer,
+        }
     }
 
     /// Asks the questions, and adds the author and the reason.
@@ -151,28 +168,25 @@ fn ask(question: &str) -> Option<String> {
         .then(|| answer.trim().to_owned())
 }
 
-fn describe(preview: &Value) -> Lines {
+fn describe(preview: &CommandReport) -> Lines {
     let mut lines = Lines::default();
-    let (groups, nodes) = (
-        preview.number("group_count"),
-        count(preview.number("nodes"), "node"),
-    );
-    lines.add(format_args!("{}.", preview.text("summary")));
+    lines.add(format_args!("{}.", preview.summary));
     lines.add(format_args!(
-        "This affects {} with {nodes} on this replica.",
-        count(groups, "group")
+        "This affects {} with {} on this replica.",
+        count(preview.group_count as u64, "group"),
+        count(preview.nodes as u64, "node")
     ));
-    let listed = preview.list("groups").iter().take(MAX_PREVIEWED);
-    let omitted = groups.saturating_sub(listed.len() as u64);
+    let listed = preview.groups.iter().take(MAX_PREVIEWED);
+    let omitted = preview.group_count.saturating_sub(listed.len());
     lines.table(
         ["GROUP", "EFFECT"],
-        listed.map(|group| ["name", "effect"].map(|field| group.text(field).to_owned())),
+        listed.map(|group| [group.name.clone(), group.effect.clone()]),
     );
-    lines.omitted(omitted, "group");
-    if preview["diff"].is_object() {
-        diff::describe(&preview["diff"], MAX_PREVIEWED, &mut lines);
+    lines.omitted(omitted as u64, "group");
+    if let Some(diff) = &preview.diff {
+        diff::describe(diff, MAX_PREVIEWED, &mut lines);
     }
-    for warning in preview.list("warnings").iter().filter_map(Value::as_str) {
+    for warning in &preview.warnings {
         lines.gap();
         lines.add(format_args!("WARNING: {warning}"));
     }

@@ -16,7 +16,8 @@ pub(crate) struct Args {
     /// The configuration after the change.
     #[arg(default_value = "model")]
     to: String,
-    /// FROM and TO are numbers of publications. The difference then includes endpoints and secrets.
+    /// FROM and TO are numbers of publications, which `portolan history` shows. Default: the last two. The difference then
+    /// includes endpoints and secrets.
     #[arg(long)]
     publications: bool,
 }
@@ -27,10 +28,11 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
     } else {
         "history/diff"
     };
-    let [group, from, to] = [&args.group, &args.from, &args.to].map(|text| encode(text));
-    let diff = remote
-        .get(&format!("groups/{group}/{route}?from={from}&to={to}"))
-        .await?;
+    let mut path = format!("groups/{}/{route}?", encode(&args.group));
+    for (name, value, default) in [("from", &args.from, "previous"), ("to", &args.to, "model")] {
+        path.extend((value != default).then(|| format!("{name}={}&", encode(value))));
+    }
+    let diff = remote.get(&path).await?;
     if json {
         print_json(&diff);
         return Ok(Exit::Good);
@@ -43,6 +45,12 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
     };
     lines.add(format_args!("From {} to {}:", end("from"), end("to")));
     describe(&diff, usize::MAX, &mut lines);
+    if let Some(resources) = diff["also_changed"].as_str() {
+        lines.gap();
+        lines.add(format_args!(
+            "Also changed, but no part of a configuration: {resources}. --publications shows the last change."
+        ));
+    }
     lines.print();
     Ok(Exit::Good)
 }

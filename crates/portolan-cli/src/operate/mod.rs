@@ -6,6 +6,7 @@ mod history;
 mod output;
 mod progress;
 mod status;
+mod status_text;
 mod subcommands;
 
 use std::process::ExitCode;
@@ -45,11 +46,16 @@ pub(crate) fn run(command: Command) -> ExitCode {
             output::print_json(&json!({ "error": text, "code": code }));
         }
         let (prefix, exit) = match code.as_deref() {
-            Some("nothing_to_do" | "outdated" | "declined") => ("", Exit::Open),
+            Some("nothing_to_do" | "outdated" | "model_outdated" | "declined") => ("", Exit::Open),
             Some("not_stored") => ("error: ", Exit::Bad),
             _ => ("error: ", Exit::Error),
         };
         eprintln!("{prefix}{}", escape(&text));
+        if code.as_deref() == Some("model_outdated") {
+            eprintln!(
+                "Correct this first. --force sends the configuration that the control plane has."
+            );
+        }
         exit
     });
     ExitCode::from(exit as u8)

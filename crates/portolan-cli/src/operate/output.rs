@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::time::SystemTime;
 
 use portolan::core::internal::text::abbreviate;
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::print::say;
@@ -81,8 +82,11 @@ impl Lines {
 }
 
 /// JSON leaves some control characters as they are. Their escapes have the same meaning.
-pub(super) fn print_json(value: &Value) {
-    let lines: Vec<_> = format!("{value:#}").lines().map(escape).collect();
+pub(super) fn print_json(value: &impl Serialize) {
+    let lines: Vec<_> = format!("{:#}", serde_json::json!(value))
+        .lines()
+        .map(escape)
+        .collect();
     say(lines.join("\n"));
 }
 
@@ -91,8 +95,6 @@ pub(super) trait Fields {
     fn text(&self, field: &str) -> &str;
     fn number(&self, field: &str) -> u64;
     fn list(&self, field: &str) -> &[Value];
-    /// The time that has passed since the one in the field, in its largest unit.
-    fn age(&self, field: &str) -> String;
 }
 
 impl Fields for Value {
@@ -107,22 +109,21 @@ impl Fields for Value {
     fn list(&self, field: &str) -> &[Value] {
         self[field].as_array().map_or(&[], Vec::as_slice)
     }
+}
 
-    fn age(&self, field: &str) -> String {
-        let Ok(time) = humantime::parse_rfc3339(self.text(field)) else {
-            return String::new();
-        };
-        match SystemTime::now()
-            .duration_since(time)
-            .unwrap_or_default()
-            .as_secs()
-        {
-            seconds @ 0..120 => format!("{seconds} s"),
-            seconds @ 120..7_200 => format!("{} min", seconds / 60),
-            seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
-            seconds => format!("{} d", seconds / 86_400),
-        }
+/// The time that has passed, in its largest unit.
+pub(super) fn age(time: SystemTime) -> String {
+    match time.elapsed().unwrap_or_default().as_secs() {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} d", seconds / 86_400),
     }
+}
+
+/// A time from the JSON.
+pub(super) fn parse_time(text: &str) -> Option<SystemTime> {
+    humantime::parse_rfc3339(text).ok()
 }
 
 /// "1 node", "2 nodes".

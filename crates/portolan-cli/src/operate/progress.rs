@@ -2,23 +2,25 @@
 
 use std::time::{Duration, Instant};
 
+use portolan::admin::api::ProgressJson;
+use portolan::steering::ConfigId;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::Exit;
-use super::output::{Fields as _, Lines, count};
+use super::output::{Lines, count};
 use crate::remote::{Remote, encode};
 
 const INTERVAL: Duration = Duration::from_millis(400);
-/// The lists in the progress that keep a command waiting.
-const OPEN: [&str; 3] = ["waiting", "rolling_out", "replicas"];
 
 pub(super) struct Watch<'a> {
     /// The body of the command.
     pub(super) target: &'a Value,
     pub(super) limit: Duration,
-    /// Whether the command has failed if a rollback or a quarantine follows it.
+    /// Whether the purpose of the command is that the nodes get the content of the source.
     pub(super) ends_hold: bool,
+    /// The target of a rollback of one group.
+    pub(super) to: Option<ConfigId>,
     pub(super) is_quiet: bool,
 }
 
@@ -40,52 +42,70 @@ impl Watch<'_> {
         let (start, mut shown, mut was_over) = (Instant::now(), String::new(), false);
         loop {
             sleep(INTERVAL).await;
-            let answer = remote.get(&path).await;
-            let progress = answer.unwrap_or_else(|failure| json!({ "error": failure.text }));
-            let is_open = progress["error"].is_string()
-                || OPEN.iter().any(|list| progress[list].number("count") > 0);
-            let line = summary(&progress);
+            let answer = remote.read::<ProgressJson>(&path).await;
+            let is_open = answer.as_ref().map_or(true, |it| {
+                it.waiting.count > 0 || it.rolling_out.count > 0 || it.replicas.count > 0
+            });
+            let line = match &answer {
+                Ok(progress) => summary(progress),
+                Err(failure) => format!("cannot read the progress: {}", failure.text),
+            };
             if line != shown {
                 self.show(|lines| lines.add(&line));
             }
             // A stream notices a command a moment after it, so one answer without open work proves nothing.
             let is_over = !is_open && was_over && line == shown;
             if is_over || (is_open && start.elapsed() >= self.limit) {
-                let exit = self.conclude(&progress, is_open);
-                return (progress, exit);
+                let printed = answer
+                    .as_ref()
+                    .map_or_else(|it| json!({ "error": it.text }), |it| json!(it));
+                return (printed, self.conclude(&answer.unwrap_or_default(), is_open));
             }
             (shown, was_over) = (line, !is_open);
         }
     }
 
-    fn conclude(&self, progress: &Value, is_open: bool) -> Exit {
-        let has = |list: &str| progress[list].number("count") > 0;
-        let (verdict, exit) = if has("nacked") {
+    fn conclude(&self, progress: &ProgressJson, is_open: bool) -> Exit {
+        let is_replaced = self
+            .to
+            .zip(progress.configuration)
+            .is_some_and(|(to, now)| to != now);
+        let (verdict, exit) = if progress.nacked.count > 0 {
             ("The command is in effect, but nodes NACK.", Exit::Bad)
         } else if is_open {
             (
                 "The command is in effect, but has not reached all nodes yet. `portolan status` shows the rest.",
                 Exit::Bad,
             )
-        } else if self.ends_hold && has("held") {
+        } else if is_replaced {
             (
-                "The command is in effect, but the nodes do not get the whole model.",
+                "A later change or command has replaced the rollback.",
                 Exit::Bad,
             )
-        } else if progress.number("acked") == 0 {
-            ("Done. No such node is connected.", Exit::Good)
+        } else if self.ends_hold && progress.held.count > 0 {
+            (
+                "The command is in effect, but the nodes do not get all that is in the source.",
+                Exit::Bad,
+            )
+        } else if progress.acked == 0 {
+            (
+                "The command is in effect. No such node is connected.",
+                Exit::Good,
+            )
         } else {
             ("Done. All nodes have ACKed.", Exit::Good)
         };
         self.show(|lines| {
-            let lists = ["nacked", "waiting", "replicas", "held"]
-                .into_iter()
-                .filter(|_| exit != Exit::Good);
-            let rows = lists.flat_map(|list| {
-                let items = progress[list].list("first").iter();
-                items.map(move |item| {
-                    [item.text("name"), list, item.text("reason")].map(str::to_owned)
-                })
+            let lists = [
+                ("nacked", &progress.nacked),
+                ("waiting", &progress.waiting),
+                ("replicas", &progress.replicas),
+                ("held", &progress.held),
+            ];
+            let lists = lists.into_iter().filter(|_| exit != Exit::Good);
+            let rows = lists.flat_map(|(state, list)| {
+                let items = list.first.iter();
+                items.map(move |item| [&item.name, state, &item.reason].map(str::to_owned))
             });
             lines.table(["NAME", "STATE", "REASON"], rows);
             lines.gap();
@@ -103,18 +123,19 @@ impl Watch<'_> {
     }
 }
 
-fn summary(progress: &Value) -> String {
-    if let Some(error) = progress["error"].as_str() {
-        return format!("cannot read the progress: {error}");
-    }
-    let [nacked, waiting, replicas] =
-        ["nacked", "waiting", "replicas"].map(|list| progress[list].number("count"));
-    let acked = progress.number("acked");
+fn summary(progress: &ProgressJson) -> String {
+    let [acked, nacked, waiting, replicas] = [
+        progress.acked,
+        progress.nacked.count,
+        progress.waiting.count,
+        progress.replicas.count,
+    ]
+    .map(|count| count as u64);
     let nodes = count(acked.saturating_add(nacked).saturating_add(waiting), "node");
     let mut line = format!("{acked} of {nodes} ACKed");
     line.extend((nacked > 0).then(|| format!(", {nacked} NACKed")));
     line.extend((replicas > 0).then(|| format!("; waiting for {}", count(replicas, "replica"))));
-    let rollout = progress["rolling_out"].list("first").first();
-    line.extend(rollout.map(|rollout| format!("; {}", rollout.text("reason"))));
+    let rollout = progress.rolling_out.first.first();
+    line.extend(rollout.map(|rollout| format!("; {}", rollout.reason)));
     line
 }

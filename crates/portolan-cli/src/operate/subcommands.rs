@@ -13,15 +13,15 @@ pub(crate) enum Command {
     /// Shows the problems of the fleet, the nodes that lack the latest version, and the last changes.
     ///
     /// Exit code: 0 if all connected nodes have the model; 1 after a NACK, with a node that is denied or is behind for 30 s, with an
-    /// unreachable replica, or if a problem such as a rollback holds a change back; 2 without an answer; 3 while a change or a
-    /// rollout is on its way.
+    /// unreachable replica, with an expired certificate, if all nodes have disconnected, or if a problem such as a rollback holds
+    /// a change back; 2 without an answer; 3 while a change or a rollout is on its way.
     Status {
         #[command(flatten)]
         args: status::Args,
         #[command(flatten)]
         remote: RemoteArgs,
     },
-    /// Lists the configurations of a group, newest first. Changes of endpoints and secrets make no entries.
+    /// Lists the configurations of a group, newest first, and then its timeline, with the last changes of endpoints and secrets.
     History {
         /// The node group.
         group: String,
@@ -31,8 +31,8 @@ pub(crate) enum Command {
     /// Shows the fields that differ between two configurations of a group, and the connections that the change drains.
     ///
     /// Secrets are redacted. Name a configuration by its id, the first digits of it, its label, or one of three words: `model` is
-    /// the newest one, `served` the one that the nodes get, and `previous` the one before the model. If the nodes do not get the
-    /// model, `previous` is `served`.
+    /// the newest one, `served` the one that the nodes get, and `previous` the last earlier one that all nodes had. If the nodes
+    /// do not get the model, `previous` is `served`.
     Diff {
         #[command(flatten)]
         args: diff::Args,
@@ -48,8 +48,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         common: Common,
     },
-    /// Ends a rollback. The nodes get the newest model, even if it is still the bad one.
-    Release(ForGroups),
+    /// Ends a rollback. The nodes get what is in the source, even if it still has the mistake.
+    Release(FromSource),
     /// Publishes a mass deletion or a loss of endpoints that the guard has denied.
     Confirm {
         #[command(flatten)]
@@ -60,10 +60,10 @@ pub(crate) enum Command {
         #[command(flatten)]
         common: Common,
     },
-    /// Stops a rollout, and rolls its canaries back until the model changes.
+    /// Stops a rollout, and rolls its canaries back until the next change of the source. `rollback` lasts longer.
     CancelRollout(ForGroups),
     /// Skips the remaining steps and checks of a rollout.
-    CompleteRollout(ForGroups),
+    CompleteRollout(FromSource),
     /// Sends quarantined resources again, for example after a missing file was installed on the nodes.
     ReleaseQuarantine(ForGroups),
     /// Sends routes and removals that safe transitions delay. Requests can fail.
@@ -147,6 +147,25 @@ pub(crate) struct ForGroups {
 impl ForGroups {
     fn for_route(self, route: &'static str) -> (&'static str, Value, Common) {
         (route, self.groups.body(), self.common)
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct FromSource {
+    #[command(flatten)]
+    groups: Groups,
+    /// Act although the source of the group is invalid or denied. The nodes then get its last valid state.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    common: Common,
+}
+
+impl FromSource {
+    fn for_route(self, route: &'static str) -> (&'static str, Value, Common) {
+        let mut body = self.groups.body();
+        (body["read_source"], body["force"]) = (true.into(), self.force.into());
+        (route, body, self.common)
     }
 }
 

@@ -12,6 +12,7 @@ use http::{Method, Request, StatusCode, Uri, header};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use portolan::admin::Token;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -128,6 +129,11 @@ impl Remote {
     pub(crate) async fn get(&mut self, path: &str) -> Result<Value, Failure> {
         self.call(Method::GET, path, Bytes::new(), READ_TIMEOUT)
             .await
+    }
+
+    /// Like [`get`](Self::get), with the type that the route writes.
+    pub(crate) async fn read<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
+        typed(&self.get(path).await?)
     }
 
     /// Must not be the first call unless it is a dry run, because the first one can be sent twice.
@@ -251,6 +257,12 @@ async fn send(
     };
     let (head, body) = response.into_parts();
     Ok((head.status, to_bytes(Body::new(body), MAX_BYTES).await?))
+}
+
+pub(crate) fn typed<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {
+    let unexpected =
+        |error| format!("the answer is not that of a fleet page ({error}); check --url");
+    Ok(T::deserialize(answer).map_err(unexpected)?)
 }
 
 /// A text as a segment of a path, or as the value of a parameter.

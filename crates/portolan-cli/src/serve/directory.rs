@@ -13,7 +13,9 @@ use portolan::core::internal::lock;
 use portolan::core::internal::text::cut_chars;
 use portolan::core::well_known::CLUSTER;
 use portolan::core::{Snapshot, SnapshotBuilder};
-use portolan::translator::{BoxError, Change, Feed, Follower, ModelSource, Publisher, Withheld};
+use portolan::translator::{
+    BoxError, Change, Feed, Follower, ModelSource, PartlyInvalid, Publisher, Withheld,
+};
 use tokio::task::spawn_blocking;
 
 use crate::files::FileOptions;
@@ -225,7 +227,7 @@ struct Poller {
     flags: Arc<Flags>,
     settling: Settling,
     /// The result that the status of the model source has. `None` before the first read.
-    result: Option<Result<(), String>>,
+    result: Option<Result<(), PartlyInvalid>>,
     /// The first error of the files, with its place.
     first_error: Option<String>,
     /// The findings of the previous read.
@@ -239,7 +241,7 @@ enum Polled {
     Read {
         /// Whether this read made the first publication.
         is_first: bool,
-        result: Result<(), String>,
+        result: Result<(), PartlyInvalid>,
     },
 }
 
@@ -273,7 +275,7 @@ impl Poller {
     }
 
     /// Why nodes do not have the current files. It becomes the status of the model source, which the fleet page shows with its age.
-    fn withheld(&self) -> Option<String> {
+    fn withheld(&self) -> Option<PartlyInvalid> {
         let mut reasons = Vec::new();
         let groups = self.folders.groups();
         let invalid = groups.filter(|(_, group)| group.verdict() == Verdict::Invalid);
@@ -306,7 +308,10 @@ impl Poller {
                 "the files in {folder} are not read until they pause for {INTERVAL:?}"
             ));
         }
-        (!reasons.is_empty()).then(|| escape(&reasons.join("; ")))
+        let busy = self.settling.busy().map(Option::as_deref);
+        let stuck = invalid.into_iter().chain(busy);
+        let stuck = stuck.map(|folder| folder.map(str::to_owned)).collect();
+        (!reasons.is_empty()).then(|| PartlyInvalid::new(escape(&reasons.join("; ")), stuck))
     }
 
     fn list(&self) -> io::Result<Listing> {

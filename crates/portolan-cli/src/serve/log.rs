@@ -155,7 +155,10 @@ impl Visit for Fields {
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
-        self.0.insert(field.name().to_owned(), value.into());
+        // The library counts the lines that a rate limit has dropped since the last one.
+        if (field.name(), value) != ("suppressed", 0) {
+            self.0.insert(field.name().to_owned(), value.into());
+        }
     }
 
     fn record_i64(&mut self, field: &Field, value: i64) {

@@ -8,6 +8,7 @@
 mod bootstrap;
 mod check;
 mod folders;
+mod on_call;
 mod operate;
 mod production;
 mod released;

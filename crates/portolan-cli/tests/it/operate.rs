@@ -40,7 +40,7 @@ pub(crate) fn portolan(url: &str, args: &[&str], input: &str) -> (i32, String) {
 }
 
 #[track_caller]
-fn expect(url: &str, args: &[&str], input: &str, code: i32, part: &str) -> String {
+pub(crate) fn expect(url: &str, args: &[&str], input: &str, code: i32, part: &str) -> String {
     let (found, text) = portolan(url, args, input);
     assert!(
         found == code && text.contains(part),
@@ -87,7 +87,7 @@ pub(crate) fn serve(directory: &Path, options: &[&str]) -> (Server, String) {
 }
 
 /// Answers each response. NACKs those with the cluster `invalid`.
-fn keep_answering(mut client: Delta) {
+pub(crate) fn keep_answering(mut client: Delta) {
     tokio::spawn(async move {
         while let Ok(Some(response)) = client.responses.message().await {
             let is_invalid = response

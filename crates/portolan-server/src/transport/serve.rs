@@ -175,6 +175,7 @@ impl Serve {
         let lenders = self.gathers_frames.then(|| Arc::clone(self.xds.lenders()));
         #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
         if let Some(tls) = self.tls {
+            self.xds.note_tls(&tls);
             // tonic has no getter for `accept_http1`, so the user's settings may have it.
             let incoming = self.incoming.with_tls(tls);
             let incoming = incoming.with_http1(self.transport.is_some());

@@ -47,6 +47,9 @@ struct StoredArchive {
     /// JSON. Earlier releases stored none.
     #[prost(bytes = "vec", tag = "7")]
     timeline: Vec<u8>,
+    /// JSON. Earlier releases stored none.
+    #[prost(bytes = "vec", tag = "8")]
+    answers: Vec<u8>,
 }
 
 #[derive(Message)]
@@ -126,6 +129,7 @@ impl Encoder {
             sets: Vec::new(),
             key: archive.key,
             timeline: Vec::new(),
+            answers: Vec::new(),
             sent: archive
                 .sent
                 .iter()
@@ -147,6 +151,7 @@ impl Encoder {
         // The ledger stays at the end, so that no part of an index is valid.
         let timeline = StoredArchive {
             timeline: serde_json::to_vec(&archive.timeline).expect("a period has no map"),
+            answers: serde_json::to_vec(&archive.answers).expect("answers have no map"),
             ..StoredArchive::default()
         };
         [
@@ -296,6 +301,8 @@ impl StoredArchive {
                 .collect::<Result<_, _>>()?,
             key: self.key,
             timeline: Vec::new(),
+            answers: serde_json::from_slice(&self.answers).unwrap_or_default(),
+            earlier: None,
             ledger: serde_json::from_slice(&self.ledger)?,
         };
         archive.ledger.restarted();

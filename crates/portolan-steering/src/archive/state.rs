@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
-use super::timeline::Period;
+use super::timeline::{Answers, Period};
 use crate::config::{Config, ConfigId, STEERED};
 use crate::decisions::Change;
 use crate::ledger::GroupLedger;
@@ -24,6 +24,11 @@ pub(crate) struct Archive {
     pub(crate) sent: Vec<(TypeUrl, ResourceSet)>,
     /// Oldest first.
     pub(crate) timeline: Vec<Period>,
+    /// An entry for each configuration of the history. Earlier releases stored none.
+    pub(crate) answers: Vec<Answers>,
+    /// The archive from before an absence of all nodes, and the length to which the history may grow. It joins this one with the
+    /// first period, so the returning group starts like a new one: its nodes may have had newer configurations from another server.
+    pub(crate) earlier: Option<(Box<Self>, usize)>,
     pub(crate) ledger: GroupLedger,
     /// The [fingerprint](crate::key) of the group key. Earlier releases stored none.
     pub(crate) key: Option<u64>,
@@ -89,11 +94,49 @@ impl Archive {
         if let Some(same) = self.model().filter(|previous| previous.id == model.id) {
             (model.since, model.label) = (same.since, same.label.clone().or(model.label));
         }
+        if self.config(model.id).is_none() {
+            self.answers.push(Answers {
+                config: model.id,
+                has_ack: false,
+                has_nack: false,
+            });
+        }
         self.history.retain(|config| config.id != model.id);
         self.history.push(model);
         self.update_copies();
         self.history
             .drain(..self.history.len().saturating_sub(settings.history));
+        self.forget_answers();
+    }
+
+    /// The next write stores the answer. After a restart, the nodes repeat it.
+    pub(crate) fn note_answer(&mut self, config: ConfigId, is_nack: bool) {
+        if let Some(answers) = self.answers.iter_mut().find(|it| it.config == config) {
+            answers.has_ack |= !is_nack;
+            answers.has_nack |= is_nack;
+        }
+    }
+
+    fn forget_answers(&mut self) {
+        let mut answers = std::mem::take(&mut self.answers);
+        answers.retain(|it| self.config(it.config).is_some());
+        self.answers = answers;
+    }
+
+    fn join_earlier(&mut self, mut earlier: Self, max: usize) {
+        let same = self.history.first_mut().zip(earlier.model());
+        if let Some((first, last)) = same.filter(|(first, last)| first.id == last.id) {
+            (first.since, first.label) = (last.since, last.label.clone());
+        }
+        let is_new = |it: &Answers| earlier.config(it.config).is_none();
+        self.answers.retain(is_new);
+        self.answers.append(&mut earlier.answers);
+        let is_older = |old: &Config| self.history.iter().all(|new| new.id != old.id);
+        earlier.history.retain(is_older);
+        self.history.splice(..0, earlier.history);
+        self.history.drain(..self.history.len().saturating_sub(max));
+        self.timeline = earlier.timeline;
+        self.forget_answers();
     }
 
     pub(crate) fn update_copies(&mut self) {
@@ -101,8 +144,16 @@ impl Archive {
         self.copies = needed.filter_map(|id| self.config(id).cloned()).collect();
     }
 
-    /// Returns whether this starts a period.
+    /// Returns whether the timeline has changed.
     pub(crate) fn note_served(&mut self, id: ConfigId, now: SystemTime) -> bool {
+        if self.earlier.is_some()
+            && self.config(id).is_some()
+            && let Some((earlier, max)) = self.earlier.take()
+        {
+            self.join_earlier(*earlier, max);
+            self.note_served(id, now);
+            return true;
+        }
         if self.timeline.last().is_some_and(|last| last.config == id) {
             return false;
         }

@@ -18,6 +18,14 @@ pub(crate) struct Period {
     pub(crate) is_first: bool,
 }
 
+/// How the nodes of this replica answered a configuration.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Answers {
+    pub(crate) config: ConfigId,
+    pub(crate) has_ack: bool,
+    pub(crate) has_nack: bool,
+}
+
 impl Period {
     pub(super) fn of(config: &Config, since: SystemTime, is_first: bool) -> Self {
         Self {

@@ -9,6 +9,7 @@ mod isolation;
 mod membership;
 mod offers;
 mod parking;
+mod placement;
 mod probing;
 mod sharing;
 mod staging;
@@ -21,6 +22,7 @@ mod variants;
 mod waking;
 mod withheld;
 
+pub use self::placement::{PlacedNode, Placement, PlannedStep, Reception};
 pub(crate) use self::sharing::Standing;
 pub(crate) use self::state::Group;
 pub(crate) use self::stream::Stream;

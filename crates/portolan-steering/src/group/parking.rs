@@ -1,5 +1,5 @@
-//! Keeps the earlier configuration of a group without a record while its node is away. Without it, a proxy that reboots during a
-//! rollback would get no configuration.
+//! Keeps a group whose nodes are all away. Otherwise a network partition would erase the history that a rollback needs, and a proxy
+//! that reboots during a rollback would get no configuration.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const MAX_PARKED: Duration = Duration::from_secs(24 * 3600);
 impl Group {
     /// Returns whether the group stays although the publisher has cleared it. It then waits for a translation, like a restored group.
     pub(crate) fn park(&mut self) -> bool {
-        let stays = self.has_only_copy();
+        let stays = self.has_only_copy() || self.keeps_history();
         if stays {
             self.membership
                 .parked
@@ -31,10 +31,20 @@ impl Group {
 
     pub(crate) fn stays_parked(&self) -> bool {
         let now = self.settings.clock.elapsed();
-        self.membership
-            .parked
-            .is_some_and(|since| now < since + MAX_PARKED)
-            && self.has_only_copy()
+        let parked = self.membership.parked;
+        // A group from the disk has had no nodes since the start.
+        now < parked.unwrap_or_default() + MAX_PARKED
+            && ((parked.is_some() && self.has_only_copy()) || self.keeps_history())
+    }
+
+    /// Whether the group only remains for its history.
+    pub(crate) fn is_only_history(&self) -> bool {
+        self.is_parked() && !self.has_only_copy()
+    }
+
+    /// A client can create a group, but only a change of the model gives it a second configuration.
+    fn keeps_history(&self) -> bool {
+        self.settings.keeps_histories && self.archive.history.len() > 1
     }
 
     /// The publisher serves the group again. After the end of its hold, the node may have had newer configurations elsewhere.
@@ -44,9 +54,11 @@ impl Group {
             && self.archive.ledger.is_local()
             && self.archive.ledger.pending().is_empty()
         {
+            let earlier = self.keeps_history().then(|| Box::new(self.archive.clone()));
             self.clear();
             self.archive = Archive {
                 key: self.archive.key,
+                earlier: earlier.map(|earlier| (earlier, self.settings.history)),
                 ..Archive::default()
             };
             self.membership = Membership {

@@ -241,6 +241,7 @@ impl Group {
     pub(crate) fn clear(&mut self) {
         self.archive.history.clear();
         self.archive.timeline.clear();
+        (self.archive.answers, self.archive.earlier) = (Vec::new(), None);
         self.membership.parked = None;
         self.staging.discard();
         (self.origin, self.variants) = (Origin::Disk, Variants::default());

@@ -90,6 +90,9 @@ impl Group {
         else {
             return has_new_sets;
         };
+        if let Some(loaded) = stream.loaded.as_ref().filter(|_| stream.is_steered()) {
+            self.archive.note_answer(loaded.origin, is_nacking);
+        }
         let content = stream.loaded.as_ref().map(|loaded| loaded.content);
         let needs_search = self.settings.quarantines
             && is_nacking

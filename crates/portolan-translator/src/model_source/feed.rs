@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::{SourceState, SourceStatus};
+use super::{PartlyInvalid, SourceState, SourceStatus};
 use crate::BoxError;
 
 /// Receives the models of a [`ModelSource`](crate::ModelSource).
@@ -18,6 +18,7 @@ pub struct Feed<M> {
     sink: Box<dyn FnMut(M) + Send>,
     /// The result of the last update, which applies again if the source is unchanged after an outage.
     content: SourceState,
+    groups: Option<Arc<[String]>>,
 }
 
 impl<M: Send + 'static> Feed<M> {
@@ -26,6 +27,7 @@ impl<M: Send + 'static> Feed<M> {
             reporter,
             sink: Box::new(sink),
             content: SourceState::Loading,
+            groups: None,
         }
     }
 
@@ -47,7 +49,10 @@ impl<M: Send + 'static> Feed<M> {
         build: impl FnOnce() -> Result<M, E> + Send + 'static,
     ) {
         let built = spawn_blocking(|| build().map_err(Into::into)).await;
-        self.content = match built.unwrap_or_else(|panic| Err(panic.into())) {
+        let built = built.unwrap_or_else(|panic| Err(panic.into()));
+        let partly = built.as_ref().err().and_then(|it| it.downcast_ref());
+        self.groups = partly.and_then(|it: &PartlyInvalid| it.groups.clone());
+        self.content = match built {
             Ok(model) => {
                 (self.sink)(model);
                 SourceState::Current
@@ -64,14 +69,15 @@ impl<M: Send + 'static> Feed<M> {
     /// Records that the last model has each change before this time.
     #[doc(hidden)]
     pub fn confirm_until(&self, time: Instant) {
-        self.reporter.set(self.content.clone(), time);
+        self.reporter
+            .set(self.content.clone(), time, self.groups.clone());
     }
 
     /// Records an error of a source that recovers without a new attempt. It applies until the next confirmation.
     #[doc(hidden)]
     pub fn report_unavailable(&self, error: &str) {
         let state = SourceState::Unavailable(error.into());
-        self.reporter.set(state, Instant::now());
+        self.reporter.set(state, Instant::now(), None);
     }
 }
 
@@ -103,10 +109,14 @@ impl Reporter {
     }
 
     pub(super) fn unavailable(&self, error: &(dyn Error + 'static)) {
-        self.set(SourceState::Unavailable(with_causes(error)), Instant::now());
+        self.set(
+            SourceState::Unavailable(with_causes(error)),
+            Instant::now(),
+            None,
+        );
     }
 
-    fn set(&self, state: SourceState, time: Instant) {
+    fn set(&self, state: SourceState, time: Instant, groups: Option<Arc<[String]>>) {
         let mut status = self.status.borrow().clone();
         match (&status.state, &state) {
             (before, after) if before == after => {}
@@ -120,7 +130,7 @@ impl Reporter {
             status.confirmed = time;
             status.confirmed_at = SystemTime::now() - time.elapsed();
         }
-        status.state = state;
+        (status.state, status.read, status.groups) = (state, time, groups);
         self.status.send_replace(status);
     }
 

@@ -52,7 +52,23 @@ impl ShownFollower {
         let (cause, reason) = status.problem()?;
         let mut problem = Problem::new(cause, Arc::clone(&source.name), reason, status.lag());
         problem.since = status.confirmed_at;
+        problem.groups = status.groups;
         Some(problem)
+    }
+
+    /// Waits for a result that has each change from before this call, or until the source is unavailable.
+    pub(crate) fn read_again(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (mut since, follower) = (Instant::now(), self.0.upgrade().map(Follower));
+        async move {
+            let Some(follower) = follower else { return };
+            // The read behind the first result may have started before the call.
+            for _ in 0..2 {
+                let is_over = |it: &SourceStatus| {
+                    it.read > since || matches!(it.state, SourceState::Unavailable(_))
+                };
+                since = follower.wait_for(is_over).await.read;
+            }
+        }
     }
 }
 
@@ -98,6 +114,8 @@ impl Follower {
             has_model: false,
             confirmed: Instant::now(),
             confirmed_at: SystemTime::now(),
+            read: Instant::now(),
+            groups: None,
         });
         let reporter = Reporter::new(name, status);
         let feed = Feed::new(reporter.clone(), sink);

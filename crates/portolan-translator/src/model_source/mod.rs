@@ -14,7 +14,7 @@ pub(crate) use self::feed::with_causes;
 pub use self::follower::Follower;
 pub(crate) use self::follower::ShownFollower;
 pub use self::polled::Polled;
-pub use self::status::{SourceState, SourceStatus};
+pub use self::status::{PartlyInvalid, SourceState, SourceStatus};
 use crate::BoxError;
 
 /// The source of truth for a model, such as a directory, a database or an API server.

@@ -18,6 +18,27 @@ pub struct SourceStatus {
     pub(super) confirmed: Instant,
     /// `confirmed` on the system's clock.
     pub(super) confirmed_at: SystemTime,
+    /// The time up to which the last result, valid or not, has each change of the source.
+    pub(super) read: Instant,
+    /// The only groups that the invalid content holds back.
+    pub(super) groups: Option<Arc<[String]>>,
+}
+
+/// The error of a source that goes on publishing the changes of other groups.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
+pub struct PartlyInvalid {
+    reason: String,
+    pub(super) groups: Option<Arc<[String]>>,
+}
+
+impl PartlyInvalid {
+    /// `groups` get no change at all. `None` stands for all groups.
+    #[must_use]
+    pub fn new(reason: String, groups: Option<Vec<String>>) -> Self {
+        let groups = groups.map(Arc::from);
+        Self { reason, groups }
+    }
 }
 
 /// The last result of a [source](crate::ModelSource). After an error, the control plane serves the last valid model.

@@ -58,6 +58,16 @@ impl PublishStatus {
     pub fn origins(&self, group: &str) -> Origins {
         self.0.origins(group)
     }
+
+    /// Waits until each model source has passed on all changes from before this call, or is unavailable. There is no time limit.
+    #[doc(hidden)]
+    pub async fn sources_read(&self) {
+        let sources = self.0.sources();
+        let reads: Vec<_> = sources.iter().map(ShownFollower::read_again).collect();
+        for read in reads {
+            read.await;
+        }
+    }
 }
 
 impl fmt::Debug for PublishStatus {
@@ -71,6 +81,8 @@ type Origins = BTreeMap<(TypeUrl, Name), (&'static str, Arc<str>)>;
 /// A [`Board`], whatever its group keys are.
 pub(crate) trait AnyBoard: Send + Sync + RefUnwindSafe {
     fn problems(&self) -> Vec<Problem>;
+
+    fn sources(&self) -> Vec<ShownFollower>;
 
     fn origins(&self, group: &str) -> Origins;
 
@@ -177,9 +189,13 @@ impl<G: GroupKey> Board<G> {
 
 impl<G: GroupKey> AnyBoard for Board<G> {
     fn problems(&self) -> Vec<Problem> {
-        let sources = lock(&self.sources).clone();
+        let sources = self.sources();
         let of_sources = sources.iter().filter_map(ShownFollower::problem);
         of_sources.chain(self.problems_of_groups()).collect()
+    }
+
+    fn sources(&self) -> Vec<ShownFollower> {
+        lock(&self.sources).clone()
     }
 
     fn origins(&self, group: &str) -> Origins {

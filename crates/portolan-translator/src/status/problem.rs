@@ -27,6 +27,9 @@ pub struct Problem {
     /// If endpoints and secrets [pass the denial](crate::PastDenial), those that do not. `None` if none of
     /// them passes, and for other causes than a denial or a failed part.
     pub withheld: Option<Names>,
+    /// The only groups that an invalid model source holds back as a whole. `None` for all groups, and for other causes.
+    #[doc(hidden)]
+    pub groups: Option<Arc<[String]>>,
     /// `since` on the monotonic clock.
     began: Instant,
 }
@@ -81,6 +84,7 @@ impl Problem {
             since: time.checked_sub(age).unwrap_or(time),
             deletion: None,
             withheld: None,
+            groups: None,
             began: now.checked_sub(age).unwrap_or(now),
         }
     }

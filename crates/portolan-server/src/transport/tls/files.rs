@@ -76,6 +76,8 @@ pub(super) struct Loaded {
     /// Offers HTTP/2 first, and then HTTP/1.1.
     pub(super) http2_and_http1: Arc<ServerConfig>,
     pub(super) expires: SystemTime,
+    /// The file with the certificate chain.
+    pub(super) chain: Arc<[u8]>,
     /// A hash of all files.
     pub(super) fingerprint: u64,
 }
@@ -152,6 +154,7 @@ impl TlsFiles {
             http2: offering(&["h2"]),
             http2_and_http1: offering(&["h2", "http/1.1"]),
             expires,
+            chain: certificate.into(),
             fingerprint,
         })
     }

@@ -56,6 +56,10 @@ impl Tls {
         self.read(|loaded| loaded.expires)
     }
 
+    pub(crate) fn chain(&self) -> Arc<[u8]> {
+        self.read(|loaded| Arc::clone(&loaded.chain))
+    }
+
     fn acceptor(&self, may_serve_http1: bool) -> TlsAcceptor {
         TlsAcceptor::from(self.read(|loaded| match may_serve_http1 {
             true => Arc::clone(&loaded.http2_and_http1),

@@ -1,0 +1,247 @@
+//! Histories, rollouts, commands and their progress.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use portolan_steering::{ConfigId, EventKind, Until};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::NamedReason;
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct HistoryJson {
+    pub name: String,
+    pub steered: bool,
+    /// Newest first. There is at least one.
+    pub entries: Vec<ConfigurationJson>,
+    /// The default target of a rollback.
+    pub previous: Option<ConfigId>,
+    /// The last changes of endpoints, secrets and other types that a rollback leaves alone, newest first.
+    #[serde(default)]
+    pub updates: Vec<UpdateJson>,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct ConfigurationJson {
+    pub id: ConfigId,
+    #[serde(with = "crate::time")]
+    pub since: SystemTime,
+    pub label: Option<String>,
+    /// The last publication that changed the group to this configuration.
+    pub publication: Option<u64>,
+    pub model: bool,
+    pub served: bool,
+    pub on_canaries: bool,
+    /// Whether some nodes keep it from a rollout that a newer one has replaced.
+    #[serde(default)]
+    pub overtaken: bool,
+    pub denied: bool,
+    /// `None` without steering.
+    pub reached: Option<Reach>,
+    pub omitted: usize,
+    /// Compared with the next older entry.
+    pub changes: Option<ChangeCounts>,
+}
+
+/// The nodes of this replica that have had a configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reach {
+    None,
+    /// Only canaries got it, or other nodes NACKed it.
+    Some,
+    All,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub struct ChangeCounts {
+    pub added: usize,
+    pub changed: usize,
+    pub removed: usize,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct UpdateJson {
+    pub publication: u64,
+    pub at: Option<String>,
+    /// Names the changed resources, such as `the endpoints of "web"`.
+    pub text: String,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct SteeringJson {
+    pub enabled: bool,
+    pub groups: Vec<SteeredGroupJson>,
+    pub omitted: usize,
+    pub fleet: Option<SteeredFleetJson>,
+    /// The steps of each rollout.
+    #[serde(default)]
+    pub plan: Vec<StepJson>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct StepJson {
+    /// `None` if the step selects nodes by their attributes.
+    pub percent: Option<u8>,
+    pub soak_seconds: u64,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct SteeredFleetJson {
+    pub rollback: Value,
+    pub rollouts: Vec<SharedRolloutJson>,
+    pub events: Vec<DecisionJson>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct SteeredGroupJson {
+    pub name: String,
+    pub model: ConfigId,
+    pub served: ConfigId,
+    pub restored: bool,
+    pub errors: Vec<String>,
+    #[serde(default)]
+    pub holds: Vec<Value>,
+    pub rollback: Option<RollbackJson>,
+    pub rollout: Option<GroupRolloutJson>,
+    pub quarantine: Vec<Value>,
+    /// Only the route of one group has these fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<Vec<Value>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub events: Option<Vec<DecisionJson>>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct RollbackJson {
+    pub until: Until,
+    pub reason: String,
+    pub shared: Option<ConfigId>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct GroupRolloutJson {
+    pub to: ConfigId,
+    #[serde(flatten)]
+    pub stage: StageJson,
+    #[serde(default)]
+    pub overtaken: Vec<ConfigId>,
+    pub shared: Option<ConfigId>,
+    #[serde(default)]
+    pub joining: bool,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct SharedRolloutJson {
+    pub id: ConfigId,
+    pub since: String,
+    #[serde(flatten)]
+    pub stage: StageJson,
+    pub groups: usize,
+    pub names: Vec<String>,
+    pub nodes: usize,
+    pub failure: Option<String>,
+}
+
+/// The current step of a rollout, and the answers of its canaries.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct StageJson {
+    pub step: usize,
+    pub steps: usize,
+    pub acked: usize,
+    pub nacked: usize,
+    pub waiting: usize,
+    /// `None` until the canaries have ACKed.
+    pub soak_ends: Option<String>,
+    /// A reason for a wait other than the soak time and the ACKs.
+    pub waits_for: Option<String>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct DecisionJson {
+    pub at: String,
+    /// A newer release can have further kinds.
+    pub kind: Value,
+    pub text: String,
+}
+
+impl DecisionJson {
+    pub(crate) fn new(at: SystemTime, kind: EventKind, text: &str) -> Self {
+        Self {
+            at: crate::time::text(at),
+            kind: serde_json::json!(kind),
+            text: text.to_owned(),
+        }
+    }
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct CommandsJson {
+    pub enabled: bool,
+    /// Newest first.
+    pub log: Vec<CommandRecord>,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct CommandRecord {
+    #[serde(with = "crate::time")]
+    pub at: SystemTime,
+    pub command: String,
+    pub target: String,
+    pub author: String,
+    pub reason: String,
+    pub client: Option<String>,
+    pub succeeded: bool,
+    /// The summary of the command, or its error.
+    pub result: String,
+}
+
+/// The response to a command.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct CommandReport {
+    /// `false` for a dry run.
+    pub done: bool,
+    pub summary: String,
+    pub warnings: Vec<String>,
+    pub groups: Vec<AffectedGroup>,
+    pub group_count: usize,
+    /// The affected nodes on this replica.
+    pub nodes: usize,
+    /// The change for the nodes, if the command affects one group.
+    pub diff: Option<Value>,
+    /// The target of a rollback of one group.
+    pub to: Option<ConfigId>,
+    /// Identifies the state for which the plan was made.
+    pub expect: Option<String>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct AffectedGroup {
+    pub name: String,
+    pub effect: String,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct ProgressJson {
+    pub acked: usize,
+    pub nacked: NamedReasons,
+    pub waiting: NamedReasons,
+    /// Groups with a rollout in progress.
+    pub rolling_out: NamedReasons,
+    /// Groups whose nodes lack the content of the source for another reason.
+    pub held: NamedReasons,
+    /// Replicas that are unreachable, or serve another configuration than this one.
+    pub replicas: NamedReasons,
+    /// The configuration that the requested group assigns to its nodes, except to canaries.
+    pub configuration: Option<ConfigId>,
+    /// The configuration of each group. Only replicas get it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub served: BTreeMap<String, ConfigId>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct NamedReasons {
+    pub count: usize,
+    pub first: Vec<NamedReason>,
+}

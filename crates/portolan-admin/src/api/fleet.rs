@@ -1,0 +1,221 @@
+//! Nodes, groups and their problems.
+
+use std::borrow::Cow;
+use std::time::{Duration, SystemTime};
+
+use portolan_steering::ConfigId;
+use serde::{Deserialize, Serialize};
+
+/// The time after which a node that is behind, or a fleet without nodes, needs attention. Clusters can take some seconds to warm.
+pub const PATIENCE: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct FleetJson {
+    /// It comes first, because the `ETag` covers all later fields.
+    #[serde(with = "crate::time")]
+    pub generated_at: SystemTime,
+    pub replica: Option<String>,
+    pub other_replicas: Vec<ReplicaJson>,
+    pub summary: NodeCounts,
+    pub omitted: usize,
+    #[serde(default)]
+    pub problems: Vec<ProblemJson>,
+    /// It comes last, because the route appends entries that are encoded already.
+    pub nodes: Vec<NodeJson<'static>>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct ReplicaJson {
+    pub name: String,
+    pub nodes: usize,
+    /// The reason why the replica is unreachable.
+    pub error: Option<String>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct NodeCounts {
+    pub nodes: usize,
+    pub latest: usize,
+    /// Those of `latest` to which a rollback or a rollout assigns an earlier configuration.
+    pub earlier: usize,
+    /// Those of `latest` that have the change of a rollout.
+    pub canaries: usize,
+    pub nacking: usize,
+    pub behind: usize,
+    pub behind_over_30s: usize,
+    pub disconnected: usize,
+}
+
+impl NodeCounts {
+    /// Adds a node that has been in its state for `age`.
+    pub fn add(&mut self, state: NodeState, age: Duration, assigned: Option<&AssignmentJson>) {
+        self.nodes += 1;
+        match state {
+            NodeState::Latest => {
+                self.latest += 1;
+                match assigned.map(|it| it.role) {
+                    Some(NodeRole::Canary) => self.canaries += 1,
+                    Some(_) => self.earlier += 1,
+                    None => {}
+                }
+            }
+            NodeState::Nacking => self.nacking += 1,
+            NodeState::Disconnected => self.disconnected += 1,
+            NodeState::Behind => {
+                self.behind += 1;
+                self.behind_over_30s += usize::from(age > PATIENCE);
+            }
+        }
+    }
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct NodeJson<'a> {
+    pub id: Cow<'a, str>,
+    /// The name of the node's replica, unless it is this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replica: Option<Box<str>>,
+    #[serde(flatten)]
+    pub description: NodeDescription<'a>,
+    #[serde(flatten)]
+    pub verdict: NodeVerdict,
+    /// Number of types to which the node subscribes.
+    pub types: usize,
+    /// The types that are not on the latest version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub late: Vec<Cow<'static, str>>,
+    /// Whether the server denied the last stream of a disconnected node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub denied: bool,
+    /// The newest publication of the group that the client ACKed on all of its streams.
+    pub publication: Option<u64>,
+    #[serde(with = "crate::time")]
+    pub connected_at: SystemTime,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub assigned: Option<AssignmentJson>,
+}
+
+/// The node's description of itself.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct NodeDescription<'a> {
+    pub cluster: Cow<'a, str>,
+    /// The group of the newest stream.
+    pub group: Option<Cow<'a, str>>,
+    pub client: String,
+}
+
+/// Whether a node has what it was assigned, and if not, since when and why.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct NodeVerdict {
+    pub state: NodeState,
+    #[serde(with = "crate::time")]
+    pub since: SystemTime,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// Ordered by urgency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeState {
+    /// The client ACKed everything that was sent. It may still keep removed clusters for a while.
+    Latest,
+    /// The client has no open stream.
+    Disconnected,
+    /// An update was not sent yet, or not answered.
+    Behind,
+    /// The client NACKed a resource and keeps an earlier version.
+    Nacking,
+}
+
+/// The configuration of a node whose group is rolled back or has a rollout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct AssignmentJson {
+    pub configuration: ConfigId,
+    pub role: NodeRole,
+    /// The step of the rollout that has reached the node or will reach it.
+    pub step: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeRole {
+    Canary,
+    /// The rollout has not reached the node.
+    Waiting,
+    RolledBack,
+}
+
+/// All problems with one cause. It has the texts for the page, so that a replica can show the causes of a newer one.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct ProblemJson {
+    pub cause: String,
+    pub title: String,
+    /// Whether no operator is needed yet.
+    pub warning: bool,
+    pub source: Option<String>,
+    /// The oldest first. `reason`, `since` and `deletion` are those of the first group.
+    pub groups: Vec<String>,
+    pub group_count: usize,
+    pub reason: String,
+    /// Some further reasons that differ from the first one.
+    #[serde(default)]
+    pub other_reasons: Vec<NamedReason>,
+    #[serde(with = "crate::time")]
+    pub since: SystemTime,
+    pub deletion: Option<String>,
+    /// Whether endpoints and secrets are held back too. `None` if the cause does not affect them.
+    pub frozen: Option<bool>,
+    /// The assignments and secrets that do not pass a denial which others pass.
+    pub withheld: Vec<String>,
+    pub withheld_count: usize,
+    pub next_step: String,
+    #[serde(default)]
+    pub commands: Vec<Remedy>,
+    /// The replica with the problem, unless it is this one.
+    pub replica: Option<String>,
+}
+
+/// A group, node or replica, and the reason why it is listed.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct NamedReason {
+    pub name: String,
+    pub reason: String,
+}
+
+/// The subcommand of `portolan` that ends a problem.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct Remedy {
+    pub command: String,
+    /// `None` for all groups.
+    pub group: Option<String>,
+    /// The id of a deletion.
+    pub id: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct GroupsJson {
+    pub omitted: usize,
+    pub groups: Vec<GroupJson>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct GroupJson {
+    pub name: String,
+    pub nodes: usize,
+    pub publication: Option<u64>,
+    pub published_at: Option<String>,
+    pub label: Option<String>,
+    pub resources: usize,
+    pub problem: Option<String>,
+    pub configuration: Option<ConfigId>,
+    pub configured_at: Option<String>,
+}
+
+/// The part of `groups/{name}` that the command reads.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct GroupProblemsJson {
+    #[serde(default)]
+    pub problems: Vec<ProblemJson>,
+}

@@ -1,0 +1,189 @@
+//! The kinds of gaps. Causes with the same remedy share a kind. `docs/operate/debugging.md` has the details.
+
+use portolan_steering::HoldCause;
+use portolan_translator::Cause;
+
+/// In the order in which a change passes from the source to the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum GapKind {
+    Unavailable,
+    Invalid,
+    Fault,
+    Deletion,
+    InvalidPart,
+    OmittedPart,
+    Store,
+    StoreDamaged,
+    Restored,
+    Rollback,
+    NoEarlierConfig,
+    ReplicasDiffer,
+    MissingSecret,
+    Progress,
+    Quarantine,
+    Settings,
+    Expired,
+    Expiring,
+    NoNodes,
+    Unknown,
+}
+
+impl GapKind {
+    pub(super) fn of_problem(cause: Cause) -> Self {
+        match cause {
+            Cause::SourceUnavailable | Cause::SourceSilent => Self::Unavailable,
+            Cause::SourceInvalid
+            | Cause::TranslatorFailed
+            | Cause::Inconsistent
+            | Cause::GateDenied => Self::Invalid,
+            Cause::Panicked | Cause::TimedOut | Cause::Malformed => Self::Fault,
+            Cause::MassDeletion | Cause::EndpointLoss => Self::Deletion,
+            Cause::Repaired | Cause::PartFailed => Self::InvalidPart,
+            Cause::PartOmitted => Self::OmittedPart,
+            _ => Self::Unknown,
+        }
+    }
+
+    pub(crate) fn of_hold(cause: HoldCause) -> Self {
+        match cause {
+            HoldCause::StoreFailed | HoldCause::StoreSlow => Self::Store,
+            HoldCause::StoreDamaged => Self::StoreDamaged,
+            HoldCause::Restored => Self::Restored,
+            HoldCause::Rollback => Self::Rollback,
+            HoldCause::NoEarlierConfig => Self::NoEarlierConfig,
+            HoldCause::ReplicasDiffer => Self::ReplicasDiffer,
+            HoldCause::MissingSecret => Self::MissingSecret,
+            HoldCause::Rollout | HoldCause::Probing => Self::Progress,
+            HoldCause::Quarantine => Self::Quarantine,
+            HoldCause::SmallGroup | HoldCause::NameClash => Self::Settings,
+            _ => Self::Unknown,
+        }
+    }
+
+    /// Whether no operator is needed yet.
+    pub(crate) fn is_warning(self) -> bool {
+        matches!(
+            self,
+            Self::OmittedPart | Self::StoreDamaged | Self::Settings | Self::Expiring
+        )
+    }
+
+    /// Whether the group's model is older than the content of the source, so that a release would send the wrong one.
+    pub(crate) fn outdates_model(self) -> bool {
+        matches!(self, Self::Invalid | Self::Fault | Self::Deletion)
+    }
+
+    /// Whether the nodes do not get the configuration of the source until an operator acts.
+    pub(crate) fn holds_configuration(self) -> bool {
+        self.outdates_model()
+            || matches!(
+                self,
+                Self::Rollback | Self::NoEarlierConfig | Self::Quarantine
+            )
+    }
+
+    /// The title, and the next step of an operator.
+    pub(crate) fn advice(self) -> (&'static str, &'static str) {
+        let found = ADVICE.iter().find(|(kind, ..)| *kind == self);
+        found.map_or(
+            (
+                "A change is held back",
+                "Read the log of the control plane.",
+            ),
+            |(_, title, next_step)| (title, next_step),
+        )
+    }
+}
+
+const ADVICE: [(GapKind, &str, &str); 18] = [
+    (
+        GapKind::Unavailable,
+        "The source is unavailable",
+        "Restore the connection to the source, and check whether it hangs. The control plane keeps retrying.",
+    ),
+    (
+        GapKind::Invalid,
+        "The source is invalid",
+        "Correct the source. Until then, the nodes keep their configuration.",
+    ),
+    (
+        GapKind::Fault,
+        "The control plane fails on a change",
+        "Revert the last change of the source, and correct the code that failed. If a call never returns, restart the control plane.",
+    ),
+    (
+        GapKind::Deletion,
+        "A mass deletion is denied",
+        "Restore the resources or endpoints in the source. If the deletion is intended, confirm it.",
+    ),
+    (
+        GapKind::InvalidPart,
+        "A part of the source is invalid",
+        "Correct this part. Until then, it stays as it was, together with the listeners and routes that depend on it, or is missing if it is new.",
+    ),
+    (
+        GapKind::OmittedPart,
+        "An invalid object is left out",
+        "Correct this object in the source.",
+    ),
+    (
+        GapKind::Store,
+        "A store fails",
+        "If the reason names a step, take it. Otherwise, check the disk and whether another process locks the file. Repair the store before you restart the control plane, which keeps retrying.",
+    ),
+    (
+        GapKind::StoreDamaged,
+        "Parts of the store were damaged",
+        "Check the disk and your rollbacks, and then delete the file that ends in .damaged.",
+    ),
+    (
+        GapKind::Restored,
+        "A stored snapshot is served",
+        "Make the source available and valid. Until then, new nodes get the snapshot from before the restart.",
+    ),
+    (
+        GapKind::Rollback,
+        "A rollback is in effect",
+        "Remove the cause that the reason names. If the rollback lasts until it is released, release it afterwards. Endpoints are not rolled back.",
+    ),
+    (
+        GapKind::NoEarlierConfig,
+        "New nodes wait during a rollback",
+        "Correct the source, and release the fleet if it is rolled back. To send the source to one group now, release this group.",
+    ),
+    (
+        GapKind::ReplicasDiffer,
+        "Replicas have different models",
+        "Check the source of each replica.",
+    ),
+    (
+        GapKind::MissingSecret,
+        "An older configuration lacks a secret",
+        "Add the secret to the source again, or end the rollback.",
+    ),
+    (
+        GapKind::Quarantine,
+        "Resources are quarantined",
+        "Correct them in the source, or release the quarantine.",
+    ),
+    (
+        GapKind::Settings,
+        "The settings do not fit a group",
+        "Put more nodes into a small group, or change the rollout or the quorum. Give each group its own name.",
+    ),
+    (
+        GapKind::Expired,
+        "A certificate has expired",
+        "Renew the certificate. Handshakes with it fail, and a rollback does not restore secrets.",
+    ),
+    (
+        GapKind::Expiring,
+        "A certificate expires soon",
+        "Check why the certificate was not renewed. It is in the last tenth of its life.",
+    ),
+    (
+        GapKind::NoNodes,
+        "All nodes have disconnected",
+        "Check the proxies and their way to the control plane. Running proxies keep their configuration, but get no new endpoints.",
+    ),
+];

@@ -1,0 +1,164 @@
+//! The one record of why the nodes do not have what is in the source, or need an operator for another reason.
+//!
+//! The list of problems, the groups, the roles of nodes, the progress of a command and its refusal all read these records. Only this
+//! module reads the problems of the publish loop and the holds of steering.
+
+mod certificates;
+mod kind;
+mod lines;
+#[cfg(feature = "metrics")]
+mod metrics;
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use portolan_core::LogLimit;
+use portolan_server::XdsServer;
+use portolan_steering::{Hold, Steering, Until};
+use portolan_translator::{Cause, Problem, PublishStatus};
+
+use self::certificates::Certificates;
+pub(crate) use self::kind::GapKind;
+pub(crate) use self::lines::{lines, titles};
+use crate::api::Remedy;
+use crate::groups::GroupStore;
+
+/// The number of withheld resources that a gap names.
+const MAX_WITHHELD: usize = 5;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Gap {
+    pub(crate) kind: GapKind,
+    /// The name in JSON and in metrics.
+    pub(crate) cause: &'static str,
+    /// `None` for the whole fleet.
+    pub(crate) group: Option<String>,
+    /// The model source at fault.
+    pub(crate) source: Option<String>,
+    /// It names the culprit: a file, a part, nodes or an operator.
+    pub(crate) reason: String,
+    pub(crate) since: SystemTime,
+    remedy: Option<Remedy>,
+    /// Whether endpoints and secrets are held back too. `None` if the cause does not affect them.
+    frozen: Option<bool>,
+    /// The first endpoints and secrets that do not pass although others do, and their number.
+    withheld: (Vec<String>, usize),
+}
+
+impl Gap {
+    pub(crate) fn new(kind: GapKind, cause: &'static str, reason: &str, since: SystemTime) -> Self {
+        Self {
+            kind,
+            cause,
+            group: None,
+            source: None,
+            reason: LogLimit::cut(reason),
+            since,
+            remedy: None,
+            frozen: None,
+            withheld: (Vec::new(), 0),
+        }
+    }
+
+    pub(crate) fn concerns(&self, group: &str) -> bool {
+        self.group.as_deref().is_none_or(|own| own == group)
+    }
+
+    fn in_group(self, group: &str) -> Self {
+        Self {
+            group: Some(group.to_owned()),
+            ..self
+        }
+    }
+
+    fn of_problem(problem: &Problem) -> Vec<Self> {
+        let (cause, name) = (problem.cause, &*problem.name);
+        let kind = GapKind::of_problem(cause);
+        let mut gap = Self::new(kind, cause.name(), &problem.reason, problem.since);
+        let is_local = matches!(cause, Cause::Repaired | Cause::PartOmitted);
+        gap.frozen = (!is_local).then_some(problem.withheld.is_none());
+        if let Some(names) = &problem.withheld {
+            let first = names.first().iter().take(MAX_WITHHELD);
+            gap.withheld = (first.map(ToString::to_string).collect(), names.total());
+        }
+        gap.remedy = problem.deletion.map(|id| Remedy {
+            command: "confirm".to_owned(),
+            group: Some(name.to_owned()),
+            id: Some(id.to_string()),
+        });
+        if !cause.is_in_source() {
+            return vec![gap.in_group(name)];
+        }
+        gap.source = Some(name.to_owned());
+        match problem.groups.as_deref() {
+            None => vec![gap],
+            // Each group still gets its other changes.
+            Some([]) => vec![Self {
+                kind: GapKind::InvalidPart,
+                frozen: None,
+                ..gap
+            }],
+            Some(groups) => groups.iter().map(|it| gap.clone().in_group(it)).collect(),
+        }
+    }
+
+    fn of_hold(hold: &Hold, steering: &Steering, is_fleet_rolled_back: bool) -> Self {
+        let kind = GapKind::of_hold(hold.cause);
+        let mut gap = Self::new(kind, hold.cause.name(), &hold.reason, hold.since);
+        let is_of_store = matches!(kind, GapKind::Store | GapKind::StoreDamaged);
+        gap.group = (!is_of_store || !hold.group.is_empty()).then(|| hold.group.clone());
+        let until = || steering.placement(&hold.group)?.until;
+        // Each group gets its own command unless one decision holds them all, because another team may have rolled a group back.
+        let command = match kind {
+            // The correction ends such a rollback. A release would send the bad model again.
+            GapKind::Rollback if until() == Some(Until::ModelChanges) => None,
+            // Without a rollback of the fleet, a failed rollout holds the group. A release would repeat it in all its groups.
+            GapKind::NoEarlierConfig if !is_fleet_rolled_back => None,
+            GapKind::Rollback | GapKind::NoEarlierConfig => Some(("release", is_fleet_rolled_back)),
+            GapKind::Quarantine => Some(("release-quarantine", false)),
+            _ => None,
+        };
+        gap.remedy = command.map(|(command, is_for_all)| Remedy {
+            command: command.to_owned(),
+            group: (!is_for_all).then(|| hold.group.clone()),
+            id: None,
+        });
+        gap
+    }
+}
+
+/// The parts of a control plane that the routes read.
+#[derive(Clone, Debug)]
+pub(crate) struct Origins {
+    pub(crate) xds: XdsServer,
+    pub(crate) groups: Option<Arc<dyn GroupStore>>,
+    pub(crate) publishing: Option<PublishStatus>,
+    pub(crate) steering: Option<Steering>,
+    certificates: Arc<Certificates>,
+}
+
+impl Origins {
+    pub(crate) fn new(xds: XdsServer) -> Self {
+        Self {
+            xds,
+            groups: None,
+            publishing: None,
+            steering: None,
+            certificates: Arc::default(),
+        }
+    }
+
+    /// The gaps of this replica, ordered by kind, and then oldest first. The time grows with the groups.
+    pub(crate) fn gaps(&self) -> Vec<Gap> {
+        let problems = self.publishing.iter().flat_map(PublishStatus::problems);
+        let mut gaps: Vec<_> = problems.flat_map(|it| Gap::of_problem(&it)).collect();
+        if let Some(steering) = &self.steering {
+            let is_fleet_rolled_back = steering.fleet_status().rollback.is_some();
+            let holds = steering.holds().into_iter();
+            gaps.extend(holds.map(|hold| Gap::of_hold(&hold, steering, is_fleet_rolled_back)));
+        }
+        gaps.extend(self.certificates.gaps(self, SystemTime::now()));
+        gaps.sort_by_key(|gap| (gap.kind, gap.since));
+        gaps
+    }
+}

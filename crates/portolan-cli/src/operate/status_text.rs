@@ -1,0 +1,222 @@
+//! The text of `portolan status`.
+
+use std::cmp::Reverse;
+use std::time::SystemTime;
+
+use portolan::admin::api::{
+    NodeCounts, NodeJson, NodeRole, NodeState, ProblemJson, Remedy, StageJson,
+};
+
+use super::Exit;
+use super::output::{Lines, age, count, parse_time, quote};
+use super::status::{FleetOverview, ListedRollout};
+
+const MAX_COMMANDS: usize = 5;
+
+/// Lists at most `max` nodes, groups and rollouts.
+pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, url: Option<&str>) -> Lines {
+    let mut lines = Lines::default();
+    lines.add(headline(&status.fleet.summary, exit));
+    for replica in &status.fleet.other_replicas {
+        if let Some(error) = &replica.error {
+            lines.add(format_args!(
+                "Replica {} is unreachable: {error}",
+                replica.name
+            ));
+        }
+    }
+    for problem in &status.fleet.problems {
+        describe_problem(problem, &mut lines);
+        // A command would reach this replica, and not the one with the problem.
+        let remedies = problem
+            .commands
+            .iter()
+            .filter(|_| problem.replica.is_none());
+        for line in remedies.filter_map(|remedy| command_line(remedy, url)) {
+            lines.add(format_args!("    {line}"));
+        }
+    }
+    describe_nodes(&status.fleet.nodes, max, &mut lines);
+    describe_changes(status, max, &mut lines);
+    lines
+}
+
+fn headline(counts: &NodeCounts, exit: Exit) -> String {
+    let verdict = match exit {
+        Exit::Good => "OK",
+        Exit::Open => "A change is on its way",
+        _ => "NEEDS ATTENTION",
+    };
+    let NodeCounts {
+        earlier,
+        nacking,
+        behind,
+        disconnected,
+        ..
+    } = *counts;
+    let (nodes, latest) = (
+        count(counts.nodes as u64, "node"),
+        counts.latest.saturating_sub(earlier),
+    );
+    let earlier = (earlier > 0).then(|| format!(" {earlier} on an earlier configuration,"));
+    let earlier = earlier.unwrap_or_default();
+    format!(
+        "{verdict}. {nodes}: {latest} on the latest publication,{earlier} {nacking} NACKing, {behind} behind, {disconnected} disconnected."
+    )
+}
+
+/// The rollouts, the groups that changed last, and the last commands.
+fn describe_changes(status: &FleetOverview, max: usize, lines: &mut Lines) {
+    let rollouts = status.rollouts.iter().take(max).map(|rollout| {
+        let (name, to, stage) = match rollout {
+            ListedRollout::Own { rollout, names, .. } => {
+                (names[0].clone(), rollout.to.to_string(), &rollout.stage)
+            }
+            ListedRollout::Shared(shared) => match &shared.names[..] {
+                [name] if shared.groups == 1 => (name.clone(), String::new(), &shared.stage),
+                _ => (
+                    count(shared.groups as u64, "group"),
+                    String::new(),
+                    &shared.stage,
+                ),
+            },
+        };
+        [
+            name,
+            to,
+            format!("{} of {}", stage.step, stage.steps),
+            canaries(stage),
+        ]
+    });
+    lines.table(["ROLLOUT IN", "TO", "STEP", "CANARIES"], rollouts);
+    let mut groups: Vec<_> = status.groups.iter().collect();
+    groups.sort_by_key(|group| Reverse(&group.configured_at));
+    let rows = groups.iter().take(max).map(|group| {
+        let since = group.configured_at.as_deref().and_then(parse_time);
+        [
+            group.name.clone(),
+            group.nodes.to_string(),
+            group.configuration.map(String::from).unwrap_or_default(),
+            since.map(age).unwrap_or_default(),
+            group.problem.clone().unwrap_or_default(),
+        ]
+    });
+    lines.table(
+        ["GROUP", "NODES", "CONFIGURATION", "SERVED FOR", "PROBLEM"],
+        rows,
+    );
+    lines.omitted(groups.len().saturating_sub(max) as u64, "group");
+    let commands = status.commands.iter().take(MAX_COMMANDS).map(|record| {
+        let result = if record.succeeded { "done" } else { "failed" };
+        [
+            &record.command,
+            &record.target,
+            &age(record.at),
+            result,
+            &record.author,
+            &record.reason,
+        ]
+        .map(str::to_owned)
+    });
+    lines.table(
+        ["LAST COMMANDS", "FOR", "AGO", "RESULT", "AUTHOR", "REASON"],
+        commands,
+    );
+}
+
+fn canaries(stage: &StageJson) -> String {
+    let mut text = match [stage.acked, stage.nacked, stage.waiting] {
+        [0, 0, 0] => "none yet; the rollout fails if the step selects no node".to_owned(),
+        [acked, nacked, waiting] => format!("{acked} ACKed, {nacked} NACKed, {waiting} waiting"),
+    };
+    let end = stage.soak_ends.as_deref().and_then(parse_time);
+    let left = end.and_then(|end| end.duration_since(SystemTime::now()).ok());
+    text.extend(left.map(|left| format!("; next step in {} s", left.as_secs())));
+    text.extend(
+        stage
+            .waits_for
+            .iter()
+            .map(|reason| format!("; waits for {reason}")),
+    );
+    text
+}
+
+fn describe_nodes(nodes: &[NodeJson<'_>], max: usize, lines: &mut Lines) {
+    let is_listed = |node: &&NodeJson<'_>| {
+        let is_canary = node.assigned.is_some_and(|it| it.role == NodeRole::Canary);
+        max == usize::MAX || node.verdict.state != NodeState::Latest || is_canary
+    };
+    let mut nodes: Vec<_> = nodes.iter().filter(is_listed).collect();
+    nodes.sort_by_key(|node| Reverse(node.verdict.state));
+    let rows = nodes.iter().take(max).map(|node| {
+        let state = match (node.verdict.state, node.assigned.map(|it| it.role)) {
+            (NodeState::Nacking, _) => "nacking",
+            (NodeState::Behind, _) => "behind",
+            (NodeState::Disconnected, _) => "disconnected",
+            (NodeState::Latest, None) => "latest",
+            (NodeState::Latest, Some(NodeRole::Canary)) => "canary",
+            (NodeState::Latest, Some(NodeRole::Waiting)) => "waiting",
+            (NodeState::Latest, Some(NodeRole::RolledBack)) => "rolled back",
+        };
+        let has = || node.assigned.map(|it| format!("has {}", it.configuration));
+        [
+            node.id.to_string(),
+            node.description
+                .group
+                .as_deref()
+                .unwrap_or_default()
+                .to_owned(),
+            state.to_owned(),
+            age(node.verdict.since),
+            node.verdict.reason.clone().or_else(has).unwrap_or_default(),
+        ]
+    });
+    lines.table(["NODE", "GROUP", "STATE", "FOR", "REASON"], rows);
+    lines.omitted(nodes.len().saturating_sub(max) as u64, "node");
+}
+
+fn describe_problem(problem: &ProblemJson, lines: &mut Lines) {
+    let groups = &problem.groups[..problem.groups.len().min(3)];
+    let more = problem.group_count.saturating_sub(groups.len()) as u64;
+    let mut title = if problem.warning { "Warning: " } else { "" }.to_owned() + &problem.title;
+    title.extend(problem.source.iter().map(|source| format!(" ({source})")));
+    title.extend((!groups.is_empty()).then(|| format!(" in {}", groups.join(", "))));
+    title.extend((more > 0).then(|| format!(" and {}", count(more, "more group"))));
+    title.extend(
+        problem
+            .replica
+            .iter()
+            .map(|replica| format!(" on {replica}")),
+    );
+    lines.gap();
+    lines.add(format_args!("{title}, for {}", age(problem.since)));
+    match groups {
+        [first, _, ..] if !problem.other_reasons.is_empty() => {
+            lines.add(format_args!("  {first}: {}", problem.reason));
+        }
+        _ => lines.add(format_args!("  {}", problem.reason)),
+    }
+    for other in &problem.other_reasons {
+        let separator = if other.name.is_empty() { "" } else { ": " };
+        lines.add(format_args!("  {}{separator}{}", other.name, other.reason));
+    }
+    if problem.frozen == Some(true) {
+        lines.add("  Endpoints and secrets are frozen too.");
+    }
+    lines.add(format_args!("  {}", problem.next_step));
+}
+
+/// The command line of a remedy, if it is safe to paste.
+fn command_line(remedy: &Remedy, url: Option<&str>) -> Option<String> {
+    let mut line = format!("portolan {}", quote(&remedy.command)?);
+    for (flag, value) in [("url", url), ("id", remedy.id.as_deref())] {
+        if let Some(value) = value {
+            line += &format!(" --{flag} {}", quote(value)?);
+        }
+    }
+    Some(match &remedy.group {
+        Some(group) if group.starts_with('-') => format!("{line} -- {}", quote(group)?),
+        Some(group) => format!("{line} {}", quote(group)?),
+        None => line + " --all",
+    })
+}

@@ -1,0 +1,105 @@
+//! The commands while further commits arrive.
+
+use std::fs;
+use std::path::Path;
+
+use portolan::core::well_known::ENDPOINT;
+use tempfile::TempDir;
+
+use crate::operate::{eventually, expect, keep_answering, serve};
+use crate::serve::write;
+
+/// Writes a cluster to the folder `edge`, and waits until the control plane has read it.
+fn commit(path: &Path, url: &str, cluster: &str) {
+    write(path, "edge/all.yaml", &["web", cluster]);
+    eventually(
+        url,
+        &["diff", "edge", "served"],
+        &format!("added cluster {cluster}"),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_reads_the_files_and_is_refused_while_those_of_its_group_are_invalid() {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path();
+    for folder in ["edge", "shop"] {
+        fs::create_dir(path.join(folder)).unwrap();
+        write(path, &format!("{folder}/all.yaml"), &["web", "good"]);
+    }
+    let (server, url) = serve(path, &[]);
+    keep_answering(server.client("edge").await);
+    eventually(&url, &["status"], "1 on the latest");
+    write(path, "edge/all.yaml", &["web", "bad"]);
+    eventually(&url, &["diff", "edge"], "added cluster bad");
+    expect(&url, &["rollback", "edge", "-y"], "", 0, "Done.");
+    eventually(
+        &url,
+        &["status"],
+        "0 on the latest publication, 1 on an earlier configuration",
+    );
+    commit(path, &url, "unseen");
+
+    fs::write(path.join("edge/typo.json"), "{ nope").unwrap();
+    expect(&url, &["release", "edge", "-y"], "", 3, "typo.json");
+    expect(
+        &url,
+        &["release", "edge", "--force", "--dry-run"],
+        "",
+        0,
+        "WARNING: group \"edge\" lacks",
+    );
+    fs::rename(path.join("edge/typo.json"), path.join("shop/typo.json")).unwrap();
+    write(path, "edge/all.yaml", &["web", "wrong"]);
+    let text = expect(&url, &["release", "edge", "-y"], "", 0, "Done.");
+    assert!(text.contains("added cluster wrong"), "{text}");
+    expect(&url, &["status", "edge"], "", 0, "OK.");
+
+    expect(&url, &["history", "edge"], "", 0, "never served");
+    expect(
+        &url,
+        &["rollback", "edge", "-y"],
+        "",
+        0,
+        "added cluster good",
+    );
+    fs::write(path.join("edge/typo.json"), "{ nope").unwrap();
+    expect(
+        &url,
+        &["release", "edge", "--force", "-y"],
+        "",
+        1,
+        "do not get all that is in the source",
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_history_and_a_rollback_name_the_endpoints_that_changed_later() {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path();
+    let assign = |factor: u32| {
+        let text = format!(
+            "- {{\"@type\": {ENDPOINT}, cluster_name: app, policy: {{overprovisioning_factor: {factor}}}}}"
+        );
+        fs::write(path.join("endpoints.yaml"), text).unwrap();
+    };
+    assign(100);
+    write(path, "all.yaml", &["web"]);
+    let (server, url) = serve(path, &[]);
+    keep_answering(server.client("edge").await);
+    eventually(&url, &["status"], "1 on the latest");
+    write(path, "all.yaml", &["web", "news"]);
+    eventually(&url, &["diff", "edge"], "added cluster news");
+    assign(12345);
+    let changed = "the endpoints of \"app\"";
+    eventually(&url, &["history", "edge"], &format!("changed {changed}"));
+    expect(&url, &["diff", "edge"], "", 0, changed);
+    expect(&url, &["diff", "edge", "--publications"], "", 0, "12345");
+    expect(
+        &url,
+        &["rollback", "edge", "--dry-run"],
+        "",
+        0,
+        &format!("does not restore {changed}"),
+    );
+}

@@ -1,0 +1,120 @@
+//! Which nodes get which configuration, and which configurations nodes have had.
+
+use std::time::{Duration, SystemTime};
+
+use super::state::Group;
+use crate::config::ConfigId;
+use crate::decisions::Until;
+use crate::plan::Step;
+
+/// The configurations that a group assigns to its nodes.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Placement {
+    /// The configuration of all nodes except canaries.
+    pub served: ConfigId,
+    /// The time since when these nodes get it. A store keeps it over a restart.
+    pub since: Option<SystemTime>,
+    /// The configuration of the canaries.
+    pub canaries: Option<ConfigId>,
+    /// The end of the rollback in effect.
+    pub until: Option<Until>,
+}
+
+/// A node of this replica during a rollout.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PlacedNode {
+    /// The id of the node.
+    pub id: String,
+    /// The configuration that its stream has loaded.
+    pub config: ConfigId,
+    /// The step that has reached the node or will reach it, from 1.
+    pub step: usize,
+}
+
+/// A step of the rollout plan.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct PlannedStep {
+    /// `None` if the step selects nodes by their attributes.
+    pub percent: Option<u8>,
+    /// The soak time.
+    pub soak: Duration,
+}
+
+/// How far a configuration of the history has come.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Reception {
+    /// The configuration.
+    pub id: ConfigId,
+    /// The number of later periods in the timeline, if the configuration was ever assigned to all nodes.
+    pub periods_ago: Option<usize>,
+    /// Whether a node of this replica ACKed it.
+    pub has_ack: bool,
+    /// Whether a node of this replica NACKed it.
+    pub has_nack: bool,
+}
+
+impl Group {
+    pub(crate) fn placement(&self) -> Option<Placement> {
+        let (served, decisions) = (self.served()?, self.decisions());
+        let period = self.archive.timeline.last();
+        Some(Placement {
+            served,
+            since: period.filter(|it| it.config == served).map(|it| it.since),
+            canaries: decisions.rollout().map(|rollout| rollout.to),
+            until: decisions.rollback().map(|(until, _)| until),
+        })
+    }
+
+    /// Empty without a rollout. A node has an entry for each of its streams.
+    pub(crate) fn placed_nodes(&self) -> Vec<PlacedNode> {
+        let Some((rollout, plan)) = self.decisions().rollout().zip(self.settings.plan.as_ref())
+        else {
+            return Vec::new();
+        };
+        let streams = self.streams.values().filter(|it| it.ended.is_none());
+        let nodes = streams.filter_map(|stream| {
+            let (config, rank) = (stream.loaded.as_ref()?.origin, rollout.rank(&stream.node));
+            let selects = |step: &Step| step.share().is_some_and(|share| rank < share.into());
+            let by_share = plan.steps.iter().position(selects);
+            // A step can draft a node ahead of the plan.
+            let reached = (config == rollout.to).then_some(rollout.step);
+            let step = [by_share, stream.chosen_in, reached].into_iter().flatten();
+            Some(PlacedNode {
+                id: stream.node.clone(),
+                config,
+                step: step.min()? + 1,
+            })
+        });
+        nodes.collect()
+    }
+
+    pub(crate) fn receptions(&self) -> Vec<Reception> {
+        let archive = &self.archive;
+        let receptions = archive.configs().map(|config| {
+            let mut periods = archive.timeline.iter().rev();
+            let periods_ago = periods.position(|it| it.config == config.id);
+            let answers = archive.answers.iter().find(|it| it.config == config.id);
+            Reception {
+                id: config.id,
+                periods_ago,
+                // Earlier releases stored no answers.
+                has_ack: answers.map_or(periods_ago.is_some(), |it| it.has_ack),
+                has_nack: answers.is_some_and(|it| it.has_nack),
+            }
+        });
+        receptions.collect()
+    }
+}
+
+impl PlannedStep {
+    pub(crate) fn of(step: &Step) -> Self {
+        Self {
+            percent: step.share(),
+            soak: step.soak_time,
+        }
+    }
+}
