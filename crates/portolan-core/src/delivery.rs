@@ -2,7 +2,7 @@ use std::fmt::Debug;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
-use crate::{Generation, GroupKey, Node, TypeUrl, Version};
+use crate::{Generation, GroupKey, Node, TurnEnd, TypeUrl, Version};
 
 /// The progress of one response on one stream.
 #[derive(Clone, Copy, Debug)]
@@ -145,6 +145,10 @@ pub trait DeliverySink<K: GroupKey>: Debug + Send + Sync {
     /// The cache may stop waking this stream for publications that do not affect it.
     #[doc(hidden)]
     fn woken_selectively(&self, _group: &K, _view: ViewId, _standing: &Arc<dyn Standing>) {}
+
+    /// The stream has answered a part of publication `generation`, and has not settled on it or rejects a resource.
+    #[doc(hidden)]
+    fn answered(&self, _group: &K, _view: ViewId, _generation: Generation, _turn: &TurnEnd<'_>) {}
 
     /// No publication after the stream's last settlement and up to `through` affected it. The next settlement follows.
     #[doc(hidden)]

@@ -59,6 +59,8 @@ pub struct Withheld {
     pub reason: String,
     /// The node id and the snapshot of each stream.
     pub nodes: Vec<(String, Snapshot)>,
+    /// The type, the resource and the virtual host of each quarantine, with its own description.
+    pub quarantined: Vec<(crate::TypeUrl, crate::Name, Option<crate::Name>, String)>,
 }
 
 /// The result of publishing a snapshot.

@@ -114,6 +114,16 @@ pub struct TurnEnd<'a> {
     /// Whether no transition is in progress, so that the session only needs the resources that the client subscribes to.
     #[doc(hidden)]
     pub is_steady: bool,
+    /// The types of which the client lacks a permitted change, or has not answered it. `None` if the session has not determined
+    /// them, as in the turn that sends a publication to a settled client.
+    #[doc(hidden)]
+    pub unanswered: Option<&'a [TypeUrl]>,
+    /// The resources that the client NACKed, with the message if it NACKed one alone. Only set with `unanswered`.
+    #[doc(hidden)]
+    pub rejected: &'a [(TypeUrl, Name, Option<Arc<str>>)],
+    /// Whether steering has given the stream another snapshot than that of the newest model.
+    #[doc(hidden)]
+    pub lacks_model: bool,
 }
 
 impl<'a> TurnEnd<'a> {
@@ -130,6 +140,9 @@ impl<'a> TurnEnd<'a> {
             nacked,
             is_poll: false,
             is_steady: false,
+            unanswered: None,
+            rejected: &[],
+            lacks_model: false,
         }
     }
 

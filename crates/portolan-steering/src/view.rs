@@ -98,7 +98,9 @@ impl View for SteeredView {
         if self.driver.group().turn_ended(self.id, turn) {
             self.driver.wake();
         }
-        self.inner.borrow().turn_ended(turn);
+        let mut own = *turn;
+        own.lacks_model = turn.unanswered.is_some() && !self.driver.group().has_model(self.id);
+        self.inner.borrow().turn_ended(&own);
         let is_rejecting = turn.nacked.map(|nacked| !nacked.is_empty());
         if self.settlement.get().map(Settlement::is_rejecting) == is_rejecting {
             self.forward_settlement();

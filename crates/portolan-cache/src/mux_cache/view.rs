@@ -205,6 +205,7 @@ impl View for MuxView {
             let nacked = turn.nacked.map(own);
             let mut own = TurnEnd::new(&loaded, turn.permitted, nacked.as_deref());
             (own.is_poll, own.is_steady) = (turn.is_poll, turn.is_steady);
+            (own.unanswered, own.rejected) = (turn.unanswered, turn.rejected);
             part.view.turn_ended(&own);
         }
     }

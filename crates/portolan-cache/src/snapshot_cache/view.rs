@@ -107,6 +107,15 @@ impl<K: GroupKey> View for GroupView<K> {
     }
 
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        // The settlement that follows the usual turn contains everything.
+        let is_usual =
+            turn.is_steady && !turn.lacks_model && turn.nacked.is_some_and(<[_]>::is_empty);
+        if let Some((generation, _)) = self.loaded.get()
+            && turn.unanswered.is_some()
+            && !is_usual
+        {
+            self.notify(|sink, key, view| sink.answered(key, view, generation, turn));
+        }
         if self.mode == Mode::Plain {
             return;
         }

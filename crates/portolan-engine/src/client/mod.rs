@@ -3,6 +3,7 @@
 mod delivered;
 mod early_replies;
 mod in_flight;
+mod nack_messages;
 mod nack_retry;
 mod nacked;
 mod pacing;

@@ -3,6 +3,7 @@ use alloc::vec::Vec;
 
 use portolan_core::{Name, Version};
 
+use super::nack_messages::NackMessages;
 use super::nack_retry::NackRetry;
 use super::substitutes::Substitutes;
 use super::suspects::Suspects;
@@ -17,6 +18,7 @@ pub(crate) struct NackedResources {
     /// For types whose SotW responses hold every subscribed resource.
     pub(crate) substitutes: Substitutes,
     pub(crate) retry: NackRetry,
+    pub(crate) messages: NackMessages,
     /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this
     /// includes late NACKs and removed resources.
     pub(crate) unreplaced: NackedBatches,
@@ -34,6 +36,7 @@ impl NackedResources {
             suspects: Suspects::default(),
             substitutes: Substitutes::default(),
             retry: NackRetry::default(),
+            messages: NackMessages::default(),
             unreplaced: NackedBatches::new(max_batches),
             applied: None,
             is_reported: false,

@@ -21,6 +21,13 @@ impl Client {
         let variant = self.stream.variant;
         let state = &mut self.types[at];
         let nonce = Nonce::parse(text);
+        if let Some(names) = nonce.and_then(|nonce| state.in_flight.names(nonce)) {
+            let limit = self.stream.config.limits().nack_text();
+            let message = error
+                .as_ref()
+                .map(|it| move || escape(&it.message, limit).into());
+            state.nacked.messages.answered(names, message);
+        }
         let blame = |error: &ErrorDetail| is_safe.then(|| Blame::read(&error.message));
         let answered = nonce.and_then(|nonce| match (variant, &error) {
             (Variant::Sotw, None) => state.acked_sotw(nonce),

@@ -1,6 +1,7 @@
 //! Sends the types of a publication one after the other, in rank order.
 
 use alloc::collections::{BTreeSet, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -25,6 +26,8 @@ pub(crate) struct Turns {
     /// Whether the last turn sent all subscribed resources, and the view knew their names when the turn loaded. Only then
     /// does a publication that the view skipped contain nothing for the client.
     was_complete: bool,
+    /// Whether the last turn ended without a settlement.
+    was_unsettled: bool,
 }
 
 /// One pass over the types of a stream.
@@ -38,6 +41,8 @@ pub(super) struct Turn {
     paced: PacedChanges,
     /// Whether the client was sent everything that it subscribes to.
     is_complete: bool,
+    /// The types that made the turn incomplete.
+    incomplete: Vec<TypeUrl>,
     rest: Option<Rest>,
 }
 
@@ -93,6 +98,12 @@ impl Turns {
             let loaded = turn.publication.snapshot();
             let mut end = TurnEnd::new(loaded, &turn.snapshot, nacked.as_deref());
             end.is_steady = !planner.is_delaying() && turn.snapshot.same_content(loaded);
+            let is_due = nacked.is_some() || self.was_unsettled;
+            let answers = is_due.then(|| (turn.unanswered(client), turn.rejected(client)));
+            if let Some((unanswered, rejected)) = &answers {
+                end.unanswered = Some(unanswered);
+                end.rejected = rejected;
+            }
             view.turn_ended(&end);
             self.was_complete &= turn.is_complete && !client.needs_turn;
             let nacked = nacked.filter(|_| !planner.is_delaying() && !planner.awaits_clusters());
@@ -102,6 +113,7 @@ impl Turns {
                 self.initial = Some(turn.snapshot.clone());
             }
             self.current = None;
+            self.was_unsettled = nacked.is_none();
             if let Some(nacked) = nacked {
                 self.report_settled(client, generation, !nacked.is_empty());
             }
@@ -148,6 +160,7 @@ impl Turn {
             last: None,
             paced: PacedChanges::default(),
             is_complete: true,
+            incomplete: Vec::new(),
             rest: None,
         }
     }
@@ -181,8 +194,14 @@ impl Turn {
             self.snapshot = permit(client, planner, self.publication.snapshot(), view, now);
         }
         while let Some(at) = self.advance(client) {
-            if let Some(response) = self.send_type(client, planner, at, now) {
-                return Some(response);
+            let was_complete = core::mem::replace(&mut self.is_complete, true);
+            let response = self.send_type(client, planner, at, now);
+            if !self.is_complete {
+                self.incomplete.push(client.types[at].url().clone());
+            }
+            self.is_complete &= was_complete;
+            if response.is_some() {
+                return response;
             }
         }
         let response = self.send_suspects(client, now);
@@ -214,6 +233,31 @@ impl Turn {
             set.is_some_and(|set| state.has_nacked(set))
         });
         Some(nacked.map(|state| state.url().clone()).collect())
+    }
+
+    /// The types of which the client lacks a permitted change, or has not answered it.
+    fn unanswered(&self, client: &Client) -> Vec<TypeUrl> {
+        let open = client.types.iter().filter(|state| {
+            state.has_suspects_to_send()
+                || !state.in_flight.is_settled()
+                || self.incomplete.contains(state.url())
+        });
+        open.map(|state| state.url().clone()).collect()
+    }
+
+    /// The permitted resources that the client NACKed.
+    fn rejected(&self, client: &Client) -> Vec<(TypeUrl, Name, Option<Arc<str>>)> {
+        let mut rejected = Vec::new();
+        for state in client.types.iter().filter(|state| !state.nacked.is_empty()) {
+            let set = self.snapshot.set(state.url());
+            let names = state.nacked.names().into_iter();
+            let names = names.filter(|name| set.is_some_and(|set| set.entry(name).is_some()));
+            for name in names {
+                let message = state.nacked.messages.of(&name).cloned();
+                rejected.push((state.url().clone(), name, message));
+            }
+        }
+        rejected
     }
 
     /// Reports the types whose NACKed resources were all replaced or removed. If the stream `settles` without a NACK, that event

@@ -3,7 +3,7 @@
 use portolan_core::Withheld;
 
 use super::Group;
-use crate::HoldCause;
+use crate::{Hold, HoldCause};
 
 impl Group {
     /// `None` without a hold, because a node then only lags behind the model.
@@ -23,8 +23,17 @@ impl Group {
             .filter(|stream| stream.ended.is_none());
         let loaded =
             streams.filter_map(|s| Some((s.node.clone(), s.loaded.as_ref()?.snapshot.clone())));
+        let text = |hold: &Hold| format!("{}: {}", hold.cause.name(), hold.reason);
+        let suspects = self.archive.ledger.decisions().quarantine.0.iter();
+        let quarantined = suspects.filter_map(|suspect| {
+            let (part, title) = (&suspect.finding.part, suspect.finding.part.to_string());
+            let hold = holds.iter().find(|hold| hold.reason.starts_with(&title))?;
+            let (url, name) = (part.type_url.as_str().into(), part.name.as_str().into());
+            Some((url, name, part.host.as_deref().map(Into::into), text(hold)))
+        });
         Some(Withheld {
-            reason: format!("{}: {}", hold.cause.name(), hold.reason),
+            reason: text(hold),
+            quarantined: quarantined.collect(),
             nodes: loaded.collect(),
         })
     }
