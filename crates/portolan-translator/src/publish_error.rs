@@ -1,4 +1,6 @@
+use std::error::Error;
 use std::fmt;
+use std::sync::Arc;
 
 use portolan_core::GroupKey;
 
@@ -18,6 +20,9 @@ pub enum PublishError<G: GroupKey> {
     /// contain the reason for each [failed](Reports::failed) group, and also the groups that were published.
     #[error("{}", Failures(_0))]
     NotPublished(Reports<G>),
+    /// The function of [`try_edit`](crate::Publisher::try_edit) returned this error. The model is unchanged.
+    #[error(transparent)]
+    EditFailed(Arc<dyn Error + Send + Sync>),
 }
 
 /// Lists the first failed groups, each with its reason.
@@ -39,8 +44,6 @@ impl<G: GroupKey> fmt::Display for Failures<'_, G> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use crate::{Outcome, PublishReport, Revision};
 

@@ -30,8 +30,8 @@ pub struct PublishReport {
     pub(crate) findings: Findings,
     /// The resources that gates removed or replaced. Each report lists them until the model is corrected.
     pub repairs: Vec<crate::Repair>,
-    /// The first 100 parts of a [tracked](crate::tracked) translator whose resources keep their published version, because the
-    /// parts failed or a check denied them. Each report lists them until the model is corrected.
+    /// The first 100 parts of a [tracked](crate::tracked) translator whose resources, virtual hosts or filter chains keep their last
+    /// good version or stay out, because the parts failed or a check denied them. Each report lists them until the model is corrected.
     pub failed_parts: Vec<PartError>,
     /// The first 100 failed parts whose errors a function [has handled](crate::tracked::Reader::include_value). The snapshot has
     /// none of their resources.

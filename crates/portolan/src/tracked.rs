@@ -57,36 +57,42 @@
 //!
 //! # Failures
 //!
-//! A *unit* is a listener with the filter chains, route configurations, virtual hosts and filter configurations that it uses.
+//! A *piece* is a resource, a virtual host in a route configuration, or a filter chain in a listener. A held piece keeps its published
+//! version, or is left out if it has none.
 //!
-//! | cause | the group keeps the published version of |
+//! | cause | the group holds |
 //! |---|---|
 //! | a part returns an error or panics | its resources; the parts that it included stay up to date |
-//! | a check denies a resource, or its body is malformed | this resource, and the endpoints of such a cluster |
+//! | a check denies a piece, or a body is malformed | this piece, and the endpoints of such a cluster |
+//! | hosts have an equal domain, or filter chains an equal match | those that did not have it in the last snapshot |
 //! | two parts add different resources with one name | this resource; both parts get an error |
-//! | a resource of a unit is kept | the whole unit, so that a route is never published without its access rule |
-//! | a new version refers to a resource that is missing during a failure | the referring cluster or unit |
-//! | a kept resource refers to one that the model has removed | the removed resource |
+//! | a listener, a route configuration or a piece of one is kept | the changes above and below it, so that a route is never published without its access rule |
+//! | a held host or chain exchanges names with another one | that one too |
+//! | a new version refers to a resource that is missing during a failure | the referring piece |
+//! | a kept piece refers to a resource that the model has removed | the removed resource |
 //!
 //! Everything else is published, and `edit` and `publish` return `Ok`. [`PartStatus`], the
-//! [report](crate::translator::PublishReport::failed_parts), the fleet page and a metric show the failure. Your own gates and the
+//! [report](crate::translator::PublishReport::failed_parts), the fleet page and a metric show the failure. A finding is an error of
+//! the part that [names](Reader::name_virtual_host) the piece, or else of the part that adds its resource. Your own gates and the
 //! mass deletion guard still deny a whole snapshot.
 //!
-//! - **Kept resources stay without a time limit**, so a revoked permission waits behind the failure of its unit. To prevent
+//! - **Kept pieces stay without a time limit**, so a revoked permission waits behind the failure of its piece. To prevent
 //!   that, [handle the error](Reader::include_value).
+//! - **The names of a piece that is left out reach no other tenant.** If a wildcard would match them, they answer 404 or close.
 //! - **A part that has never succeeded has no resources.** After a restart without a store, proxies therefore lose the resources of
 //!   a part that fails. So they do if an object gets a new key while it is invalid.
-//! - **A new group has no published versions.** It takes the clusters, endpoints and secrets that other groups keep, but not their
-//!   units: it lacks the unit of a failed part. It publishes nothing if its own function fails, or if a check denies a unit that the
-//!   other groups do not already lack. A group without nodes is freed as usual, unless it keeps a unit.
-//! - **Clusters are independent of units.** A kept route leads to the newest version of its cluster, so give a cluster a new name
+//! - **A new group has no published versions.** It takes the clusters, endpoints and secrets that other groups keep, and
+//!   [last good results](Reader::include_last_good), but no other listeners or routes. It publishes nothing if its own function fails,
+//!   or if it would lack a listener that other groups have because a check denies a whole resource. A group without nodes is freed as
+//!   usual, unless it keeps a listener, a route configuration or a piece of one.
+//! - **Clusters are independent of routes.** A kept route leads to the newest version of its cluster, so give a cluster a new name
 //!   when it gets a backend with other access rules.
 
 use portolan_core::GroupKey;
 pub use portolan_translator::tracked::{
-    Part, PartError, PartStatus, Reader, Table, Tables, Tracked,
+    Part, PartError, PartStatus, PartWatch, Reader, Table, Tables, Tracked,
 };
-use portolan_translator::{PublishError, Reports};
+use portolan_translator::{BoxError, PublishError, Reports};
 
 use crate::ControlPlane;
 
@@ -103,6 +109,18 @@ impl<K: GroupKey, D> ControlPlane<Tables, K, D> {
         self.publisher.edit(edit).await
     }
 
+    /// Like [`edit`](Self::edit), for a function that can fail. Short for
+    /// [`Publisher::try_edit`](crate::translator::Publisher::try_edit).
+    ///
+    /// # Errors
+    /// Also returns the error of the function, and then changes nothing.
+    pub async fn try_edit(
+        &self,
+        edit: impl FnOnce(&mut Tables) -> Result<(), BoxError>,
+    ) -> Result<Reports<K>, PublishError<K>> {
+        self.publisher.try_edit(edit).await
+    }
+
     /// Whether a part has failed, and how many nodes have ACKed its result. Short for
     /// [`Publisher::part_status`](crate::translator::Publisher::part_status).
     #[must_use]
@@ -111,5 +129,25 @@ impl<K: GroupKey, D> ControlPlane<Tables, K, D> {
         T: PartialEq + Send + Sync + 'static,
     {
         self.publisher.part_status(part, key)
+    }
+
+    /// The status of a part together with all parts below it. Short for
+    /// [`Publisher::part_status_with_includes`](crate::translator::Publisher::part_status_with_includes).
+    #[must_use]
+    pub fn part_status_with_includes<T>(&self, part: Part<T>, key: &str) -> PartStatus
+    where
+        T: PartialEq + Send + Sync + 'static,
+    {
+        self.publisher.part_status_with_includes(part, key)
+    }
+
+    /// Follows the status of all parts with this function. Short for
+    /// [`Publisher::watch_parts`](crate::translator::Publisher::watch_parts).
+    #[must_use]
+    pub fn watch_parts<T>(&self, part: Part<T>) -> PartWatch<K>
+    where
+        T: PartialEq + Send + Sync + 'static,
+    {
+        self.publisher.watch_parts(part)
     }
 }

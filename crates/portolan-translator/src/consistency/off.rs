@@ -2,7 +2,7 @@ use std::convert::Infallible;
 use std::marker::PhantomData;
 
 use crate::past_denial::Selection;
-use crate::tracked::Key;
+use crate::tracked::Objection;
 use crate::{GateError, Proposal};
 
 /// There are no findings without the feature `consistency`.
@@ -42,7 +42,7 @@ pub(crate) fn summary(_: &GateError) -> Option<String> {
     None
 }
 
-pub(crate) fn denied_resources(_: &GateError) -> Vec<(Key, String)> {
+pub(crate) fn denied_resources(_: &GateError) -> Vec<Objection> {
     Vec::new()
 }
 

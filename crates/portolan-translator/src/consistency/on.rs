@@ -1,12 +1,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use portolan_consistency::{Checker, Checks, Finding, Policy, Report, Severity};
+use portolan_consistency::{Checker, Checks, Finding, FindingKind, Policy, Report, Severity};
 use portolan_core::GroupKey;
 use portolan_core::internal::lock;
 
 use crate::past_denial::Selection;
-use crate::tracked::Key;
+use crate::tracked::Objection;
 use crate::{GateError, Proposal};
 
 /// The findings in a snapshot, if it was checked.
@@ -108,10 +108,16 @@ pub(crate) fn withhold_denied(error: &GateError, selection: &mut Selection<'_>) 
 }
 
 /// The resources that the checks denied, each with a finding.
-pub(crate) fn denied_resources(error: &GateError) -> Vec<(Key, String)> {
+pub(crate) fn denied_resources(error: &GateError) -> Vec<Objection> {
     let reports = error.reason().downcast_ref::<Inconsistent>().into_iter();
     let findings = reports.flat_map(|inconsistent| denied(&inconsistent.0));
-    let describe = |f: &Finding| ((f.type_url().clone(), f.name().clone()), f.to_string());
+    let describe = |f: &Finding| Objection {
+        resource: (f.type_url().clone(), f.name().clone()),
+        path: f.path().to_owned(),
+        text: f.to_string(),
+        missing: (f.target().filter(|_| f.kind() == FindingKind::Missing))
+            .map(|url| (url.clone(), f.value().into())),
+    };
     findings.map(describe).collect()
 }
 

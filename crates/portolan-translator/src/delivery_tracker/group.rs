@@ -3,15 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::{Generation, Settlement, Standing, TypeUrl, ViewId};
+use portolan_core::{Generation, Settlement, Standing, TurnEnd, TypeUrl, ViewId};
 
+use super::answers::{Answers, Evidence};
 use super::nacks::{Nacks, Subject};
 use super::wait::PendingGroups;
 use super::{NodeOutcome, Rejection};
-use crate::tracked::PartStatus;
+use crate::tracked::{Key, PartStatus};
 
 /// The maximum number of types for which the NACKs of a stream are kept.
 const MAX_NACKS: usize = 8;
+
+/// The message of that NACK may concern another tenant.
+const BLOCKED: &str =
+    "a node NACKed its route configuration or listener, in which other parts have changed too";
 
 /// The streams of a group, and the waits for its nodes.
 #[derive(Debug, Default)]
@@ -33,6 +38,8 @@ struct View {
     /// The newest NACK of each type, oldest first.
     rejections: Vec<Rejected>,
     nacks: Nacks,
+    /// `None` while the settlement contains everything.
+    answers: Option<Box<Answers>>,
 }
 
 #[derive(Debug)]
@@ -41,6 +48,15 @@ struct Rejected {
     /// Whether the client ACKed a later response of the type. In SotW such an ACK replaces the NACK. In delta the
     /// rejected resource may still be rejected.
     accepted_since: bool,
+}
+
+/// The answer of a stream to the results of a status.
+enum Reply<'a> {
+    Acked,
+    Pending,
+    /// A named piece is in a rejected resource, and is not known to be the cause.
+    Blocked,
+    Nacked(&'a Rejection),
 }
 
 /// The part of a wait that concerns the nodes of this group.
@@ -76,6 +92,7 @@ impl Group {
             standing: None,
             rejections: Vec::new(),
             nacks: Nacks::default(),
+            answers: None,
         };
         self.views.insert(view, view_of);
     }
@@ -132,13 +149,45 @@ impl Group {
         }
     }
 
-    pub(super) fn settled(&mut self, id: ViewId, settlement: Settlement) {
+    /// Returns whether the answer can change the status of a part that all nodes had ACKed.
+    pub(super) fn answered(
+        &mut self,
+        id: ViewId,
+        generation: Generation,
+        turn: &TurnEnd<'_>,
+        delayed: Vec<Key>,
+    ) -> bool {
         let Some(view) = self.views.get_mut(&id) else {
-            return;
+            return false;
         };
-        view.settled = Some(settlement);
+        let reached = view.settled.map(Settlement::generation);
+        let answers = view.answers.get_or_insert_with(|| {
+            let mut answers = Box::<Answers>::default();
+            answers.settled(reached);
+            answers
+        });
+        let is_new = answers.answered(generation, turn, delayed, &view.nacks);
+        if !turn.lacks_model && turn.nacked.is_some_and(<[_]>::is_empty) {
+            view.nacks.clear();
+        }
+        is_new
+    }
+
+    /// Returns whether the stream has begun or ceased to reject a resource.
+    pub(super) fn settled(&mut self, id: ViewId, settlement: Settlement) -> bool {
+        let Some(view) = self.views.get_mut(&id) else {
+            return false;
+        };
+        let was_rejecting = view
+            .settled
+            .replace(settlement)
+            .is_some_and(Settlement::is_rejecting);
         if !settlement.is_rejecting() {
             view.rejections.clear();
+            view.answers = None;
+        }
+        if let Some(answers) = &mut view.answers {
+            answers.settled(Some(settlement.generation()));
         }
         view.nacks.settled(settlement);
         let node = Arc::clone(&view.node);
@@ -146,33 +195,30 @@ impl Group {
             wait.note(id, view);
         }
         self.conclude(&node);
+        was_rejecting != settlement.is_rejecting()
     }
 
     pub(super) fn count(
         &self,
-        subject: Option<&Subject<'_>>,
-        lacking: &BTreeSet<String>,
+        subjects: Option<&[Subject<'_>]>,
+        evidence: &dyn Evidence,
         status: &mut PartStatus,
     ) {
         status.nodes += self.nodes.len();
-        let Some(subject) = subject else {
+        let Some(subjects) = subjects else {
             return;
         };
-        // After a reconnect, a stream can reject a resource without a known NACK. It could be any one.
-        let has_acked = |view: &View| {
-            let settled = view.settled_on(subject.since);
-            settled.is_some_and(|settled| !(settled.is_rejecting() && view.nacks.is_empty()))
-        };
         for (node, views) in &self.nodes {
-            let mut views = views.iter().filter_map(|view| self.views.get(view));
-            match views.clone().find_map(|view| view.nacks.of(subject)) {
-                Some(rejection) => {
+            let views = views.iter().filter_map(|view| self.views.get(view));
+            let replies = views.map(|view| view.reply(subjects, evidence));
+            match replies.max_by_key(Reply::rank) {
+                Some(Reply::Acked) => status.acked += usize::from(!evidence.is_withheld_from(node)),
+                Some(Reply::Blocked) => _ = status.withheld.get_or_insert_with(|| BLOCKED.into()),
+                Some(Reply::Nacked(rejection)) => {
                     status.nacked += 1;
                     status.rejection.get_or_insert_with(|| rejection.clone());
                 }
-                None => {
-                    status.acked += usize::from(!lacking.contains(&**node) && views.all(has_acked))
-                }
+                Some(Reply::Pending) | None => {}
             }
         }
     }
@@ -313,7 +359,54 @@ impl GroupWait {
     }
 }
 
+impl Reply<'_> {
+    /// The stream with the highest rank decides for its node.
+    fn rank(&self) -> u8 {
+        match self {
+            Self::Acked => 0,
+            Self::Pending => 1,
+            Self::Blocked => 2,
+            Self::Nacked(_) => 3,
+        }
+    }
+}
+
 impl View {
+    fn reply(&self, subjects: &[Subject<'_>], evidence: &dyn Evidence) -> Reply<'_> {
+        let answers = self.answers.as_deref();
+        if answers
+            .and_then(|it| it.steered.as_ref())
+            .is_some_and(|it| evidence.is_in(it))
+        {
+            return Reply::Acked;
+        }
+        let may_reject = |url: &_, name: &_| answers.is_none_or(|it| it.may_reject(url, name));
+        if let Some(rejection) = subjects.iter().find_map(|it| self.nacks.of(it, may_reject)) {
+            return Reply::Nacked(rejection);
+        }
+        let places = subjects.iter().flat_map(|it| it.places.iter().flatten());
+        let members = places.filter(|place| place.piece.member.is_some());
+        let causes = members.filter_map(|place| answers?.cause_for(place, evidence));
+        match causes.max_by_key(Option::is_some) {
+            Some(Some(rejection)) => Reply::Nacked(rejection),
+            Some(None) => Reply::Blocked,
+            None if subjects.iter().all(|it| self.has_answered(it)) => Reply::Acked,
+            None => Reply::Pending,
+        }
+    }
+
+    fn has_answered(&self, subject: &Subject<'_>) -> bool {
+        let answers = self.answers.as_deref();
+        // After a reconnect, a stream can reject a resource without a known NACK. It could be any one.
+        let is_rejecting = answers.map_or(
+            self.settled.is_some_and(Settlement::is_rejecting),
+            Answers::is_rejecting,
+        );
+        !(is_rejecting && self.nacks.is_empty())
+            && (self.settled_on(subject.since).is_some()
+                || answers.is_some_and(|it| it.cover(subject, |url| self.nacks.has_acked(url))))
+    }
+
     /// The settlement on `target` or a newer publication. An older one counts if nothing has affected the stream since.
     fn settled_on(&self, target: Generation) -> Option<Settlement> {
         let own = self.settled?;

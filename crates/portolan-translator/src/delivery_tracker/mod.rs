@@ -1,5 +1,6 @@
 //! Tracks the publication that each stream has settled on, and the waits for it.
 
+mod answers;
 mod group;
 mod nacks;
 mod outcome;
@@ -8,8 +9,9 @@ mod scope;
 mod tests;
 mod wait;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,10 +19,12 @@ use std::time::Duration;
 use dashmap::DashMap;
 use portolan_core::{
     Delivery, DeliveryOutcome, DeliverySink, Generation, GroupKey, Node, Settlement, Standing,
-    ViewId,
+    TurnEnd, ViewId,
 };
+use tokio::sync::watch;
 use tokio::time::timeout;
 
+pub(crate) use self::answers::{Culprit, Evidence, Place, Window};
 use self::group::Group;
 pub(crate) use self::nacks::Subject;
 pub use self::outcome::{NodeOutcome, Rejection};
@@ -59,6 +63,8 @@ use crate::tracked::PartStatus;
 pub struct DeliveryTracker<G> {
     groups: DashMap<G, Group>,
     waits: AtomicU64,
+    /// Notifies the watches of parts. The value counts the events that can change a status that all nodes had ACKed.
+    changes: AssertUnwindSafe<watch::Sender<u64>>,
 }
 
 impl<G: GroupKey> DeliveryTracker<G> {
@@ -68,6 +74,7 @@ impl<G: GroupKey> DeliveryTracker<G> {
         Self {
             groups: DashMap::new(),
             waits: AtomicU64::new(0),
+            changes: AssertUnwindSafe(watch::Sender::new(0)),
         }
     }
 
@@ -115,17 +122,26 @@ impl<G: GroupKey> DeliveryTracker<G> {
         Wait::new(self, number, groups, pending)
     }
 
-    /// Adds the nodes of a group to the status of a part. `subject` is `None` if the group has not published the part's result.
-    /// `lacking` are the nodes from which it is withheld.
+    /// Adds the nodes of a group to the status of a part. `subjects` is `None` if the group has not published all its results.
     pub(crate) fn count(
         &self,
         group: &G,
-        subject: Option<&Subject<'_>>,
-        lacking: &BTreeSet<String>,
+        subjects: Option<&[Subject<'_>]>,
+        evidence: &dyn Evidence,
         status: &mut PartStatus,
     ) {
         if let Some(group) = self.groups.get(group) {
-            group.count(subject, lacking, status);
+            group.count(subjects, evidence, status);
+        }
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    fn notify_watches(&self, affects_all_parts: bool) {
+        if self.changes.receiver_count() > 0 {
+            (self.changes).send_modify(|count| *count += u64::from(affects_all_parts));
         }
     }
 
@@ -149,6 +165,8 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
     fn opened(&self, group: &G, view: ViewId, node: &Node) {
         let mut group = self.groups.entry(group.clone()).or_default();
         group.opened(view, node.id());
+        drop(group);
+        self.notify_watches(true);
     }
 
     fn delivered(&self, group: &G, view: ViewId, delivery: &Delivery<'_>) {
@@ -157,17 +175,24 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
             DeliveryOutcome::Nacked(message) => {
                 let rejection = Rejection::new(delivery.type_url.clone(), message);
                 self.edit(group, |g| g.rejected(view, rejection, delivery.generation));
+                self.notify_watches(true);
             }
             _ => {}
         }
     }
 
     fn settled(&self, group: &G, view: ViewId, settlement: Settlement) {
-        self.edit(group, |g| g.settled(view, settlement));
+        self.notify_watches(self.edit(group, |g| g.settled(view, settlement)));
+    }
+
+    fn answered(&self, group: &G, view: ViewId, generation: Generation, turn: &TurnEnd<'_>) {
+        let delayed = answers::delayed(turn);
+        self.notify_watches(self.edit(group, |g| g.answered(view, generation, turn, delayed)));
     }
 
     fn closed(&self, group: &G, view: ViewId) {
         self.edit(group, |g| g.closed(view));
+        self.notify_watches(true);
     }
 
     fn needs_every_settlement(&self) -> bool {
@@ -180,6 +205,7 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
 
     fn announced(&self, group: &G, through: Generation) {
         self.edit(group, |g| g.announced(through));
+        self.notify_watches(false);
     }
 }
 

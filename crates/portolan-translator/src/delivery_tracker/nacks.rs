@@ -1,8 +1,8 @@
 //! Decides whether the NACKs of a stream concern the result of one part.
 
-use portolan_core::{Generation, Resource, Settlement, TypeUrl};
+use portolan_core::{Generation, Name, Resource, Settlement, TypeUrl};
 
-use super::Rejection;
+use super::{Place, Rejection};
 use crate::tracked::Types;
 
 /// The number of different NACKs that are kept for a stream.
@@ -25,6 +25,8 @@ pub(crate) struct Subject<'a> {
     pub(crate) resources: &'a [Resource],
     /// The types of the resources that its value can be in.
     pub(crate) consumers: Types,
+    /// The pieces that its value can be in. `None` if there are too many, so that `consumers` counts.
+    pub(crate) places: Option<Vec<Place>>,
 }
 
 /// The NACKs of a stream since it last settled without a rejected resource.
@@ -99,29 +101,69 @@ impl Nacks {
         self.standing.is_empty()
     }
 
-    /// The newest NACK that concerns the subject.
-    pub(super) fn of(&self, subject: &Subject<'_>) -> Option<&Rejection> {
+    /// The client rejects nothing, although it has not settled.
+    pub(super) fn clear(&mut self) {
+        self.standing = Vec::new();
+    }
+
+    pub(super) fn has_acked(&self, type_url: &TypeUrl) -> bool {
+        self.acked_types.contains(type_url)
+    }
+
+    pub(super) fn newest(&self, type_url: &TypeUrl) -> Option<&Rejection> {
+        let mut all = self.standing.iter().map(|nack| &nack.rejection);
+        all.rfind(|rejection| rejection.type_url() == type_url)
+    }
+
+    /// The newest NACK that concerns the subject, apart from its named pieces.
+    pub(super) fn of(
+        &self,
+        subject: &Subject<'_>,
+        may_reject: impl Fn(&TypeUrl, &Name) -> bool,
+    ) -> Option<&Rejection> {
         // A later ACK has probably replaced a rejected resource, unless no other NACK explains why the stream still rejects one.
         let has_other = self.standing.iter().any(|nack| !nack.is_followed_by_ack);
         let concerns = |nack: &&Nack| {
             let (url, message) = (nack.rejection.type_url(), nack.rejection.message());
-            let is_new = Some(subject.since) > nack.acked;
-            let has_list = LISTS_NAMES.iter().any(|start| message.starts_with(start));
+            let is_new = |since| Some(since) > nack.acked && since <= nack.generation;
+            let may_be = |name: &Name| nack.rejection.may_name(name) && may_reject(url, name);
             let is_rejected = |own: &Resource| {
-                (has_list && lists(message, own.name()))
-                    || (is_new && (!has_list || message.len() >= CUT_AT))
+                (has_list(message)
+                    && lists(message, own.name())
+                    && subject.since <= nack.generation)
+                    || (is_new(subject.since) && may_be(own.name()))
+            };
+            let is_in = |Place { piece, since }: &Place| {
+                piece.member.is_none()
+                    && piece.type_url == *url
+                    && is_new(*since)
+                    && may_be(&piece.name)
+            };
+            let is_consumed = match &subject.places {
+                Some(places) => places.iter().any(is_in),
+                None => is_new(subject.since) && subject.consumers.contains(url),
             };
             let mut own = subject.resources.iter().filter(|own| own.type_url() == url);
             let is_replaced = nack.is_followed_by_ack && has_other;
-            subject.since <= nack.generation
-                && (own.any(is_rejected)
-                    || (is_new && !is_replaced && subject.consumers.contains(url)))
+            own.any(is_rejected) || (is_consumed && !is_replaced)
         };
         self.standing
             .iter()
             .rfind(concerns)
             .map(|nack| &nack.rejection)
     }
+}
+
+impl Rejection {
+    /// False if the message lists the rejected resources, and this is not one of them.
+    pub(super) fn may_name(&self, name: &str) -> bool {
+        let message = self.message();
+        !has_list(message) || message.len() >= CUT_AT || lists(message, name)
+    }
+}
+
+fn has_list(message: &str) -> bool {
+    LISTS_NAMES.iter().any(|start| message.starts_with(start))
 }
 
 /// Whether a message has the entry `<name>: <error>`.
@@ -152,8 +194,9 @@ mod tests {
             since: generation(since),
             resources: &[],
             consumers: Types::of(&ROUTE),
+            places: None,
         };
-        nacks.of(&subject).is_some()
+        nacks.of(&subject, |_, _| true).is_some()
     }
 
     #[test]
@@ -194,8 +237,9 @@ mod tests {
                     .build()
                     .unwrap()],
                 consumers: Types::default(),
+                places: None,
             };
-            nacks.of(&subject).is_some()
+            nacks.of(&subject, |_, _| true).is_some()
         };
         let nacked = ["a-b", "a", "b", "c", "d"].map(is_nacked);
         assert_eq!(nacked, [true, false, false, true, true]);

@@ -1,15 +1,16 @@
-//! The stages for a tracked translator, in which a denied resource stops only the resources that depend on it.
+//! The stages for a tracked translator, in which a denied piece stops only the pieces that depend on it.
 
-use portolan_core::{GroupKey, Snapshot};
+use portolan_core::{GroupKey, References, Snapshot};
+use portolan_references::EnvoyReferences;
 use tokio::time::Instant;
 
 use super::{Base, Judgement, Progress, Purpose, Stages, Verdict};
 use crate::schedule::{Assignment, DeletionGuard};
-use crate::tracked::{Assembly, Key, PartError, Tracking};
+use crate::tracked::{Assembly, Objection, PartError, Tracking};
 use crate::{Extent, MalformedResource, Proposal, consistency, malformed};
 
-/// How often the checks may deny further resources. A report lists only its first findings, and a held resource can cause new ones.
-const MAX_ROUNDS: usize = 16;
+/// How often the checks may deny further pieces. A report lists only its first findings, and a held piece can cause new ones.
+const MAX_ROUNDS: usize = 64;
 
 impl<M, G: GroupKey, D> Stages<M, G, D> {
     pub(super) fn judge_parts(
@@ -34,29 +35,33 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         if base.ours.is_none() {
             assembly.reconsider();
         }
-        let verdict = self.isolate(group, assignment, base, &mut assembly);
-        // The checks deny something that no single resource explains, so they deny the snapshot as for any translator.
+        let references = &EnvoyReferences::default();
+        let verdict = self.isolate(group, assignment, base, &mut assembly, references);
+        // The checks deny something that no single piece explains, so they deny the snapshot as for any translator.
         let mut verdict = verdict.unwrap_or_else(|| {
             assembly.reconsider();
             let guard = assignment.deletion_guard;
             let assess = |next| self.assess(group, assignment, guard, base, next, Purpose::Publish);
-            assembly.snapshot(base.previous).map_or_else(failed, assess)
+            assembly
+                .snapshot(base.previous, references)
+                .map_or_else(failed, assess)
         });
         verdict.assembly = Some(assembly);
         verdict
     }
 
-    /// Holds the denied resources until the checks allow the snapshot. `None` if that does not happen.
+    /// Holds the denied pieces until the checks allow the snapshot. `None` if that does not happen.
     fn isolate(
         &self,
         group: &G,
         assignment: &Assignment<D>,
         base: Base<'_>,
         assembly: &mut Assembly,
+        references: &dyn References,
     ) -> Option<Verdict> {
         let mut guard = assignment.deletion_guard;
         for _ in 0..MAX_ROUNDS {
-            let next = assembly.snapshot(base.previous).ok()?;
+            let next = assembly.snapshot(base.previous, references).ok()?;
             let verdict = self.assess(
                 group,
                 assignment,
@@ -69,7 +74,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
                 Judgement::Denied(denied) if denied.is_by_checks() => &denied.error,
                 _ => return Some(verdict),
             };
-            let findings = if error.reason().is::<MalformedResource>() {
+            let mut findings = if error.reason().is::<MalformedResource>() {
                 malformed_in(group, base, &next)
             } else {
                 // The guard has allowed the confirmed deletion. The holds can reduce it, which gives it another id.
@@ -78,7 +83,14 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
                 }
                 consistency::denied_resources(error)
             };
-            if !assembly.deny(findings) {
+            // A path into a resource that a gate has replaced does not fit the part's version.
+            for finding in &mut findings {
+                let (url, name) = &finding.resource;
+                if (verdict.repairs.iter()).any(|it| it.type_url == *url && it.name == *name) {
+                    finding.path.clear();
+                }
+            }
+            if !assembly.deny(findings, base.previous, &next, references) {
                 break;
             }
         }
@@ -86,14 +98,14 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
     }
 }
 
-fn malformed_in<G>(group: &G, base: Base<'_>, next: &Snapshot) -> Vec<(Key, String)> {
+fn malformed_in<G>(group: &G, base: Base<'_>, next: &Snapshot) -> Vec<Objection> {
     let proposal = Proposal::new(group, base.previous, next);
     let all = proposal.upserts().filter_map(malformed::malformed);
-    all.map(|found| {
-        (
-            (found.type_url().clone(), found.name().clone()),
-            found.to_string(),
-        )
+    all.map(|found| Objection {
+        resource: (found.type_url().clone(), found.name().clone()),
+        path: String::new(),
+        text: found.to_string(),
+        missing: None,
     })
     .collect()
 }

@@ -1,7 +1,7 @@
 use portolan_core::GroupKey;
 
 use super::Tables;
-use crate::{Change, Closed, PublishError, Publisher, Reports, Revision};
+use crate::{BoxError, Change, Closed, PublishError, Publisher, Reports, Revision};
 
 impl<G: GroupKey, D> Publisher<Tables, G, D> {
     /// Changes the newest model, and waits like [`publish`](Self::publish). The reports contain the groups that the edit affects.
@@ -37,6 +37,34 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
         let mut tables = self.tables().unwrap_or_default();
         edit(&mut tables);
         self.replace_model(tables.into(), change)
+    }
+
+    /// Like [`edit`](Self::edit), for a function that can fail, for example while it parses its second object.
+    ///
+    /// # Errors
+    /// Returns [`PublishError::EditFailed`] with the error of the function. The model then has none of its writes, and a first edit
+    /// has not ended the wait of the nodes. Otherwise like [`edit`](Self::edit).
+    pub async fn try_edit(
+        &self,
+        edit: impl FnOnce(&mut Tables) -> Result<(), BoxError>,
+    ) -> Result<Reports<G>, PublishError<G>> {
+        let revision = self.try_queue_edit(Change::config(), edit)?;
+        self.reports_since(revision).await
+    }
+
+    /// Like [`queue_edit`](Self::queue_edit), for a function that can fail.
+    ///
+    /// # Errors
+    /// Returns [`PublishError::EditFailed`] like [`try_edit`](Self::try_edit), and [`PublishError::Closed`] if the loop has ended.
+    pub fn try_queue_edit(
+        &self,
+        change: Change<G, D>,
+        edit: impl FnOnce(&mut Tables) -> Result<(), BoxError>,
+    ) -> Result<Revision, PublishError<G>> {
+        let _writing = self.lock_model();
+        let mut tables = self.tables().unwrap_or_default();
+        edit(&mut tables).map_err(|error| PublishError::EditFailed(error.into()))?;
+        Ok(self.replace_model(tables.into(), change)?)
     }
 
     /// The newest model, which the loop may not have translated yet. `None` before the first one.

@@ -9,6 +9,7 @@ use portolan_core::internal::catch_panic;
 use portolan_core::{Resource, Snapshot};
 
 use super::graph::{Graph, Instance, InstanceId};
+use super::reader::Record;
 use super::reads::Expiry;
 use super::rows::Value;
 use super::run::{Outcome, Run, Types};
@@ -84,12 +85,9 @@ impl Evaluation {
         run
     }
 
-    /// The outcome of a part for the part on top of the stack. After an error that part fails, even if it handles the error:
+    /// The run of a part for the part on top of the stack. After an error that part fails, even if it handles the error:
     /// its result would otherwise depend on the part at which the job entered the cycle.
-    pub(super) fn value_of(
-        self: &Rc<Self>,
-        part: &Arc<Instance>,
-    ) -> Result<Arc<Outcome>, PartError> {
+    pub(super) fn value_of(self: &Rc<Self>, part: &Arc<Instance>) -> Result<Arc<Run>, PartError> {
         let mut stack = self.stack.borrow_mut();
         let (from, fault) = match stack.iter().position(|frame| frame.part == part.id()) {
             Some(start) => (start, part.error("it needs its own value")),
@@ -99,7 +97,7 @@ impl Evaluation {
             }
             None => {
                 drop(stack);
-                return Ok(Arc::clone(&self.run_of(part).outcome));
+                return Ok(self.run_of(part));
             }
         };
         for frame in &mut stack[from..] {
@@ -117,8 +115,10 @@ impl Evaluation {
             return true;
         }
         let mut values = run.values();
-        let is_valid =
-            values.all(|(part, seen)| self.value_of(part).is_ok_and(|now| now.equals(seen)));
+        let is_valid = values.all(|(part, seen)| {
+            self.value_of(part)
+                .is_ok_and(|now| now.outcome.equals(seen))
+        });
         if is_valid {
             run.verified_at.store(self.revision, Ordering::Relaxed);
         }
@@ -129,8 +129,16 @@ impl Evaluation {
         let reader = Reader::new(Rc::clone(self));
         let output = catch_panic(|| self.output(part, &reader).map_err(|e| error_of(part, e)));
         let output = output.unwrap_or_else(|panic| Err(part.error(format!("panicked: {panic}"))));
-        let (mut reads, mut uses) = reader.into_record();
         let fault = self.stack.borrow().last().and_then(|top| top.fault.clone());
+        let failed_after = before.filter(|_| output.is_err() || fault.is_some());
+        let last_good = failed_after.and_then(last_good_of);
+        let last_good = last_good.filter(|good| reader.has_objects_of(good));
+        let Record {
+            mut reads,
+            mut uses,
+            names,
+            stands_in_for,
+        } = reader.into_record();
         // The other members of a cycle are not among the reads.
         reads.is_volatile = fault.is_some();
         let (outcome, resources, settings) = match fault.map_or(output, Err) {
@@ -152,7 +160,10 @@ impl Evaluation {
             verified_at: AtomicU64::new(self.revision),
             reads,
             uses: uses.into(),
-            spare: before.filter(|_| outcome.0.is_err()).and_then(spare_of),
+            names: names.into(),
+            stands_in_for: stands_in_for.map(Box::new),
+            last_good,
+            spare: failed_after.and_then(spare_of),
             // Later comparisons with an equal value need only the pointer.
             outcome: match before.filter(|before| before.outcome.equals(&outcome)) {
                 Some(before) => Arc::clone(&before.outcome),
@@ -189,11 +200,18 @@ fn error_of(part: &Instance, error: BoxError) -> PartError {
     }
 }
 
+fn last_good_of(before: &Arc<Run>) -> Option<Arc<Run>> {
+    match before.error() {
+        Some(_) => before.last_good.clone(),
+        None => Some(Arc::clone(before)),
+    }
+}
+
 /// An old listener or route could lack a rule that the newer resources beside it rely on, so it is no spare.
 fn spare_of(before: &Arc<Run>) -> Option<Arc<Run>> {
     if before.error().is_some() {
         return before.spare.clone();
     }
     let includes_nothing = before.uses.iter().all(|used| used.seen.is_some());
-    (includes_nothing && !before.types.intersects(Types::OF_UNITS)).then(|| Arc::clone(before))
+    (includes_nothing && !before.types.decides()).then(|| Arc::clone(before))
 }

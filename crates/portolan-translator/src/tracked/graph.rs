@@ -2,6 +2,7 @@
 //!
 //! No function of the user runs under a lock of this file, and no run is dropped under one.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, Weak};
@@ -14,7 +15,7 @@ use super::part::FunctionId;
 use super::reads::{Expiry, Index, Reads};
 use super::rows::Value;
 use super::run::Run;
-use super::status::Standing;
+use super::standing::Standing;
 use super::{Map, Part, PartError, Reader, Tables};
 use crate::BoxError;
 
@@ -22,10 +23,13 @@ use crate::BoxError;
 /// wait for a part of this job.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
+/// The number of outdated runs that the graph remembers. A group that has missed more compares all its parts.
+const MAX_OUTDATED: usize = 4096;
+
 #[derive(Default)]
 pub(super) struct Graph {
     newest: Mutex<Newest>,
-    functions: Mutex<Map<FunctionId, Arc<Function>>>,
+    functions: Mutex<Map<(FunctionId, Role), Arc<Function>>>,
     pub(super) pool: Arc<Pool>,
 }
 
@@ -34,6 +38,28 @@ struct Newest {
     revision: u64,
     tables: Tables,
     index: Index,
+    /// The parts of the runs that became outdated last, each with the newest revision at that time.
+    outdated: VecDeque<(u64, InstanceId)>,
+    /// The newest revision of which `outdated` has lost an entry.
+    forgotten: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Role {
+    Own,
+    /// The function that stands between the user's function and the callers of `include_last_good`.
+    Fallback,
+}
+
+impl Newest {
+    fn note_outdated(&mut self, expiry: &Expiry) {
+        if self.outdated.len() == MAX_OUTDATED
+            && let Some((revision, _)) = self.outdated.pop_front()
+        {
+            self.forgotten = revision;
+        }
+        (self.outdated).push_back((self.revision, expiry.part.as_ptr().addr()));
+    }
 }
 
 impl Graph {
@@ -51,6 +77,7 @@ impl Graph {
         (newest.revision, newest.tables) = (revision, tables.clone());
         let mut outdated = newest.index.take(&edits);
         outdated.retain(|expiry| expiry.set(revision));
+        outdated.iter().for_each(|it| newest.note_outdated(it));
         drop(newest);
         let parts = outdated.iter().filter_map(|expiry| expiry.part.upgrade());
         parts.collect()
@@ -68,10 +95,19 @@ impl Graph {
         // The index did not have the reads when the newer model arrived.
         if newest.revision != made_at && !reads.are_equal_in(tables, &newest.tables) {
             expiry.set(made_at + 1);
+            newest.note_outdated(expiry);
             return made_at;
         }
         newest.index.add(reads, expiry);
         newest.revision
+    }
+
+    /// At least the parts with a run that was valid in `revision` and is outdated now. `None` if they are unknown, or more than `most`.
+    pub(super) fn outdated_since(&self, revision: u64, most: usize) -> Option<Vec<InstanceId>> {
+        let newest = lock(&self.newest);
+        let start = newest.outdated.partition_point(|(at, _)| *at <= revision);
+        let parts = newest.outdated.range(start..).map(|(_, part)| *part);
+        (newest.forgotten <= revision && parts.len() <= most).then(|| parts.collect())
     }
 
     pub(super) fn unwatch(&self, reads: &Reads, expiry: &Arc<Expiry>) {
@@ -89,15 +125,35 @@ impl Graph {
                 Ok(Box::new((part.function)(key, reader, out)?))
             })
         };
-        let mut functions = lock(&self.functions);
-        let function = Arc::clone(functions.entry(part.id()).or_insert_with(new));
-        drop(functions);
-        function.instance(key)
+        self.function((part.id(), Role::Own), new).instance(key)
     }
 
-    pub(super) fn find(&self, function: FunctionId, key: &str) -> Option<Arc<Instance>> {
-        let function = Arc::clone(lock(&self.functions).get(&function)?);
-        lock(&function.parts).get(key)?.upgrade()
+    /// The part that has the result of this one, or its last good result.
+    pub(super) fn fallback<T: Clone + PartialEq + Send + Sync + 'static>(
+        &self,
+        part: Part<T>,
+        key: &str,
+    ) -> Arc<Instance> {
+        let new = || {
+            Function::new(part.name, move |key, reader, out| {
+                Ok(Box::new(reader.fall_back(part, key, out)?))
+            })
+        };
+        self.function((part.id(), Role::Fallback), new)
+            .instance(key)
+    }
+
+    fn function(
+        &self,
+        id: (FunctionId, Role),
+        new: impl FnOnce() -> Arc<Function>,
+    ) -> Arc<Function> {
+        Arc::clone(lock(&self.functions).entry(id).or_insert_with(new))
+    }
+
+    /// `None` if no group has included a part with this function.
+    pub(super) fn find(&self, function: FunctionId) -> Option<Arc<Function>> {
+        lock(&self.functions).get(&(function, Role::Own)).cloned()
     }
 
     /// All parts, without the functions of the groups.
@@ -146,6 +202,14 @@ impl Function {
         })
     }
 
+    pub(super) fn find(&self, key: &str) -> Option<Arc<Instance>> {
+        lock(&self.parts).get(key)?.upgrade()
+    }
+
+    pub(super) fn keys(&self) -> Vec<Arc<str>> {
+        lock(&self.parts).keys().cloned().collect()
+    }
+
     pub(super) fn instance(self: &Arc<Self>, key: &str) -> Arc<Instance> {
         let mut parts = lock(&self.parts);
         if let Some(known) = parts.get(key).and_then(Weak::upgrade) {
@@ -190,6 +254,11 @@ impl Instance {
 
     pub(super) fn error(&self, message: impl fmt::Display) -> PartError {
         PartError::new(self.function.name, &self.key, message)
+    }
+
+    /// Whether the error began in this part.
+    pub(super) fn has_caused(&self, error: &PartError) -> bool {
+        (self.function.name, &*self.key) == (error.part(), error.key())
     }
 
     /// The run with the newest model.

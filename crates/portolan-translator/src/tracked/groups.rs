@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use portolan_core::internal::{catch_panic, lock};
 use portolan_core::{GroupKey, LogLimit, SnapshotBuilder};
+use tokio::sync::watch;
 
 use super::graph::{Function, Graph};
+use super::piece_log::PieceLog;
+use super::watch::Interest;
 use super::{Assembly, Map, PartError, Reader, Tables};
 use crate::debounce::Lane;
 use crate::{BoxError, Outcome, Revision};
@@ -21,11 +24,14 @@ pub(crate) struct Groups<G> {
     root: Root<G>,
     settings: Tables,
     slots: Mutex<Slots<G>>,
+    pub(super) interests: Mutex<Vec<Weak<Interest>>>,
+    /// Notifies the watches of parts. The value counts the events that can change any status.
+    pub(super) changes: watch::Sender<u64>,
 }
 
 struct Slots<G> {
     by_group: Map<G, Slot>,
-    by_number: Map<u64, G>,
+    by_number: Map<u64, (G, Arc<PieceLog>)>,
     last_number: u64,
 }
 
@@ -47,6 +53,8 @@ impl<G: GroupKey> Groups<G> {
                 by_number: Map::default(),
                 last_number: 0,
             }),
+            interests: Mutex::default(),
+            changes: watch::Sender::new(0),
         }
     }
 
@@ -65,7 +73,7 @@ impl<G: GroupKey> Groups<G> {
         }
         let slots = lock(&self.slots);
         let groups = numbers.iter().filter_map(|n| slots.by_number.get(n));
-        (groups.cloned().collect(), lane)
+        (groups.map(|(group, _)| group.clone()).collect(), lane)
     }
 
     /// Takes the assembly of a group, and brings it up to date. [`conclude`](Self::conclude) returns it.
@@ -84,6 +92,7 @@ impl<G: GroupKey> Groups<G> {
 
     pub(crate) fn conclude(&self, group: &G, mut assembly: Box<Assembly>, outcome: &Outcome) {
         assembly.conclude(outcome.generation().ok_or_else(|| reason(outcome)));
+        self.notify_watches(&mut assembly);
         let mut slots = lock(&self.slots);
         let slot = slots.by_group.get_mut(group);
         if let Some(slot) = slot.filter(|slot| slot.number == assembly.number) {
@@ -98,9 +107,11 @@ impl<G: GroupKey> Groups<G> {
             slots.by_number.remove(&slot.number);
         }
         drop(slots);
+        self.changes
+            .send_modify(|count| *count += u64::from(slot.is_some()));
     }
 
-    pub(super) fn group(&self, number: u64) -> Option<G> {
+    pub(super) fn group(&self, number: u64) -> Option<(G, Arc<PieceLog>)> {
         lock(&self.slots).by_number.get(&number).cloned()
     }
 
@@ -128,8 +139,10 @@ impl<G: GroupKey> Groups<G> {
             assembly: None,
         };
         slots.by_group.insert(group.clone(), slot);
-        slots.by_number.insert(number, group.clone());
-        Box::new(Assembly::new(number, &self.graph, root))
+        let assembly = Box::new(Assembly::new(number, &self.graph, root));
+        let log = Arc::clone(&assembly.log);
+        slots.by_number.insert(number, (group.clone(), log));
+        assembly
     }
 }
 
@@ -147,7 +160,7 @@ impl<G> fmt::Debug for Groups<G> {
 
 #[cfg(test)]
 mod tests {
-    use portolan_core::Generation;
+    use portolan_core::{Generation, NoReferences};
 
     use super::*;
     use crate::tracked::{Part, Table};
@@ -184,7 +197,7 @@ mod tests {
                 let mut assembly = groups
                     .update(&tables, revision, &group, String::new)
                     .unwrap();
-                assembly.snapshot(None).unwrap();
+                assembly.snapshot(None, &NoReferences::default()).unwrap();
                 groups.conclude(&group, assembly, &Outcome::Published { generation });
             }
             assert_eq!(groups.graph.parts().len(), parts);

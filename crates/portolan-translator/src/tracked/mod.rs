@@ -12,31 +12,38 @@
 //   groups that have them. No function of the user runs for that.
 // - The job of such a group runs the outdated parts (`evaluation`). A run is immutable and belongs to a range of revisions, so
 //   jobs for different models work at the same time, and no lock is held while a function runs.
-// - The runs depend only on the model. Everything that depends on history belongs to the group: its `assembly` puts the runs
-//   together, and `holds` keeps published resources in place of failed ones.
+// - Apart from the last good run behind a failed one, the runs depend only on the model. The rest of the history belongs to the
+//   group: its `assembly` puts the runs of its `members` together, `holds` keeps published pieces in place of failed and denied
+//   ones, and `blame` finds the parts of these pieces.
+// - Each part has a `standing` in each of its groups. `status` combines it with the answers of the nodes, and `watch` follows it.
 
 mod assembly;
+mod blame;
 mod contents;
+mod denials;
 mod edit;
 mod error;
 mod evaluation;
 mod graph;
 mod groups;
 mod holds;
+mod members;
 mod part;
+mod piece_log;
 mod reader;
 mod reads;
 mod rows;
 mod run;
+mod standing;
 mod status;
 mod tables;
 mod translator;
-mod units;
-mod walk;
+mod watch;
 
 use portolan_core::{Name, Resource, TypeUrl};
 
 pub(crate) use self::assembly::Assembly;
+pub(crate) use self::denials::Objection;
 pub use self::error::PartError;
 pub(crate) use self::groups::Groups;
 pub use self::part::Part;
@@ -47,6 +54,7 @@ pub use self::tables::{Table, Tables};
 pub use self::translator::Tracked;
 #[doc(hidden)]
 pub use self::translator::Tracking;
+pub use self::watch::PartWatch;
 
 type Map<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
 

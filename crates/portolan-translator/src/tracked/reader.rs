@@ -3,19 +3,31 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use portolan_core::SnapshotBuilder;
+use portolan_core::well_known::{LISTENER, ROUTE};
+
 use super::evaluation::Evaluation;
+use super::graph::Instance;
 use super::reads::{Reads, Scope};
 use super::rows::{Row, downcast};
-use super::run::Use;
+use super::run::{Run, Use};
 use super::tables::TableId;
-use super::{Part, PartError, Table};
+use super::{Key, Part, PartError, Table};
 
 /// The access of a function to the model and to other parts. It records each call, so that the function runs again if the result
 /// of a call changes.
 pub struct Reader {
     evaluation: Rc<Evaluation>,
-    reads: RefCell<Reads>,
-    uses: RefCell<Vec<Use>>,
+    record: RefCell<Record>,
+}
+
+/// The calls of one function.
+#[derive(Default)]
+pub(super) struct Record {
+    pub(super) reads: Reads,
+    pub(super) uses: Vec<Use>,
+    pub(super) names: Vec<Key>,
+    pub(super) stands_in_for: Option<PartError>,
 }
 
 impl Reader {
@@ -81,7 +93,7 @@ impl Reader {
         T: PartialEq + Send + Sync + 'static,
     {
         let part = self.evaluation.graph.instance(part, key);
-        self.uses.borrow_mut().push(Use { part, seen: None });
+        self.record.borrow_mut().uses.push(Use { part, seen: None });
     }
 
     /// [Includes](Self::include) a part, and returns a clone of its value. The caller runs again if the value or the error
@@ -94,44 +106,118 @@ impl Reader {
     /// - Handle it, for example with a route that answers 500. The group then has none of the part's resources. Do not simply
     ///   leave a route out: its requests would match a less specific route, which may lack its access rule.
     ///
+    /// To go on with the part's last good result instead, call [`include_last_good`](Self::include_last_good).
+    ///
     /// Parts that need each other's values all fail, whatever they return. Calls can be nested 64 deep; a deeper one can fail.
     pub fn include_value<T>(&self, part: Part<T>, key: &str) -> Result<T, PartError>
     where
         T: Clone + PartialEq + Send + Sync + 'static,
     {
         let part = self.evaluation.graph.instance(part, key);
-        let outcome = self.evaluation.value_of(&part)?;
-        let seen = Some(Arc::clone(&outcome));
-        self.uses.borrow_mut().push(Use { part, seen });
-        match &outcome.0 {
-            Ok(value) => Ok(downcast::<T>(&**value).clone()),
-            Err(error) => Err(error.clone()),
-        }
+        self.read_value(part)?.value()
+    }
+
+    /// Like [`include_value`](Self::include_value), but a failed part yields its last good result: the call returns that value, and
+    /// the group keeps those resources and included parts. So an invalid renewal keeps the old certificate, and the caller leaves out
+    /// only a host that never had a valid one. The part's [status](crate::Publisher::part_status) has the error in both cases.
+    ///
+    /// The last good result is that of the newest model on which the function ran without an error. It ends when a key that this
+    /// run has read with [`get`](Self::get) is removed, so a deleted object is not served.
+    ///
+    /// **It exists only in this process, and only while a group includes the part.** After a restart, even with a store, the call
+    /// returns the error until the object is corrected. So it does on a replica that never ran the function on the good version.
+    /// Replicas can therefore differ while an object is invalid; to prevent that, keep invalid objects out of the model.
+    ///
+    /// Check permissions and the ownership of a domain in the caller. An error of the part itself would keep the result that the
+    /// check should end.
+    ///
+    /// # Errors
+    /// The part failed, and has no last good result.
+    pub fn include_last_good<T>(&self, part: Part<T>, key: &str) -> Result<T, PartError>
+    where
+        T: Clone + PartialEq + Send + Sync + 'static,
+    {
+        let part = self.evaluation.graph.fallback(part, key);
+        self.read_value(part)?.value()
+    }
+
+    /// States that this part yields the virtual host with this `name`, in a route configuration that the part adds, or that a
+    /// function adds which reads its value, directly or not. The parts whose values this part reads belong to the host too.
+    ///
+    /// A finding, a NACK or a quarantine of the host then appears in the [status](crate::Publisher::part_status) of these parts, and
+    /// one of another host does not. The call changes no resource.
+    pub fn name_virtual_host(&self, name: &str) {
+        self.record.borrow_mut().names.push((ROUTE, name.into()));
+    }
+
+    /// Like [`name_virtual_host`](Self::name_virtual_host), for the filter chain of a listener that has this `name`.
+    pub fn name_filter_chain(&self, name: &str) {
+        self.record.borrow_mut().names.push((LISTENER, name.into()));
     }
 
     pub(super) fn new(evaluation: Rc<Evaluation>) -> Self {
         Self {
             evaluation,
-            reads: RefCell::default(),
-            uses: RefCell::default(),
+            record: RefCell::default(),
         }
     }
 
-    pub(super) fn into_record(self) -> (Reads, Vec<Use>) {
-        let mut reads = self.reads.into_inner();
-        reads.compact();
-        (reads, self.uses.into_inner())
+    /// The function behind `include_last_good`: it passes the value of a part on, or repeats the part's last good run.
+    pub(super) fn fall_back<T>(
+        &self,
+        part: Part<T>,
+        key: &str,
+        out: &mut SnapshotBuilder,
+    ) -> Result<T, PartError>
+    where
+        T: Clone + PartialEq + Send + Sync + 'static,
+    {
+        let run = self.read_value(self.evaluation.graph.instance(part, key))?;
+        let Some(good) = run.last_good.as_ref().filter(|it| self.has_objects_of(it)) else {
+            return run.value();
+        };
+        good.resources.iter().for_each(|r| out.put_entry(r.clone()));
+        let mut record = self.record.borrow_mut();
+        let included = good.uses.iter().filter(|used| used.includes());
+        record.uses.extend(included.map(|used| Use {
+            part: Arc::clone(&used.part),
+            seen: None,
+        }));
+        record.names = good.names.to_vec();
+        record.stands_in_for = run.error().cloned();
+        good.value()
+    }
+
+    /// Whether the objects of an earlier run still exist. The function runs again if that changes.
+    pub(super) fn has_objects_of(&self, run: &Run) -> bool {
+        let mut objects = run.reads.objects();
+        objects.all(|(table, key)| self.row(table, Scope::Presence, key).is_some())
+    }
+
+    pub(super) fn into_record(self) -> Record {
+        let mut record = self.record.into_inner();
+        record.reads.compact();
+        record
+    }
+
+    fn read_value(&self, part: Arc<Instance>) -> Result<Arc<Run>, PartError> {
+        let run = self.evaluation.value_of(&part)?;
+        let seen = Some(Arc::clone(&run.outcome));
+        self.record.borrow_mut().uses.push(Use { part, seen });
+        Ok(run)
     }
 
     fn row(&self, table: TableId, scope: Scope, key: &str) -> Option<&Row> {
         let row = self.evaluation.tables.rows(table).get(key);
-        let key = row.map_or_else(|| key.into(), |row| Arc::clone(&row.key));
-        self.record(table, scope, key);
+        match row {
+            Some(row) => self.record(table, scope, Arc::clone(&row.key)),
+            None => self.record(table, Scope::Presence, key.into()),
+        }
         row
     }
 
     fn record(&self, table: TableId, scope: Scope, key: Arc<str>) {
-        self.reads.borrow_mut().add(table, scope, key);
+        self.record.borrow_mut().reads.add(table, scope, key);
     }
 }
 

@@ -11,7 +11,7 @@ use super::{Map, Tables};
 /// The input on which a read depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Scope {
-    /// The value of a key, or its absence.
+    /// The value of a key that exists.
     Value,
     /// Whether a key exists.
     Presence,
@@ -66,6 +66,12 @@ impl Reads {
                 }
         };
         !self.is_volatile && self.all().all(is_equal)
+    }
+
+    /// The keys whose values the function has read one by one.
+    pub(super) fn objects(&self) -> impl Iterator<Item = (TableId, &Arc<str>)> {
+        let found = self.all().filter(|((_, scope), _)| *scope == Scope::Value);
+        found.map(|((table, _), key)| (table, key))
     }
 
     fn all(&self) -> impl Iterator<Item = (Column, &Arc<str>)> {

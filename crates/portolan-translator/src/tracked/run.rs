@@ -8,12 +8,13 @@ use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, LOCALITY_ENDPOINT, ROUTE, RUNTIME,
     SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
 };
-use portolan_core::{Resource, Snapshot, TypeUrl};
+use portolan_core::{Name, Resource, Snapshot, TypeUrl};
+use portolan_references::pieces::DECIDING;
 
-use super::PartError;
 use super::graph::{Graph, Instance};
 use super::reads::{Expiry, Reads};
-use super::rows::Value;
+use super::rows::{Value, downcast};
+use super::{Key, PartError};
 use crate::endpoint_loss::ENDPOINT_LIST;
 
 /// Immutable, and owned by the groups that use it. It keeps the parts that it includes alive, but not their runs. Parts can
@@ -37,6 +38,12 @@ pub(super) struct Run {
     pub(super) types: Types,
     /// The labels and the coverage, if the function of a group has set any.
     pub(super) settings: Option<Snapshot>,
+    /// The virtual hosts and filter chains that the function has named, each with the type of the resource around it.
+    pub(super) names: Box<[Key]>,
+    /// The error of the part whose last good run this one repeats.
+    pub(super) stands_in_for: Option<Box<PartError>>,
+    /// After a failure, the last good run if its objects still exist.
+    pub(super) last_good: Option<Arc<Self>>,
     /// After a failure, the last good run if it can stand in by itself, for groups that never had the part.
     pub(super) spare: Option<Arc<Self>>,
     /// Set when a group has published a snapshot that holds this run back: the run that it has instead, if any.
@@ -57,6 +64,19 @@ impl Run {
         self.outcome.0.as_ref().err()
     }
 
+    pub(super) fn value<T: Clone + 'static>(&self) -> Result<T, PartError> {
+        match &self.outcome.0 {
+            Ok(value) => Ok(downcast::<T>(&**value).clone()),
+            Err(error) => Err(error.clone()),
+        }
+    }
+
+    /// The names of its virtual hosts for the type of route configurations, and of its filter chains for that of listeners.
+    pub(super) fn names_in<'a>(&'a self, url: &'a TypeUrl) -> impl Iterator<Item = &'a Name> {
+        let names = self.names.iter().filter(move |(of, _)| of == url);
+        names.map(|(_, name)| name)
+    }
+
     /// Whether the run's own reads have the same results in this revision.
     pub(super) fn has_reads_of(&self, revision: u64) -> bool {
         self.made_at == revision
@@ -69,14 +89,6 @@ impl Run {
     ) -> impl DoubleEndedIterator<Item = (&Arc<Instance>, &Arc<Outcome>)> {
         let uses = self.uses.iter();
         uses.filter_map(|used| Some((&used.part, used.seen.as_ref()?)))
-    }
-
-    /// Whether one run can replace the other without an effect on other parts.
-    pub(super) fn has_shape_of(&self, other: &Self) -> bool {
-        let shape = |used: &Use| (used.part.id(), used.seen.is_some());
-        self.types == other.types
-            && self.outcome.equals(&other.outcome)
-            && self.uses.iter().map(shape).eq(other.uses.iter().map(shape))
     }
 
     pub(super) fn has_result_of(&self, other: &Self) -> bool {
@@ -96,6 +108,13 @@ impl Run {
 impl Drop for Run {
     fn drop(&mut self) {
         self.graph.unwatch(&self.reads, &self.expiry);
+    }
+}
+
+impl Use {
+    /// Whether the caller needs the resources of the part. It does not if it has handled the part's error.
+    pub(super) fn includes(&self) -> bool {
+        self.seen.as_ref().is_none_or(|seen| seen.0.is_ok())
     }
 }
 
@@ -138,12 +157,15 @@ static KNOWN: [TypeUrl; 12] = [
 impl Types {
     pub(super) const ENDPOINTS: Self = Self(0b111);
     pub(super) const ENDPOINTS_AND_SECRETS: Self = Self(0b1111);
-    /// The types that decide about a request together.
-    pub(super) const OF_UNITS: Self = Self(0b1111_1100_0000);
 
     pub(crate) fn of(type_url: &TypeUrl) -> Self {
         let known = KNOWN.iter().position(|known| known == type_url);
         Self(1 << known.unwrap_or(KNOWN.len()))
+    }
+
+    /// Whether one of the types decides about a request before it reaches a cluster.
+    pub(super) fn decides(self) -> bool {
+        DECIDING.iter().any(|url| self.contains(url))
     }
 
     pub(crate) fn contains(self, type_url: &TypeUrl) -> bool {

@@ -1,17 +1,21 @@
-//! The way from a part to the answers of the nodes, and from a resource back to its part.
+//! The way from a part to the answers of the nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::internal::lock;
-use portolan_core::{Generation, GroupKey, Resource, Snapshot, SnapshotWriter};
+use portolan_core::{GroupKey, Resource, Snapshot, SnapshotWriter, Withheld};
+use portolan_references::pieces::Piece;
 
 use super::contents::entry;
-use super::run::{Run, Types};
-use super::{Groups, Key, Part, PartError, Tables, key_of};
-use crate::delivery_tracker::Subject;
-use crate::{Publisher, Rejection};
+use super::part::FunctionId;
+use super::piece_log::PieceLog;
+use super::run::Types;
+use super::standing::{Stage, Standing};
+use super::{Groups, Key, Part, PartError, Tables};
+use crate::delivery_tracker::{Culprit, Evidence, Subject, Window};
+use crate::{DeliveryTracker, Publisher, Rejection};
 
 /// The state of a part in all groups that have it. Its `Display` output is a line for the status of your own object, such as
 /// `ACKed by 48 of 50 nodes; NACKed by 2: …`.
@@ -22,20 +26,21 @@ pub struct PartStatus {
     pub groups: usize,
     /// The connected nodes of these groups.
     pub nodes: usize,
-    /// The nodes that ACKed the present result of the part: its resources, and those of the functions that read its value.
-    /// The parts that it includes have their own status. As in a [wait](crate::NodeOutcome::Acked), a node need not subscribe to them.
+    /// The nodes that ACKed the present result of the part: its resources, and those of the functions that read its value. The
+    /// delays, removals and NACKs of other resources do not count. The parts that it includes have their own status, or
+    /// [a common one](Publisher::part_status_with_includes). As in a [wait](crate::NodeOutcome::Acked), a node need not subscribe to them.
     pub acked: usize,
-    /// The nodes that NACKed the result. Envoy names the clusters and listeners that it rejects, and gRPC's C core all resources.
-    /// Any other NACK counts for each part that has changed a resource of this type since the node last ACKed it on this stream,
-    /// whether or not the node subscribes to that resource.
+    /// The nodes that NACKed the result. A NACK does not name a virtual host or filter chain, so it counts for each part whose
+    /// value has changed in the rejected resource since the node last ACKed it. For a [named](super::Reader::name_virtual_host) piece,
+    /// it counts only if no other piece of the resource changed at the same time. Otherwise all changed ones are `withheld`.
     pub nacked: usize,
-    /// One of these NACKs. Its message can concern another object, and so another tenant.
+    /// One of these NACKs. Outside of named pieces, its message can concern another object, and so another tenant.
     pub rejection: Option<Rejection>,
-    /// The part failed, a check denied one of its resources, or another part adds a different resource with the same name.
+    /// The part failed, a check denied one of its resources or named pieces, or another part adds a different resource with the same name.
     pub error: Option<PartError>,
-    /// The reason why nodes do not get the result of a part without an error: another part of its unit failed, a gate denied the
-    /// snapshot, or a rollback, rollout or quarantine holds it. If steering holds a route configuration, this applies to each part
-    /// whose value is in one. The text can contain the error of another object.
+    /// The reason why nodes do not get the result of a part without an error: it must wait with another part, a gate denied the
+    /// snapshot, or a rollback, rollout or quarantine holds it. Outside of named pieces, the text can contain the error of another object,
+    /// and a held piece can count for other changed values in its resource.
     pub withheld: Option<Arc<str>>,
 }
 
@@ -58,191 +63,218 @@ impl fmt::Display for PartStatus {
     }
 }
 
-/// The state of a part in one group.
-#[derive(Clone)]
-pub(super) struct Standing {
-    pub(super) run: Arc<Run>,
-    /// The types of the resources that its value can be in.
-    pub(super) consumers: Types,
-    pub(super) stage: Stage,
-}
-
-#[derive(Clone)]
-pub(super) enum Stage {
-    /// The group depends on the outcome, but does not have the resources.
-    Unused,
-    /// The job of the group is running.
-    Waiting,
-    /// The first publication with the result.
-    Published(Generation),
-    Held(Arc<Held>),
-}
-
-pub(super) struct Held {
-    /// The part's own error, or another reason.
-    cause: Result<Arc<str>, PartError>,
-    /// The run whose resources the group still has.
-    pub(super) kept: Option<Arc<Run>>,
-}
-
-impl Held {
-    pub(super) fn failed(error: &PartError, kept: Option<&Arc<Run>>) -> Arc<Self> {
-        Arc::new(Self {
-            cause: Err(error.clone()),
-            kept: kept.cloned(),
-        })
-    }
-
-    pub(super) fn because(reason: &Arc<str>, kept: &Option<Arc<Run>>) -> Arc<Self> {
-        Arc::new(Self {
-            cause: Ok(Arc::clone(reason)),
-            kept: kept.clone(),
-        })
-    }
-}
-
 impl<G: GroupKey, D> Publisher<Tables, G, D> {
     /// The state of a part after the last translation of each group. To include all earlier edits, [`flush`](Self::flush) first.
     /// A part runs only for groups that have nodes or are [registered](Self::serve_group).
     ///
-    /// The cost depends on the nodes that have the part, so you can poll the status. Nodes are counted only if the loop has a
-    /// [tracker](crate::PublishLoopBuilder::with_tracker), as that of a `ControlPlane` does.
+    /// The cost depends on the nodes that have the part. To follow many parts, call [`watch_parts`](Self::watch_parts). Nodes are
+    /// counted only if the loop has a [tracker](crate::PublishLoopBuilder::with_tracker), as that of a `ControlPlane` does.
     #[must_use]
     pub fn part_status<T>(&self, part: Part<T>, key: &str) -> PartStatus
     where
         T: PartialEq + Send + Sync + 'static,
     {
-        let mut status = PartStatus::default();
+        self.status_of(part.id(), key, Cover::Part)
+    }
+
+    /// Like [`part_status`](Self::part_status), for the part together with all that it includes or reads, directly or not: for example
+    /// a host with its routes, backends and certificate. A node counts as ACKed if it has the resources of all. The error is the
+    /// nearest one, even if a function has handled it.
+    #[must_use]
+    pub fn part_status_with_includes<T>(&self, part: Part<T>, key: &str) -> PartStatus
+    where
+        T: PartialEq + Send + Sync + 'static,
+    {
+        self.status_of(part.id(), key, Cover::Includes)
+    }
+
+    fn status_of(&self, function: FunctionId, key: &str, cover: Cover) -> PartStatus {
         let Some((groups, stages)) = self.board.tracked().zip(self.stages()) else {
+            return PartStatus::default();
+        };
+        let sources = StatusSources {
+            groups: &groups,
+            cache: &*stages.writer,
+            tracker: self.tracker.as_deref(),
+        };
+        sources.status(function, key, cover)
+    }
+}
+
+/// The parts that a status covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cover {
+    Part,
+    Includes,
+}
+
+pub(super) struct StatusSources<'a, G: GroupKey> {
+    pub(super) groups: &'a Groups<G>,
+    pub(super) cache: &'a dyn SnapshotWriter<G>,
+    pub(super) tracker: Option<&'a DeliveryTracker<G>>,
+}
+
+impl<G: GroupKey> StatusSources<'_, G> {
+    pub(super) fn status(&self, function: FunctionId, key: &str, cover: Cover) -> PartStatus {
+        let mut status = PartStatus::default();
+        let function = self.groups.graph.find(function);
+        let Some(part) = function.and_then(|function| function.find(key)) else {
             return status;
         };
-        let mut standings = Vec::new();
-        if let Some(part) = groups.graph.find(part.id(), key) {
-            let all = lock(&part.groups);
-            standings.extend(
-                all.iter()
-                    .map(|(number, standing)| (*number, standing.clone())),
-            );
-        }
         // The same state must give the same examples of errors, or a caller would keep rewriting its object.
-        standings.sort_unstable_by_key(|(number, _)| *number);
+        let standings = BTreeMap::from_iter(lock(&part.groups).clone());
         for (number, standing) in standings {
-            let Some(group) = groups.group(number) else {
+            let Some((group, log)) = self.groups.group(number) else {
                 continue;
             };
             status.groups += 1;
-            let subject = standing.add_to(&mut status);
-            let lacking = subject
-                .as_ref()
-                .map(|subject| lacking(subject, &*stages.writer, &group, &mut status));
-            if let Some(tracker) = &self.tracker {
-                tracker.count(
-                    &group,
-                    subject.as_ref(),
-                    &lacking.unwrap_or_default(),
-                    &mut status,
-                );
+            let covered = match cover {
+                Cover::Part => vec![standing],
+                Cover::Includes => standing.with_parts_below(number),
+            };
+            let subjects = subjects(&covered, number, &mut status);
+            let model = self.cache.get(&group).unwrap_or_else(Snapshot::empty);
+            let mut result = PublishedResult {
+                subjects: subjects.as_deref().unwrap_or_default(),
+                model: &model,
+                log: &log,
+                lacking: BTreeSet::new(),
+            };
+            if let Some(withheld) = subjects.as_ref().and_then(|_| self.cache.withheld(&group)) {
+                result.note_withheld(withheld, &mut status);
+            }
+            if let Some(tracker) = self.tracker {
+                tracker.count(&group, subjects.as_deref(), &result, &mut status);
             }
         }
         status
     }
 }
 
-/// The nodes from which steering withholds a published result. Adds the reason to the status.
-fn lacking<G: GroupKey>(
-    subject: &Subject<'_>,
-    cache: &dyn SnapshotWriter<G>,
-    group: &G,
+/// Adds the errors and reasons to the status. Returns the results if all are published.
+fn subjects<'a>(
+    covered: &'a [Standing],
+    number: u64,
     status: &mut PartStatus,
-) -> BTreeSet<String> {
-    let Some((withheld, model)) = cache
-        .withheld(group)
-        .and_then(|withheld| Some((withheld, cache.get(group)?)))
-    else {
-        return BTreeSet::new();
-    };
-    // A value cannot be recognized in a resource, so each difference in a type that it can be in counts.
-    let has_result = |served: &Snapshot| {
-        let has = |own: &Resource| {
-            entry(served, &key_of(own)).is_some_and(|theirs| theirs.same_content(own))
-        };
-        let mut consumers = model
-            .sets()
-            .filter(|(url, _)| subject.consumers.contains(url));
-        subject.resources.iter().all(has)
-            && consumers.all(|(url, set)| {
-                served
-                    .set(url)
-                    .is_some_and(|theirs| theirs.same_content(set))
-            })
-    };
-    let lacking = withheld
-        .nodes
-        .into_iter()
-        .filter(|(_, served)| !has_result(served));
-    let lacking: BTreeSet<_> = lacking.map(|(node, _)| node).collect();
-    if !lacking.is_empty() {
-        status
-            .withheld
-            .get_or_insert_with(|| withheld.reason.into());
-    }
-    lacking
-}
-
-impl Standing {
-    /// Adds the error or the reason. Returns the result if it is published.
-    fn add_to(&self, status: &mut PartStatus) -> Option<Subject<'_>> {
-        let cause = match (self.run.error(), &self.stage) {
+) -> Option<Vec<Subject<'a>>> {
+    let (mut subjects, mut is_published) = (Vec::new(), true);
+    for (at, standing) in covered.iter().enumerate() {
+        // The value of a part below matters only as far as it is in the result of a part above.
+        let matters = at == 0 || !standing.run.resources.is_empty();
+        let cause = match (standing.run.error(), &standing.stage) {
             (Some(error), _) => Err(error.clone()),
-            (None, Stage::Held(held)) => held.cause.clone(),
+            (None, Stage::Held(held)) if matters || held.cause.is_err() => held.cause.clone(),
+            _ if !matters => continue,
             (None, Stage::Unused) => Ok("the function that reads its value has failed".into()),
-            (None, Stage::Waiting) => return None,
+            (None, Stage::Waiting | Stage::Held(_)) => {
+                is_published = false;
+                continue;
+            }
             (None, Stage::Published(since)) => {
-                return Some(Subject {
+                let (consumers, places) = match at {
+                    0 => (standing.consumers, standing.places(number, *since)),
+                    _ => (Types::default(), Some(Vec::new())),
+                };
+                let resources = &standing.run.resources;
+                subjects.push(Subject {
                     since: *since,
-                    resources: &self.run.resources,
-                    consumers: self.consumers,
+                    resources,
+                    consumers,
+                    places,
                 });
+                continue;
             }
         };
+        is_published = false;
         match cause {
-            Ok(reason) => status.withheld = status.withheld.take().or(Some(reason)),
-            Err(error) => status.error = status.error.take().or(Some(error)),
+            Ok(reason) => _ = status.withheld.get_or_insert(reason),
+            Err(error) => _ = status.error.get_or_insert(error),
         }
-        None
+    }
+    is_published.then_some(subjects)
+}
+
+/// The results of a status in one group.
+struct PublishedResult<'a> {
+    subjects: &'a [Subject<'a>],
+    model: &'a Snapshot,
+    log: &'a PieceLog,
+    /// The nodes from which steering withholds a result.
+    lacking: BTreeSet<String>,
+}
+
+impl PublishedResult<'_> {
+    fn note_withheld(&mut self, withheld: Withheld, status: &mut PartStatus) {
+        let lacking = withheld
+            .nodes
+            .into_iter()
+            .filter(|(_, served)| !self.is_in(served));
+        self.lacking = lacking.map(|(node, _)| node).collect();
+        if self.lacking.is_empty() {
+            return;
+        }
+        let places = || {
+            self.subjects
+                .iter()
+                .flat_map(|it| it.places.iter().flatten())
+        };
+        let own = self
+            .subjects
+            .iter()
+            .flat_map(|it| it.resources)
+            .map(Piece::of);
+        let own = Vec::from_iter(own.chain(places().map(|place| place.piece.clone())));
+        let is_named = places().any(|place| place.piece.member.is_some());
+        let is_own = |piece: &Piece| {
+            let is_in = |it: &Piece| it.member.is_none() && it.key() == piece.key();
+            own.iter().any(|it| it == piece || is_in(it))
+        };
+        let (mut reason, mut is_quarantine) = (None, false);
+        for (url, name, member, text) in withheld.quarantined {
+            let mut piece = Piece::whole(&url, name);
+            piece.member = member;
+            is_quarantine |= text == withheld.reason;
+            reason = reason.or(is_own(&piece).then_some(text));
+        }
+        let reason = reason.unwrap_or_else(|| match is_quarantine && is_named {
+            true => "it must wait for the end of another part's quarantine".to_owned(),
+            false => withheld.reason,
+        });
+        status.withheld.get_or_insert_with(|| reason.into());
     }
 }
 
-impl<G: GroupKey> Groups<G> {
-    /// The function and the key of the part that adds each resource of a group. Costs O(parts of all groups).
-    pub(crate) fn origins(&self, group: &str) -> BTreeMap<Key, (&'static str, Arc<str>)> {
-        let mut origins = BTreeMap::new();
-        let Some(number) = self.number(group) else {
-            return origins;
+impl Evidence for PublishedResult<'_> {
+    fn is_withheld_from(&self, node: &str) -> bool {
+        self.lacking.contains(node)
+    }
+
+    fn is_in(&self, served: &Snapshot) -> bool {
+        let is_served = |key: &Key, ours: Option<&Resource>| {
+            let theirs = entry(served, key).zip(ours);
+            theirs.is_some_and(|(theirs, ours)| theirs.same_content(ours))
         };
-        for part in self.graph.parts() {
-            let standing = lock(&part.groups).get(&number).cloned();
-            let Some(Standing { run, stage, .. }) = &standing else {
-                continue;
-            };
-            let kept = match stage {
-                Stage::Unused => continue,
-                Stage::Held(held) => held.kept.as_ref(),
-                Stage::Waiting | Stage::Published(_) => None,
-            };
-            let origin = (part.function.name, Arc::clone(&part.key));
-            for resource in kept
-                .into_iter()
-                .chain([run])
-                .flat_map(|run| run.resources.iter())
-            {
-                // Of several parts with an equal resource, the page always shows the same one.
-                let first = origins
-                    .entry(key_of(resource))
-                    .or_insert_with(|| origin.clone());
-                *first = origin.clone().min(first.clone());
-            }
-        }
-        origins
+        let has_piece = |piece: &Piece| {
+            is_served(&piece.key(), entry(self.model, &piece.key()))
+                || (piece.member.is_some()
+                    && !self.log.differing(served, self.model).contains(piece))
+        };
+        // Without places, each difference in a type that the value can be in counts.
+        let has_types = |consumers: Types| {
+            let mut sets = self.model.sets().filter(|(url, _)| consumers.contains(url));
+            sets.all(|(url, set)| served.set(url).is_some_and(|it| it.same_content(set)))
+        };
+        self.subjects.iter().all(|subject| {
+            let mut own = subject.resources.iter();
+            own.all(|own| is_served(&Piece::of(own).key(), Some(own)))
+                && match &subject.places {
+                    Some(places) => places.iter().all(|place| has_piece(&place.piece)),
+                    None => has_types(subject.consumers),
+                }
+        })
+    }
+
+    fn culprit(&self, resource: &Key, window: Window) -> Culprit {
+        self.log.culprit(resource, window, self.model)
     }
 }

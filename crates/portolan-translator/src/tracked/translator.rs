@@ -2,7 +2,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::node_hash::group_name;
-use portolan_core::{GroupKey, SnapshotBuilder};
+use portolan_core::{GroupKey, NoReferences, SnapshotBuilder};
 
 use super::groups::Root;
 use super::{Assembly, Groups, PartError, Reader, Tables};
@@ -59,15 +59,12 @@ impl<G: GroupKey> Translator<Tables, G> for Tracked<G> {
         );
         groups.advance(model, revision);
         let mut assembly = groups.update(model, revision, group, || group_name(group))?;
-        let snapshot = assembly.snapshot(None)?;
+        // A failure ends the call, so no piece is held and no reference matters.
+        let snapshot = assembly.snapshot(None, &NoReferences::default())?;
         if let Some(failure) = assembly.failures().into_iter().next() {
             return Err(failure.into());
         }
-        if let Some(settings) = assembly
-            .members
-            .first()
-            .and_then(|root| root.run.settings.as_ref())
-        {
+        if let Some(settings) = assembly.root_run().and_then(|root| root.settings.as_ref()) {
             out.copy_settings(settings);
         }
         for entry in snapshot.edit().into_entries().0 {

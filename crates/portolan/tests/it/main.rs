@@ -6,6 +6,8 @@ mod released;
 mod secrets;
 mod sparse;
 mod stuck;
+#[cfg(all(feature = "schema", feature = "steering"))]
+mod tenants;
 #[cfg(feature = "testing")]
 mod testing;
 #[cfg(all(feature = "consistency", feature = "testing"))]

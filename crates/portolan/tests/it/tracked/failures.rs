@@ -215,7 +215,8 @@ async fn a_new_group_starts_without_a_denied_unit_that_the_others_lack() {
             );
         }
     });
-    assert_eq!(changes.await, NOTHING);
+    // No listener refers to these routes, so no proxy subscribes to them.
+    assert_eq!(changes.await, ["routes twin"]);
     bed.serve("c").await;
     assert_eq!(
         differences(&bed.snapshot("b").unwrap(), &bed.snapshot("c").unwrap()),
@@ -265,6 +266,37 @@ async fn a_snapshot_from_before_the_start_keeps_the_resources_of_a_failed_part()
         differences(stored.snapshot(), &bed.snapshot("b").unwrap()),
         ["listener mail"]
     );
+}
+
+#[tokio::test]
+async fn a_failed_listener_does_not_hold_one_with_its_port_on_another_address() {
+    /// The name of the route configuration, by address.
+    const LISTENERS: Table<&str> = Table::new("listeners");
+    const TENANT: Part = Part::new("tenant", |key, model, out| {
+        let routes = model.get(LISTENERS, key).filter(|name| !name.is_empty());
+        out.add(&build::http_listener(
+            key,
+            key.parse()?,
+            *routes.ok_or("no routes")?,
+        ))?;
+        Ok(())
+    });
+    let translator = Tracked::new(|_: &String, model: &Reader, _: &mut SnapshotBuilder| {
+        model
+            .keys(LISTENERS, "")
+            .for_each(|key| model.include(TENANT, key));
+        Ok(())
+    });
+    let plane = ControlPlane::builder(NodeId::default(), translator).start();
+    plane.publisher().serve_group(&"edge".to_owned());
+    let keys = ["127.0.0.2:8000", "127.0.0.3:8000"];
+    for routes in [["old", "old"], ["", "new"]] {
+        let edit = plane.edit(|model| model.replace(LISTENERS, keys.into_iter().zip(routes)));
+        edit.await.unwrap();
+    }
+    let [failed, changed] = keys.map(|key| plane.part_status(TENANT, key));
+    assert!(failed.error.is_some());
+    assert_eq!(changed.withheld, None);
 }
 
 #[tokio::test]

@@ -7,6 +7,8 @@ use portolan::consistency::Checks;
 use portolan::prelude::*;
 use portolan::tracked::Tables;
 use portolan::translator::{Gate, GateError, Proposal};
+use portolan::types::envoy::config::route::v3::RouteConfiguration;
+use portolan::types::prost::Message;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -246,11 +248,15 @@ proptest! {
 
     /// `run` compares the groups without a failure with the full translation. This also checks the others.
     #[test]
-    fn failures_leave_no_trace_and_never_split_a_unit(bursts in vec(vec(step(true), 1..6), 1..14)) {
+    fn failures_leave_no_trace_and_each_host_has_the_listener_of_its_model(bursts in vec(vec(step(true), 1..6), 1..14)) {
         let (models, snapshots) = block_on(run(bursts));
         for (group, snapshot) in snapshots {
             for site in NAMES {
-                let unit = |of: &Snapshot| [well_known::LISTENER, well_known::ROUTE].map(|url| of.lookup(&url, site).present().map(Resource::identity));
+                let unit = |of: &Snapshot| {
+                    let [listener, routes] = [well_known::LISTENER, well_known::ROUTE].map(|url| of.lookup(&url, site).present());
+                    let hosts = routes.map(|it| RouteConfiguration::decode(it.body()).unwrap().virtual_hosts);
+                    (listener.map(Resource::identity), hosts)
+                };
                 let of_model = |model: &Tables| {
                     let mut alone = model.clone();
                     alone.replace(SLICES, [("", 0); 0]);
@@ -258,9 +264,13 @@ proptest! {
                     full_translation(&alone, "").map(|snapshot| unit(&snapshot))
                 };
                 // A listener whose part has never succeeded is missing, and then no request reaches its routes.
-                let published = unit(&snapshot);
-                let is_whole = published[0].is_none() || models.iter().any(|model| of_model(model) == Some(published));
-                prop_assert!(is_whole, "{group} {site}: {snapshot:?}");
+                let (listener @ Some(_), hosts) = unit(&snapshot) else { continue };
+                let versions = Vec::from_iter(models.iter().filter_map(of_model).filter(|it| it.0 == listener));
+                prop_assert!(!versions.is_empty() && hosts.is_some(), "{group} {site}: {snapshot:?}");
+                for host in hosts.iter().flatten() {
+                    let is_known = versions.iter().any(|(_, hosts)| hosts.iter().flatten().any(|it| it == host));
+                    prop_assert!(is_known, "{group} {site}: {host:?}");
+                }
             }
         }
     }
