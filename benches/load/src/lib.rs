@@ -27,6 +27,18 @@ pub use tls::Certificates;
 /// The error of a measurement.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
+/// The CPU time of all threads of this process, also of those that have ended. It has steps of 10 ms.
+///
+/// # Errors
+/// The system has no `/proc`.
+pub fn own_cpu_time() -> Result<std::time::Duration, Error> {
+    let stat = std::fs::read_to_string("/proc/self/stat")?;
+    let (_name, fields) = stat.rsplit_once(')').ok_or("no name in stat")?;
+    let user_and_system = fields.split_whitespace().skip(11).take(2);
+    let ticks: Result<u64, _> = user_and_system.map(str::parse::<u64>).sum();
+    Ok(std::time::Duration::from_millis(10 * ticks?))
+}
+
 /// The name of a cluster and of its endpoints.
 #[must_use]
 pub fn resource_name(index: usize) -> String {

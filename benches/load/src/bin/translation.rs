@@ -17,7 +17,7 @@ use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
 use portolan::translator::{DebounceConfig, PublishLoopBuilder};
 use portolan::types::envoy::config::cluster::v3::Cluster;
-use portolan_load::Error;
+use portolan_load::{Error, own_cpu_time};
 
 /// Measures translators. A shape is `GROUPS,SEEN,SERVICES`: the groups, the services that each one sees, and all services.
 #[derive(Debug, Parser)]
@@ -165,10 +165,10 @@ async fn run<M, D>(
     mut change: impl AsyncFnMut(usize, usize) -> Result<portolan::translator::Reports<String>, Error>,
 ) -> Result<(), Error> {
     (0..shape.groups).for_each(|group| publisher.serve_group(&group.to_string()));
-    let start = cpu()?;
+    let start = own_cpu_time()?;
     publisher.publish(model).await?;
-    let (loaded, mut rounds) = (cpu()?, 0);
-    while rounds == 0 || cpu()? - loaded < least {
+    let (loaded, mut rounds) = (own_cpu_time()?, 0);
+    while rounds == 0 || own_cpu_time()? - loaded < least {
         rounds += 1;
         let service = rounds * 7919 % shape.services;
         let reports = change(service, rounds).await?;
@@ -177,7 +177,7 @@ async fn run<M, D>(
             return Err("the change did not reach the groups of its service".into());
         }
     }
-    let each = (cpu()? - loaded).as_secs_f64() * 1000.0 / rounds as f64;
+    let each = (own_cpu_time()? - loaded).as_secs_f64() * 1000.0 / rounds as f64;
     let first = (loaded - start).as_millis();
     println!("| {first} ms | {each:.2} ms | {} MiB |", peak_memory()?);
     Ok(())
@@ -290,15 +290,6 @@ impl IncrementalTranslator<Mesh, String> for ChangedEndpoints {
         }
         Ok(())
     }
-}
-
-/// The CPU time of all threads, also of those that have ended.
-fn cpu() -> Result<Duration, Error> {
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let (_name, fields) = stat.rsplit_once(')').ok_or("no name in stat")?;
-    let user_and_system = fields.split_whitespace().skip(11).take(2);
-    let ticks: Result<u64, _> = user_and_system.map(str::parse::<u64>).sum();
-    Ok(Duration::from_millis(10 * ticks?))
 }
 
 /// In MiB.
