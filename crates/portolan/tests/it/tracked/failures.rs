@@ -281,7 +281,10 @@ async fn a_failed_listener_does_not_hold_one_with_its_port_on_another_address() 
         ))?;
         Ok(())
     });
-    let translator = Tracked::new(|_: &String, model: &Reader, _: &mut SnapshotBuilder| {
+    let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
+        for name in ["old", "new"] {
+            out.add(&build::route_configuration(name, []))?;
+        }
         model
             .keys(LISTENERS, "")
             .for_each(|key| model.include(TENANT, key));
