@@ -11,8 +11,9 @@
 //! | `Release` | as a model | as a model | *start* | *start* |
 //! | `Pass`, `Draft`, `Report`, `Answer` | nothing | stays, with more canaries | nothing | nothing |
 //! | `Complete` | nothing | `Follow` | nothing | nothing |
-//! | `Fail` | nothing | `Rollback` until the model changes | nothing | nothing |
+//! | `Fail`, `Nacked` | nothing | `Rollback` until the model changes | nothing | nothing |
 //! | `Conclude` | nothing | as `Complete` or `Fail`, by the answers | nothing | nothing |
+//! | `Repeat` | nothing | nothing | *start*, if `Nacked` caused the rollback | nothing |
 //! | `Replace` | nothing | *start*, overtaking | nothing | nothing |
 //!
 //! *Start* leads to `Rollback` if the model is denied, to `Rollout` if there is a plan and the model differs from `base`, and
@@ -41,12 +42,11 @@ use crate::config::{ConfigId, Target};
 use crate::event::{Event, EventKind, StoredEvent};
 use crate::order::Order;
 use crate::quarantine::{Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, Suspect};
-use crate::rollout::{Rollout, RolloutChange};
+use crate::reason::Reason;
+use crate::rollout::{Report, Rollout, RolloutChange};
 
 const MAX_DENIED: usize = 64;
 const MAX_EVENTS: usize = 16;
-/// The start of the reason marks a rollback that ends with that of the fleet. An earlier release would drop a field when it writes.
-const WITH_FLEET: &str = "all groups were rolled back to";
 
 /// The end of a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +84,19 @@ pub(crate) struct Decisions {
     /// The last rollback of the fleet that the group took, even if the group was released since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     order: Option<Order>,
+    /// Set while NACKs are the cause of the rollback. An earlier release drops it, and the group then waits for its next model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    nacked: Option<Nacked>,
+}
+
+/// A rollout that failed because of NACKs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Nacked {
+    pub(crate) rollout: Rollout,
+    /// The start of the rollout, which also identifies it.
+    pub(crate) began: Option<SystemTime>,
+    /// See [`RolloutChange::Nacked`].
+    pub(crate) voters: Option<usize>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -92,7 +105,7 @@ pub(crate) enum Phase {
     Follow,
     Rollback {
         until: Until,
-        reason: String,
+        reason: Reason,
     },
     Rollout(Rollout),
     /// A phase of a newer release. It is written back unchanged.
@@ -124,6 +137,11 @@ pub(crate) enum Change {
     Enter(ConfigId),
     /// This failed cohort was released.
     Retry(ConfigId, Target),
+    /// Repeats the rollout that began at this time, because the cause of its NACKs is quarantined or in other groups.
+    Repeat {
+        began: Option<SystemTime>,
+        replica: u64,
+    },
     FleetRollback {
         order: Order,
         from: ConfigId,
@@ -165,7 +183,7 @@ impl Decisions {
     /// The end and the reason of the rollback in effect.
     pub(crate) fn rollback(&self) -> Option<(Until, &str)> {
         match &self.phase {
-            Phase::Rollback { until, reason } => Some((*until, reason)),
+            Phase::Rollback { until, reason } => Some((*until, reason.text())),
             Phase::Unknown(_) => Some((Until::Released, "decided by a newer release")),
             Phase::Follow | Phase::Rollout(_) => None,
         }
@@ -184,8 +202,11 @@ impl Decisions {
     }
 
     pub(crate) fn is_held_by_fleet(&self) -> bool {
-        self.rollback()
-            .is_some_and(|(_, reason)| reason.starts_with(WITH_FLEET))
+        matches!(&self.phase, Phase::Rollback { reason, .. } if reason.is_of_fleet())
+    }
+
+    pub(crate) fn nacked(&self) -> Option<&Nacked> {
+        self.nacked.as_ref()
     }
 
     /// Whether these decisions, which were never stored, are better than the record that another replica has created.
@@ -251,7 +272,7 @@ impl Decisions {
                 self.return_to(*from, *to, at);
                 let mut reason = format!("requested by {}", requester.unwrap_or("an operator"));
                 reason.extend(warning.iter().flat_map(|warning| ["; ", warning]));
-                vec![self.hold(*until, reason)]
+                vec![self.hold(*until, Reason::of_group(reason))]
             }
             Change::Release(target) => self.release(*target),
             Change::Rollout(to, change) => self.change_rollout(*to, change),
@@ -259,6 +280,7 @@ impl Decisions {
             Change::Retire(finding) => self.retire(finding, at),
             Change::Restore(suspect) => self.restore(suspect),
             Change::Enter(to) => self.enter(*to),
+            Change::Repeat { began, replica } => self.repeat(*began, *replica),
             Change::FleetRollback { order, from, to } => self.follow_order(order, *from, *to, at),
             Change::Retry(cohort, target) if self.failed_in == Some(*cohort) => {
                 self.resume(*target)
@@ -341,19 +363,14 @@ impl Decisions {
             return Vec::new();
         }
         self.order = Some(order.clone());
-        let mut reason = format!("{WITH_FLEET} {}", order.revision());
-        reason.extend(
-            order
-                .requester
-                .iter()
-                .flat_map(|it| ["; requested by ", it]),
-        );
+        let mut reason = Reason::of_fleet(order);
         // The release of the fleet must not end a rollback that an operator requested for this group.
         if matches!(self.rollback(), Some((Until::Released, _))) && !self.is_held_by_fleet() {
             if to == ConfigId::UNKNOWN {
                 return Vec::new();
             }
-            reason = format!("the group has its own rollback, and then {reason}");
+            let text = reason.text();
+            reason = Reason::of_group(format!("the group has its own rollback, and then {text}"));
         }
         self.return_to(from, to, at);
         vec![self.hold(Until::Released, reason)]
@@ -374,6 +391,25 @@ impl Decisions {
     fn resume(&mut self, target: Target) -> Vec<(EventKind, String)> {
         let id = self.model.unwrap_or(target.id);
         self.release(Target { id, ..target })
+    }
+
+    fn repeat(&mut self, began: Option<SystemTime>, replica: u64) -> Vec<(EventKind, String)> {
+        let Some(Nacked { mut rollout, .. }) = self.nacked.take_if(|it| it.began == began) else {
+            return Vec::new();
+        };
+        let was_shared = self.failed_in.is_some();
+        let events = self.release(Target {
+            id: rollout.to,
+            previous: None,
+            in_steps: true,
+            is_recorded: false,
+        });
+        // The cohort keeps its verdict, so the group goes on alone. Earlier steps may have had their canaries in other groups.
+        if was_shared && self.rollout().is_some() {
+            rollout.report(replica, &Report::default());
+            self.phase = Phase::Rollout(rollout);
+        }
+        events
     }
 
     fn model_changed(&mut self, target: Target) -> Vec<(EventKind, String)> {
@@ -410,7 +446,7 @@ impl Decisions {
             ..
         } = target;
         let is_denied = self.denied.contains(&id);
-        self.failed_in = None;
+        (self.failed_in, self.nacked) = (None, None);
         let (mut events, mut next) = (Vec::new(), Rollout::new(id));
         match std::mem::take(&mut self.phase) {
             Phase::Rollout(rollout) => {
@@ -433,7 +469,8 @@ impl Decisions {
         }
         self.model = Some(id);
         if is_denied {
-            events.push(self.hold(Until::ModelChanges, format!("{id} was rolled back before")));
+            let reason = Reason::of_group(format!("{id} was rolled back before"));
+            events.push(self.hold(Until::ModelChanges, reason));
         } else if in_steps && self.base.is_some_and(|base| base != id) {
             self.phase = Phase::Rollout(next);
             events.push((
@@ -449,6 +486,7 @@ impl Decisions {
             Phase::Rollout(rollout) if rollout.to == to => rollout,
             _ => return Vec::new(),
         };
+        let step = rollout.step;
         match change {
             RolloutChange::Report(replica, report) => rollout.report(*replica, report),
             RolloutChange::Draft { place, node } if *place == rollout.drafted.len() => {
@@ -465,8 +503,10 @@ impl Decisions {
             RolloutChange::Conclude => {
                 let end = rollout
                     .unanimous_nack()
-                    .map_or(RolloutChange::Complete, |error| {
-                        RolloutChange::Fail(format!("all nodes of the group NACKed: {error}"))
+                    .map_or(RolloutChange::Complete, |error| RolloutChange::Nacked {
+                        reason: format!("all nodes of the group NACKed: {error}"),
+                        voters: None,
+                        cohort: None,
                     });
                 return self.change_rollout(to, &end);
             }
@@ -477,17 +517,29 @@ impl Decisions {
                     format!("rollout of {to} completed"),
                 )];
             }
-            RolloutChange::Fail(reason) | RolloutChange::FailShared(_, reason) => {
-                let reason = format!(
-                    "rollout of {to} failed in step {}: {reason}",
-                    rollout.step + 1
-                );
-                self.deny(to);
-                let (_, text) = self.hold(Until::ModelChanges, reason);
-                if let RolloutChange::FailShared(cohort, _) = change {
-                    self.failed_in = Some(*cohort);
-                }
-                return vec![(EventKind::RolloutFailed, text)];
+            RolloutChange::Fail(reason) => return self.fail(to, step, reason),
+            RolloutChange::FailShared(cohort, reason) => {
+                let events = self.fail(to, step, reason);
+                self.failed_in = Some(*cohort);
+                return events;
+            }
+            // Another replica has healthy canaries of the group, which has therefore left its cohort.
+            RolloutChange::Nacked {
+                cohort: Some(_), ..
+            } if rollout.has_reports() => {}
+            RolloutChange::Nacked {
+                reason,
+                voters,
+                cohort,
+            } => {
+                let nacked = Nacked {
+                    rollout: rollout.resumed(),
+                    began: self.since,
+                    voters: *voters,
+                };
+                let events = self.fail(to, step, reason);
+                (self.failed_in, self.nacked) = (*cohort, Some(nacked));
+                return events;
             }
             RolloutChange::Replace(target) => return self.head_for(*target),
             // Another replica was faster.
@@ -496,13 +548,20 @@ impl Decisions {
         Vec::new()
     }
 
-    fn hold(&mut self, until: Until, reason: String) -> (EventKind, String) {
+    fn fail(&mut self, to: ConfigId, step: usize, reason: &str) -> Vec<(EventKind, String)> {
+        let reason = format!("rollout of {to} failed in step {}: {reason}", step + 1);
+        self.deny(to);
+        let (_, text) = self.hold(Until::ModelChanges, Reason::of_group(reason));
+        vec![(EventKind::RolloutFailed, text)]
+    }
+
+    fn hold(&mut self, until: Until, reason: Reason) -> (EventKind, String) {
         let base = self.base.map(String::from).unwrap_or_default();
         let text = match self.base {
-            Some(ConfigId::UNKNOWN) => format!("the model is withheld: {reason}"),
-            _ => format!("rolled back to {base}: {reason}"),
+            Some(ConfigId::UNKNOWN) => format!("the model is withheld: {}", reason.text()),
+            _ => format!("rolled back to {base}: {}", reason.text()),
         };
-        self.failed_in = None;
+        (self.failed_in, self.nacked) = (None, None);
         self.phase = Phase::Rollback { until, reason };
         (EventKind::RolledBack, text)
     }

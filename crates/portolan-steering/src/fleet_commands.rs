@@ -118,7 +118,7 @@ impl Steering {
     /// No such rollout is in progress, another replica has completed it, or the store failed.
     pub async fn cancel_shared_rollout(&self, id: ConfigId) -> Result<(), SteeringError> {
         let tested = self.groups.fleet.tested(id);
-        self.end_cohort(id, FleetChange::Fail(id, self.cancellation(), tested))
+        self.end_cohort(id, FleetChange::Fail(id, self.cancellation(), tested, None))
             .await
     }
 

@@ -61,6 +61,8 @@ mod metrics;
 mod order;
 mod plan;
 mod quarantine;
+mod reason;
+mod replication;
 mod rollout;
 mod settings;
 mod status;

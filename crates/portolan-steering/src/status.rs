@@ -82,6 +82,10 @@ pub struct RolloutStatus {
     pub shared: Option<ConfigId>,
     /// Whether the group waits to join a shared rollout. That takes up to 2 s if the store works and the group has a model.
     pub is_joining: bool,
+    /// The end of the step's soak time on this replica. `None` until the canaries have ACKed, and while lost ones have no successor.
+    pub soak_ends: Option<SystemTime>,
+    /// A sentence that names the lost canaries whose successors the step waits for.
+    pub waits_for: Option<String>,
 }
 
 /// A quarantined resource or virtual host.

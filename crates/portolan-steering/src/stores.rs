@@ -10,8 +10,6 @@ use crate::store::{ArchiveStore, Records};
 
 /// The time after an error of a store.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
-/// Each conflict means that another replica made progress.
-pub(crate) const MAX_CONFLICTS: usize = 32;
 
 /// The stores and the limits for the log, which all groups share.
 #[derive(Debug)]

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use portolan_core::internal::lock;
+use portolan_core::internal::text::cut;
 use tokio::task::{JoinSet, yield_now};
 
 use super::intake::Intake;
@@ -20,8 +21,9 @@ const QUIET: Duration = Duration::from_millis(200);
 const MAX_GATHERING: Duration = Duration::from_secs(2);
 /// A cohort that no replica judges stays for this time, because its nodes may be about to reconnect.
 const ABANDONED: Duration = Duration::from_secs(600);
-/// The configurations that a report names.
+/// The configurations and the groups that a report names, and the bytes of a name.
 const MAX_TESTED: usize = 4;
+const MAX_NAME: usize = 160;
 
 /// When new configurations join a cohort.
 #[derive(Clone, Copy, PartialEq)]
@@ -54,6 +56,10 @@ struct Running {
 impl Cohorts {
     pub(super) fn is_gathering(&self) -> bool {
         self.gathering.is_some()
+    }
+
+    pub(super) fn judge_of(&self, cohort: ConfigId) -> Option<&Judge> {
+        self.running.get(&cohort)?.judge.as_ref()
     }
 
     /// Continues the shared rollouts. Returns the reports of this replica, and the cohorts that some replica judges.
@@ -98,7 +104,9 @@ impl Cohorts {
                 running.is_open = self.intake.is_open(cohort, Duration::ZERO, now);
                 running.may_grow =
                     oldest(&new).is_some_and(|age| self.intake.is_open(cohort, age, now));
-                reports.push(running.judge(fleet, plan, cohort, members, own_step).await);
+                let tally = successors(fleet, cohort, groups).await;
+                let report = running.judge(fleet, plan, cohort, members, tally, own_step);
+                reports.push(report.await);
                 (running.had_members, running.last_judged) = (true, now);
                 judged.insert(cohort.id);
                 continue;
@@ -172,10 +180,11 @@ impl Running {
         plan: &RolloutPlan,
         cohort: &Cohort,
         members: &[&Member],
+        mut tally: Tally,
         own_step: Option<usize>,
     ) -> CohortReport {
         let settings = &fleet.settings;
-        let (tally, nodes) = self.observe(fleet, cohort, members).await;
+        let nodes = self.observe(fleet, cohort, members, &mut tally).await;
         let now = settings.clock.elapsed();
         let (others, first_step, is_isolated, is_current) = {
             let exchange = lock(&fleet.exchange);
@@ -195,7 +204,7 @@ impl Running {
             }
         }
         let mut observed = tally.observed(settings.quorum);
-        observed.is_isolated = is_isolated;
+        (observed.is_isolated, observed.is_open) = (is_isolated, self.is_open || self.may_grow);
         observed.has_unaffected_canaries = first_step.is_some_and(|step| step <= rollout.step);
         let judge = Judge::of(&mut self.judge, &rollout, now);
         if let Some(result) = self.check.try_join_next() {
@@ -211,6 +220,7 @@ impl Running {
             self.check = JoinSet::new();
             self.check.spawn(async move { check(canary).await });
         }
+        let nacked_in = tally.nacked_in.iter().take(MAX_TESTED);
         let report = CohortReport {
             cohort: cohort.id,
             to: rollout.to,
@@ -219,13 +229,24 @@ impl Running {
             nodes: tally.nodes(),
             tested: tally.tested.iter().take(MAX_TESTED).copied().collect(),
             nacked: tally.nacked.iter().take(MAX_TESTED).copied().collect(),
+            nacked_in: nacked_in.map(|it| cut(it, MAX_NAME).to_owned()).collect(),
         };
         let all = || others.iter().map(|(_, other)| other).chain([&report]);
         let may_advance = is_current && !is_isolated && !self.may_grow;
         let change = match change {
             // Only a failure is certain without the newest state.
             Some(RolloutChange::Fail(reason)) => {
-                Some(FleetChange::Fail(cohort.id, reason, blamed(all())))
+                Some(FleetChange::Fail(cohort.id, reason, blamed(all()), None))
+            }
+            Some(RolloutChange::Nacked { reason, .. }) => {
+                let groups: BTreeSet<_> = all().flat_map(|it| &it.nacked_in).collect();
+                let groups = groups.into_iter().take(MAX_TESTED).cloned().collect();
+                Some(FleetChange::Fail(
+                    cohort.id,
+                    reason,
+                    blamed(all()),
+                    Some(groups),
+                ))
             }
             _ if !may_advance => None,
             _ if !nodes.is_empty() => {
@@ -244,24 +265,25 @@ impl Running {
         report
     }
 
-    /// Also returns the nodes that the cohort should list.
+    /// Returns the nodes that the cohort should list.
     async fn observe(
         &mut self,
         fleet: &Fleet,
         cohort: &Cohort,
         members: &[&Member],
-    ) -> (Tally, Vec<u64>) {
+        tally: &mut Tally,
+    ) -> Vec<u64> {
         let settings = &fleet.settings;
         self.find_common(members).await;
         let room = fleet.state().room_for_nodes();
         // New nodes must not delay the first step for long.
         let counts = settings.is_shared && settings.sharing == Sharing::SmallGroups && self.is_open;
-        let (mut tally, mut nodes) = (Tally::default(), Vec::new());
+        let mut nodes = Vec::new();
         for batch in members.chunks(BATCH) {
             for (driver, standing) in batch {
                 let mut group = driver.group();
                 if group.decisions().rollout().map(|rollout| rollout.to) == standing.config {
-                    group.observe_shared(&driver.name, &cohort.rollout, &self.common, &mut tally);
+                    group.observe_shared(&driver.name, &cohort.rollout, &self.common, tally);
                     nodes.extend(counts.then(|| group.listed_nodes()).into_iter().flatten());
                 }
             }
@@ -269,7 +291,7 @@ impl Running {
         }
         nodes.retain(|node| !cohort.lists(*node));
         nodes.truncate(room);
-        (tally, nodes)
+        nodes
     }
 
     /// Finds the changed resources that several groups have. A further canary for the resource of a single group protects no other.
@@ -295,6 +317,22 @@ impl Running {
         let names: HashSet<_> = counts.into_keys().collect();
         self.common = Common { key, names };
     }
+}
+
+/// With a group per pod, the replacement of a canary has a new group, which is in no cohort.
+async fn successors(fleet: &Fleet, cohort: &Cohort, groups: &[Member]) -> Tally {
+    let (mut tally, now) = (Tally::default(), fleet.settings.clock.time());
+    let age = now.duration_since(cohort.since).unwrap_or_default();
+    let new = groups.iter().filter(|(_, it)| it.is_first && it.age < age);
+    for batch in Vec::from_iter(new).chunks(BATCH) {
+        for (driver, _) in batch {
+            driver
+                .group()
+                .observe_successors(cohort.rollout.step, &mut tally);
+        }
+        yield_now().await;
+    }
+    tally
 }
 
 /// The age of the oldest configuration of these groups.

@@ -114,7 +114,7 @@ impl Fleet {
             self.needs_sync.notify_one();
         }
         let state = self.state();
-        self.note_progress(&state, &groups);
+        self.note_progress(&state, &groups, &memory.cohorts);
         let resolver = state.rollback.as_ref().map(|order| {
             let known = before.resolver.clone().filter(|it| it.order == *order);
             known.unwrap_or_else(|| {
@@ -205,7 +205,7 @@ impl Fleet {
         (own, all)
     }
 
-    fn note_progress(&self, state: &FleetState, groups: &[Member]) {
+    fn note_progress(&self, state: &FleetState, groups: &[Member], cohorts: &Cohorts) {
         let mut all = BTreeMap::<_, Progress>::new();
         for (driver, group) in groups {
             let running = group.config.and_then(|config| state.cohort_of(config));
@@ -225,6 +225,11 @@ impl Fleet {
                 let progress = all.entry(cohort.id).or_default();
                 progress.add_nodes(&report);
                 progress.groups += report.groups;
+            }
+            if let Some((progress, judge)) =
+                all.get_mut(&cohort.id).zip(cohorts.judge_of(cohort.id))
+            {
+                progress.outlook = judge.outlook(&self.settings.clock);
             }
         }
         drop(exchange);

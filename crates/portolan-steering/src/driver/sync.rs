@@ -1,4 +1,4 @@
-//! Exchanges the decisions of a group with the store: read, apply the pending changes, compare and swap.
+//! Exchanges the decisions of a group with the store, and the configurations that they refer to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,12 +9,26 @@ use tokio::time::sleep;
 
 use super::state::Driver;
 use crate::config::Config;
-use crate::decisions::Change;
+use crate::decisions::{Change, Decisions};
 use crate::event::Event;
 use crate::key;
+use crate::replication::{Proposal, StoredKey, replicate};
 use crate::store::{Found, Record, Upload};
 use crate::store_error::StoreError;
-use crate::stores::{MAX_CONFLICTS, RETRY};
+use crate::stores::RETRY;
+
+/// One exchange of the record of a group.
+struct GroupKey<'a> {
+    driver: &'a Driver,
+    upload: &'a mut Option<Upload>,
+    /// The record as it was read, with its name and its revision.
+    found: (String, u64, Record),
+    /// The configurations that the proposal needs.
+    copies: Vec<Config>,
+    is_lost: bool,
+    /// Whether the group stays without a record.
+    is_local: bool,
+}
 
 impl Driver {
     pub(crate) async fn keep_synced(&self) {
@@ -62,21 +76,19 @@ impl Driver {
         if self.lacks_record.load(Ordering::Relaxed) && self.settle() {
             return Ok(());
         }
-        for _ in 0..MAX_CONFLICTS {
-            // A listing during the exchange resets this.
-            self.lacks_record.store(true, Ordering::Relaxed);
-            let result = self.try_exchange(upload).await;
-            if result.is_err() || !self.group().archive.ledger.is_local() {
-                self.lacks_record.store(false, Ordering::Relaxed);
-            }
-            if result? {
-                *upload = None;
-                return Ok(());
-            }
+        let mut key = GroupKey {
+            driver: self,
+            upload,
+            found: Default::default(),
+            copies: Vec::new(),
+            is_lost: false,
+            is_local: false,
+        };
+        let result = replicate(&mut key).await;
+        if result.is_err() || !key.is_local {
+            self.lacks_record.store(false, Ordering::Relaxed);
         }
-        Err(StoreError::new(
-            "other replicas keep changing the decisions",
-        ))
+        result
     }
 
     /// Makes the pending changes final without the store. Returns `false` if the group needs a record instead.
@@ -87,10 +99,9 @@ impl Driver {
                 return None;
             }
             group.count_acks();
-            let mut proposal = group.archive.ledger.propose(group.changes());
-            proposal.is_local = true;
+            let proposal = group.archive.ledger.propose(group.changes());
             let events = proposal.events.clone();
-            group.accepted(proposal, now);
+            group.accepted(proposal, true, now);
             Some(events)
         });
         events.inspect(|events| self.log_events(events)).is_some()
@@ -101,84 +112,6 @@ impl Driver {
         events
             .iter()
             .for_each(|event| self.stores.log_event(&self.name, event, now));
-    }
-
-    /// Returns `false` after a conflict.
-    async fn try_exchange(&self, upload: &mut Option<Upload>) -> Result<bool, StoreError> {
-        let (records, clock) = (&self.stores.records, &self.settings.clock);
-        let (key, discards) = {
-            let mut group = self.group();
-            group.archive.ledger.compact(clock.time());
-            let mut pending = group.archive.ledger.pending().iter();
-            (
-                group.archive.key,
-                pending.any(|(change, _)| matches!(change.bare(), Change::Release(_))),
-            )
-        };
-        let Found {
-            name,
-            revision,
-            record,
-            seen,
-        } = records.find(&self.name, key).await?;
-        *lock(&self.record) = (name.clone(), seen);
-        self.check_name(&name, key);
-        let is_unreadable = record.is_err();
-        let mut record = record.or_else(|error| discards.then(Record::default).ok_or(error))?;
-        let downloaded = self.download(&record).await?;
-        let is_damaged = is_unreadable || downloaded.is_none();
-        if is_damaged {
-            record.forget_configs();
-        }
-        // The replica obeys what it has read, even if it cannot write.
-        let (is_lost, proposal, copies) = self.change(|group| {
-            let written = if revision == 0 {
-                clock.time()
-            } else {
-                record.written
-            };
-            let is_lost = group.read(
-                revision,
-                Some(&record.decisions).filter(|_| revision > 0),
-                written,
-                downloaded.unwrap_or_default(),
-            );
-            // The ACKs of these nodes can outvote a new suspect, but only before they get its replacement.
-            group.count_acks();
-            let mut proposal = group.archive.ledger.propose(group.changes());
-            proposal.is_local = revision == 0 && !is_lost && !group.wants_record();
-            let needed = proposal.decisions.configs().into_iter();
-            let copies: Vec<_> = needed
-                .filter_map(|id| group.archive.config(id).cloned())
-                .collect();
-            (is_lost, proposal, copies)
-        });
-        let ids: BTreeSet<_> = copies.iter().map(|config| config.id).collect();
-        let is_news =
-            is_damaged || proposal.decisions != record.decisions || ids != *record.configs();
-        if is_news && !proposal.is_local {
-            if ids == *record.configs() {
-                *upload = None;
-            } else if upload.as_ref().is_none_or(|upload| upload.configs != ids) {
-                *upload = Some(records.encode(copies).await?);
-            }
-            (record.decisions, record.written) = (proposal.decisions.clone(), clock.time());
-            record.key = record.key.or(key);
-            if !records
-                .write(&name, revision, &mut record, upload.as_ref())
-                .await?
-            {
-                return Ok(false);
-            }
-        } else if revision == 0 {
-            record.written = clock.time();
-        }
-        self.warn(is_lost.then(|| {
-            "the decision store had lost decisions; this replica restored them".to_owned()
-        }));
-        self.log_events(&proposal.events);
-        self.change(|group| group.accepted(proposal, record.written));
-        Ok(true)
     }
 
     /// The configurations of a record, unless the group has all of them. `None` if they are damaged.
@@ -202,5 +135,81 @@ impl Driver {
             let warning = self.group().name_clashes(plain);
             self.warn(warning);
         }
+    }
+}
+
+impl StoredKey for GroupKey<'_> {
+    type State = Decisions;
+
+    async fn read(&mut self) -> Result<(Proposal<Decisions>, bool), StoreError> {
+        let (driver, clock) = (self.driver, &self.driver.settings.clock);
+        // A listing during the exchange resets this.
+        driver.lacks_record.store(true, Ordering::Relaxed);
+        let (key, discards) = {
+            let mut group = driver.group();
+            group.archive.ledger.compact(clock.time());
+            let mut pending = group.archive.ledger.pending().iter();
+            let discards = pending.any(|(change, _)| matches!(change.bare(), Change::Release(_)));
+            (group.archive.key, discards)
+        };
+        let Found {
+            name,
+            revision,
+            record,
+            seen,
+        } = driver.stores.records.find(&driver.name, key).await?;
+        *lock(&driver.record) = (name.clone(), seen);
+        driver.check_name(&name, key);
+        let is_unreadable = record.is_err();
+        let mut record = record.or_else(|error| discards.then(Record::default).ok_or(error))?;
+        let downloaded = driver.download(&record).await?;
+        let is_damaged = is_unreadable || downloaded.is_none();
+        if is_damaged {
+            record.forget_configs();
+        }
+        if revision == 0 {
+            record.written = clock.time();
+        }
+        record.key = record.key.or(key);
+        let proposal = driver.change(|group| {
+            let stored = Some(&record.decisions).filter(|_| revision > 0);
+            let copies = downloaded.unwrap_or_default();
+            self.is_lost = group.read(revision, stored, record.written, copies);
+            // The ACKs of these nodes can outvote a new suspect, but only before they get its replacement.
+            group.count_acks();
+            self.is_local = revision == 0 && !self.is_lost && !group.wants_record();
+            let proposal = group.archive.ledger.propose(group.changes());
+            let needed = proposal.state.configs().into_iter();
+            self.copies = Vec::from_iter(needed.filter_map(|id| group.archive.config(id).cloned()));
+            proposal
+        });
+        let ids = self.copies.iter().map(|config| &config.id);
+        let is_news = is_damaged || proposal.state != record.decisions || !ids.eq(record.configs());
+        self.found = (name, revision, record);
+        Ok((proposal, is_news && !self.is_local))
+    }
+
+    async fn swap(&mut self, decisions: &Decisions) -> Result<bool, StoreError> {
+        let (records, (name, revision, record)) = (&self.driver.stores.records, &mut self.found);
+        let ids: BTreeSet<_> = self.copies.iter().map(|config| config.id).collect();
+        if ids == *record.configs() {
+            *self.upload = None;
+        } else if self.upload.as_ref().is_none_or(|it| it.configs != ids) {
+            *self.upload = Some(records.encode(std::mem::take(&mut self.copies)).await?);
+        }
+        (record.decisions, record.written) = (decisions.clone(), self.driver.settings.clock.time());
+        records
+            .write(name, *revision, record, self.upload.as_ref())
+            .await
+    }
+
+    fn accepted(&mut self, proposal: Proposal<Decisions>) {
+        *self.upload = None;
+        let warning = "the decision store had lost decisions; this replica restored them";
+        self.driver.warn(self.is_lost.then(|| warning.to_owned()));
+        self.driver.log_events(&proposal.events);
+        let written = self.found.2.written;
+        self.driver
+            .change(|group| group.accepted(proposal, self.is_local, written));
     }
 }

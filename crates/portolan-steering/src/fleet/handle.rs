@@ -8,13 +8,13 @@ use std::time::{Duration, SystemTime};
 use portolan_core::internal::lock;
 use tokio::sync::{Notify, watch};
 
-use super::ledger::FleetLedger;
 use super::reports::{Ballot, CohortReport, Progress, ReplicaReport};
 use super::resolver::{Labels, Past, Resolver};
 use super::state::{FleetChange, FleetState};
 use super::withheld::Withheld;
 use crate::config::ConfigId;
 use crate::order::Order;
+use crate::replication::Ledger;
 use crate::rollout::EXPIRY;
 use crate::settings::Settings;
 use crate::store_error::StoreError;
@@ -40,7 +40,7 @@ pub(crate) struct Fleet {
 /// The data that passes and the store exchange.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
-    pub(crate) ledger: FleetLedger,
+    pub(crate) ledger: Ledger<Arc<FleetState>>,
     pub(crate) own: ReplicaReport,
     /// The reports of the other replicas, each with the time of its last change.
     pub(crate) others: BTreeMap<u64, (Arc<ReplicaReport>, Duration)>,
@@ -52,7 +52,7 @@ pub(crate) struct Exchange {
 #[derive(Debug, Default)]
 pub(super) struct Known {
     pub(super) revision: u64,
-    pub(super) state: (u64, FleetState),
+    pub(super) state: (u64, Arc<FleetState>),
     /// The revision of each other report, and the time at which it was first listed.
     pub(super) reports: BTreeMap<u64, (u64, Duration)>,
     pub(super) own: ReplicaReport,
@@ -125,7 +125,7 @@ impl Fleet {
 
     pub(crate) fn decide(&self, change: FleetChange, requester: Option<Arc<str>>) {
         let now = self.settings.clock.time();
-        lock(&self.exchange).ledger.push(change, requester, now);
+        lock(&self.exchange).ledger.push((change, requester), now);
         self.needs_sync.notify_one();
     }
 }

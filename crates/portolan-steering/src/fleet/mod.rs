@@ -3,7 +3,6 @@
 
 mod handle;
 mod ids;
-mod ledger;
 mod reports;
 mod resolver;
 mod state;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{ConfigId, digest};
 use crate::quarantine::Finding;
-use crate::rollout::Report;
+use crate::rollout::{Outlook, Report};
 
 const MAX_NAMES: usize = 20;
 
@@ -31,6 +31,9 @@ pub(crate) struct CohortReport {
     /// Some configurations of the canaries, and some that canaries NACKed.
     pub(crate) tested: Vec<ConfigId>,
     pub(crate) nacked: Vec<ConfigId>,
+    /// Some groups of these canaries.
+    #[serde(default)]
+    pub(crate) nacked_in: Vec<String>,
 }
 
 /// The sum of the reports on a cohort, for the status.
@@ -42,6 +45,7 @@ pub(crate) struct Progress {
     pub(super) acked: usize,
     pub(super) nacked: BTreeSet<String>,
     pub(super) waiting: usize,
+    pub(crate) outlook: Outlook,
 }
 
 impl Progress {

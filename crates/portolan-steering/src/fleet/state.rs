@@ -72,6 +72,9 @@ pub(crate) enum Verdict {
         reason: String,
         /// Some configurations of the canaries. A change of one of them may be the correction.
         tested: Vec<ConfigId>,
+        /// If NACKs are the cause, some of their groups. An earlier release drops them, and all groups then take the verdict.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        nacked_in: Option<Vec<String>>,
     },
     Released,
     /// A verdict of a newer release. It counts as a failure, and is written back unchanged.
@@ -99,7 +102,8 @@ pub(crate) enum FleetChange {
     Complete(ConfigId),
     /// An operator completes a cohort.
     Skip(ConfigId),
-    Fail(ConfigId, String, Vec<ConfigId>),
+    /// With the fields of [`Verdict::Failed`].
+    Fail(ConfigId, String, Vec<ConfigId>, Option<Vec<String>>),
     Retry(ConfigId),
     /// No group waits for the cohort any longer.
     Drop(ConfigId),
@@ -269,10 +273,13 @@ impl FleetState {
                 let text = format!("shared rollout {id} completed");
                 return Some((EventKind::RolloutCompleted, text));
             }
-            Fail(_, reason, tested) => {
+            Fail(_, reason, tested, nacked_in) => {
                 let text = format!("shared rollout {id} failed in step {step}: {reason}");
-                let (reason, tested) = (reason.clone(), tested.clone());
-                cohort.end(Verdict::Failed { reason, tested });
+                cohort.end(Verdict::Failed {
+                    reason: reason.clone(),
+                    tested: tested.clone(),
+                    nacked_in: nacked_in.clone(),
+                });
                 return Some((EventKind::RolloutFailed, text));
             }
             Retry(_) => {
@@ -339,6 +346,23 @@ impl Cohort {
             Verdict::Unknown(_) => Some("decided by a newer release"),
             Verdict::Passed | Verdict::Released => None,
         }
+    }
+
+    /// Some groups whose NACKs failed the cohort; `None` if it has not failed because of NACKs.
+    pub(crate) fn nacked_in(&self) -> Option<&[String]> {
+        match self.verdict.as_ref()? {
+            Verdict::Failed { nacked_in, .. } => nacked_in.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// A sentence for the groups that the NACKs of others hold.
+    pub(crate) fn waits_for(&self) -> Option<String> {
+        let names = self.nacked_in().filter(|names| !names.is_empty())?.iter();
+        let names = Vec::from_iter(names.map(|name| format!("{name:?}"))).join(", ");
+        Some(format!(
+            "the change waits for a correction in the groups {names}"
+        ))
     }
 
     /// An entry for [`FleetChange::Count`]. `group` is the fingerprint of the group's key.

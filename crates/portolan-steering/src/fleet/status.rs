@@ -57,6 +57,10 @@ pub struct SharedRollout {
     pub waiting: usize,
     /// The reason why the groups were rolled back; `None` while the rollout is in progress.
     pub failure: Option<String>,
+    /// The end of the step's soak time on this replica. `None` until the canaries have ACKed, and while lost ones have no successor.
+    pub soak_ends: Option<SystemTime>,
+    /// A sentence that names the lost canaries whose successors the step waits for, or after a failure the groups that NACKed.
+    pub waits_for: Option<String>,
 }
 
 /// The effects of a rollback of all groups on this replica.
@@ -116,6 +120,10 @@ impl Fleet {
             nacked: progress.nacked.len(),
             waiting: progress.waiting,
             failure: cohort.failure().map(str::to_owned),
+            soak_ends: progress.outlook.soak_ends,
+            waits_for: cohort
+                .waits_for()
+                .or_else(|| progress.outlook.waits_for.clone()),
         })
     }
 }

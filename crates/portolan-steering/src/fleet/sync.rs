@@ -4,18 +4,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use portolan_core::LogLimit;
 use portolan_core::internal::lock;
 use tokio::time::sleep;
 
 use super::handle::{Fleet, Known};
-use super::ledger::Link;
 use super::reports::ReplicaReport;
-use super::state::FleetState;
+use super::state::{FleetChange, FleetState};
+use crate::event::Event;
+use crate::replication::{BACKLOG, Link, Proposal, Replicated, StoredKey, replicate};
 use crate::store_error::StoreError;
-use crate::stores::{MAX_CONFLICTS, RETRY};
+use crate::stores::RETRY;
 
 const PREFIX: &str = "fleet/";
 const STATE: &str = "fleet/decisions";
@@ -32,6 +33,15 @@ const MAX_REPORTS: usize = 128;
 pub(crate) enum Unreadable {
     Fails,
     IsDiscarded,
+}
+
+/// One exchange of the state.
+struct FleetKey<'a> {
+    fleet: &'a Fleet,
+    known: &'a mut Known,
+    unreadable: Unreadable,
+    /// The revisions of the last listing.
+    keys: BTreeMap<String, u64>,
 }
 
 impl Fleet {
@@ -53,25 +63,14 @@ impl Fleet {
     pub(crate) async fn sync(&self, unreadable: Unreadable) -> Result<u64, StoreError> {
         let mut known = self.known.lock().await;
         let before = (self.state(), known.reports.clone());
-        let mut result = Err(StoreError::new(
-            "other replicas keep changing the decisions",
-        ));
-        for _ in 0..MAX_CONFLICTS {
-            if let Some(ended) = self.exchange(&mut known, unreadable).await.transpose() {
-                result = ended;
-                break;
-            }
-        }
+        let result = self.exchange(&mut known, unreadable).await;
         let (error, clock) = (
             result.as_ref().err().map(ToString::to_string),
             &self.settings.clock,
         );
         let mut exchange = lock(&self.exchange);
-        exchange.ledger.set_link(match error {
-            None => Link::Works,
-            Some(_) if self.settings.is_shared => Link::Isolated,
-            Some(_) => Link::Alone,
-        });
+        let link = Link::new(error.is_some(), self.settings.is_shared);
+        exchange.ledger.set_link(link);
         let since = exchange.error.take().map(|(_, since)| since);
         exchange.error = error
             .clone()
@@ -91,70 +90,34 @@ impl Fleet {
         result
     }
 
-    /// Returns `None` after a conflict.
-    async fn exchange(
-        &self,
-        known: &mut Known,
-        unreadable: Unreadable,
-    ) -> Result<Option<u64>, StoreError> {
-        let records = &self.stores.records;
-        let (revision, keys) = records.keys(PREFIX).await?;
-        // A store whose revision went back has other content under the same revisions.
-        if revision < known.revision {
-            *known = Known::default();
-        }
-        known.revision = revision;
-        let mut is_damaged = false;
-        if keys.get(STATE).copied().unwrap_or_default() != known.state.0 {
-            known.state = match records.value(STATE).await? {
-                (revision, Ok(state)) => (revision, state),
-                (revision, Err(_)) if unreadable == Unreadable::IsDiscarded => {
-                    is_damaged = true;
-                    (revision, FleetState::default())
-                }
-                (_, Err(problem)) => {
-                    return Err(StoreError::new(format!(
-                        "cannot read the stored decisions of the fleet: {problem}; release the fleet to discard them"
-                    )));
-                }
-            };
-        }
-        self.read_reports(known, &keys).await?;
-        // The replica obeys what it has read, even if it cannot write.
-        let (state, events, count) = {
-            let mut exchange = lock(&self.exchange);
-            exchange.is_read = true;
-            exchange.ledger.read(&known.state.1);
-            exchange.ledger.propose()
+    async fn exchange(&self, known: &mut Known, unreadable: Unreadable) -> Result<u64, StoreError> {
+        let mut state = FleetKey {
+            fleet: self,
+            known,
+            unreadable,
+            keys: BTreeMap::new(),
         };
-        if is_damaged || state != known.state.1 {
-            // The new revision is unknown, so the next exchange reads the value.
-            let (expected, _) =
-                std::mem::replace(&mut known.state, (u64::MAX, FleetState::default()));
-            if !records.set_value(STATE, expected, Some(&state)).await? {
-                return Ok(None);
-            }
-        }
-        lock(&self.exchange).ledger.accepted(state, count);
-        for event in events {
-            tracing::info!(kind = ?event.kind, text = LogLimit::cut(&event.text), "steering event of the fleet");
-        }
+        replicate(&mut state).await?;
         let (key, own) = (
             report_key(self.settings.replica),
             lock(&self.exchange).own.clone(),
         );
-        let (expected, is_empty) = (keys.get(&key).copied(), own == ReplicaReport::default());
+        let (expected, is_empty) = (
+            state.keys.get(&key).copied(),
+            own == ReplicaReport::default(),
+        );
         if expected.map_or(!is_empty, |_| is_empty || own != known.own) {
-            let value = Some(&own).filter(|_| !is_empty);
-            if !records
+            let (records, value) = (&self.stores.records, Some(&own).filter(|_| !is_empty));
+            match records
                 .set_value(&key, expected.unwrap_or_default(), value)
                 .await?
             {
-                return Ok(None);
+                true => known.own = own,
+                // Another replica has deleted the report as expired.
+                false => self.needs_sync.notify_one(),
             }
-            known.own = own;
         }
-        Ok(Some(revision))
+        Ok(known.revision)
     }
 
     async fn read_reports(
@@ -189,7 +152,11 @@ impl Fleet {
                     }
                 }
                 _ => {
-                    let report = records.value(&key).await?.1.unwrap_or_default();
+                    // In a store that no other replica uses, the report is from an earlier process.
+                    let report = records.value(&key).await?.1.ok();
+                    let report = report
+                        .filter(|_| self.settings.is_shared)
+                        .unwrap_or_default();
                     lock(&self.exchange)
                         .others
                         .insert(replica, (Arc::new(report), now));
@@ -198,6 +165,88 @@ impl Fleet {
             }
         }
         Ok(())
+    }
+}
+
+impl StoredKey for FleetKey<'_> {
+    type State = Arc<FleetState>;
+
+    async fn read(&mut self) -> Result<(Proposal<Self::State>, bool), StoreError> {
+        let (records, known) = (&self.fleet.stores.records, &mut *self.known);
+        let (revision, keys) = records.keys(PREFIX).await?;
+        // A store whose revision went back has other content under the same revisions.
+        if revision < known.revision {
+            *known = Known::default();
+        }
+        (known.revision, self.keys) = (revision, keys);
+        let mut is_damaged = false;
+        if self.keys.get(STATE).copied().unwrap_or_default() != known.state.0 {
+            let (revision, state) = records.value::<FleetState>(STATE).await?;
+            is_damaged = state.is_err();
+            if let (Err(problem), Unreadable::Fails) = (&state, self.unreadable) {
+                return Err(StoreError::new(format!(
+                    "cannot read the stored decisions of the fleet: {problem}; release the fleet to discard them"
+                )));
+            }
+            known.state = (revision, Arc::new(state.unwrap_or_default()));
+        }
+        self.fleet.read_reports(known, &self.keys).await?;
+        let mut exchange = lock(&self.fleet.exchange);
+        exchange.is_read = true;
+        let (ledger, stored) = (&mut exchange.ledger, &known.state.1);
+        // If the store has lost a newer state, the proposal restores that.
+        if stored.changed >= ledger.stored().changed && stored != ledger.stored() {
+            ledger.rebase(Arc::clone(stored), |_| ());
+        }
+        if ledger.pending().len() > BACKLOG && ledger.is_alone() {
+            // No other replica writes, so the result can replace the changes.
+            ledger.rebase(Arc::clone(ledger.state()), Vec::clear);
+        } else if ledger.pending().len() > BACKLOG {
+            // The next pass repeats those that are still needed, and the groups keep their verdicts.
+            use FleetChange::{Pardon, Release, Retry, Rollback};
+            ledger.rebase(Arc::clone(ledger.stored()), |pending| {
+                pending.retain(|((it, _), _)| {
+                    matches!(it, Rollback(_) | Release(_) | Pardon(_) | Retry(_))
+                });
+            });
+        }
+        let proposal = ledger.propose(ledger.pending().len());
+        let is_news = is_damaged || proposal.state != *stored;
+        Ok((proposal, is_news))
+    }
+
+    async fn swap(&mut self, state: &Self::State) -> Result<bool, StoreError> {
+        // The new revision is unknown, so the next exchange reads the value.
+        let (expected, _) = std::mem::replace(&mut self.known.state, (u64::MAX, Arc::default()));
+        let records = &self.fleet.stores.records;
+        records.set_value(STATE, expected, Some(&**state)).await
+    }
+
+    fn accepted(&mut self, mut proposal: Proposal<Self::State>) {
+        let events = std::mem::take(&mut proposal.events);
+        lock(&self.fleet.exchange).ledger.accept(proposal);
+        for event in events {
+            tracing::info!(kind = ?event.kind, text = LogLimit::cut(&event.text), "steering event of the fleet");
+        }
+    }
+}
+
+impl Replicated for Arc<FleetState> {
+    /// With its requester.
+    type Change = (FleetChange, Option<Arc<str>>);
+
+    fn replay(&mut self, (change, by): &Self::Change, at: SystemTime) -> Vec<Event> {
+        Vec::from_iter(Self::make_mut(self).apply(change, by.as_deref(), at))
+    }
+
+    /// A rollout only advances through a shared store, because another replica may have stopped it. Operators can override that.
+    fn anticipates((change, _): &Self::Change, link: Link) -> bool {
+        use FleetChange::{Complete, Count, Draft, Drop, Join, Pass, Skip};
+        match change {
+            Draft(..) | Pass(..) | Complete(_) | Count(..) => link == Link::Alone,
+            Join { .. } | Skip(_) | Drop(_) => link != Link::Works,
+            _ => true,
+        }
     }
 }
 

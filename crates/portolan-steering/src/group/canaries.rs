@@ -6,11 +6,16 @@ use std::time::Duration;
 use portolan_core::Resource;
 
 use super::state::Group;
-use super::stream::Stream;
+use super::stream::{Ended, Stream};
 use crate::config::{ConfigId, changed};
 use crate::decisions::Change;
 use crate::plan::Canary;
-use crate::rollout::{Common, Judge, Outcome, Report, Rollout, RolloutChange, Subscriber, Tally};
+use crate::rollout::{
+    Common, Judge, Outcome, Presence, Report, Rollout, RolloutChange, Subscriber, Tally,
+};
+
+/// The ended streams that can wait for a judge, which takes them several times a second.
+const MAX_ENDED: usize = 16_384;
 
 impl Group {
     /// Continues the rollout, unless the group shares it. Returns the input of a health check that must start.
@@ -22,7 +27,7 @@ impl Group {
             .cloned()
             .filter(|_| self.is_live() && self.knows_decisions())
         else {
-            (self.judge, self.change) = (None, None);
+            (self.judge, self.change, self.ended) = (None, None, Vec::new());
             return None;
         };
         let target = self.target()?;
@@ -55,7 +60,7 @@ impl Group {
         let ledger = &self.archive.ledger;
         let is_due = |change: &RolloutChange| match change {
             // Only a failure is certain without the newest decisions.
-            RolloutChange::Fail(_) => true,
+            RolloutChange::Fail(_) | RolloutChange::Nacked { .. } => true,
             RolloutChange::Report(..) => ledger.pending().is_empty() && !ledger.is_alone(),
             _ => ledger.pending().is_empty() || ledger.is_alone(),
         };
@@ -76,6 +81,48 @@ impl Group {
         if let Some(rollout) = self.decisions().rollout().map(|own| own.following(shared)) {
             self.observe(name, &rollout, Some(common), tally);
         }
+    }
+
+    /// Adds the nodes of a group that started during a shared rollout. They have the change, so they can succeed lost canaries.
+    pub(crate) fn observe_successors(&self, step: usize, tally: &mut Tally) {
+        let (Some(plan), Some(model)) = (&self.settings.plan, self.archive.model()) else {
+            return;
+        };
+        let is_drawn = plan.through(step).iter().any(|it| it.share().is_some());
+        for stream in self.streams.values().filter(|it| it.is_steered()) {
+            if is_drawn || stream.chosen_in.is_some_and(|first| first <= step) {
+                let has_acked = outcome(stream, model.id) == Outcome::Acked;
+                let presence = Presence {
+                    is_canary: true,
+                    opened: Duration::MAX,
+                    soaks_since: has_acked.then_some(stream.loaded_since),
+                };
+                tally.add_present(&stream.node, presence);
+            }
+        }
+    }
+
+    /// A change can crash a proxy between two passes, so the judge cannot find all losses by counting.
+    pub(super) fn note_ended(&mut self, stream: &Stream) {
+        let to = self.decisions().rollout().map(|it| it.to);
+        if to.is_some() && stream.is_steered() && !stream.is_poll && self.ended.len() < MAX_ENDED {
+            self.ended.push(Ended {
+                node: stream.node.clone(),
+                chosen_in: stream.chosen_in,
+                opened: stream.opened,
+                had_change: stream.loaded.as_ref().map(|it| it.origin) == to,
+            });
+        }
+    }
+
+    /// The answers of this replica's canaries, each with the step that selects it by its attributes.
+    pub(super) fn canaries(&self, rollout: &Rollout) -> Vec<(Outcome, Option<usize>)> {
+        let is_canary = |it: &&Stream| {
+            let plan = self.settings.plan.as_ref().filter(|_| it.is_steered());
+            plan.is_some_and(|plan| rollout.selects(plan, &it.node, it.chosen_in))
+        };
+        let canaries = self.streams.values().filter(is_canary);
+        Vec::from_iter(canaries.map(|it| (outcome(it, rollout.to), it.chosen_in)))
     }
 
     /// The answer of this replica's nodes to a configuration: `Acked` if one ACKs, and `Nacked` if all NACK.
@@ -131,34 +178,54 @@ impl Group {
         common: Option<&Common>,
         tally: &mut Tally,
     ) {
-        if self.streams.is_empty() {
-            return;
+        if !self.streams.is_empty() {
+            self.update_interests(common);
         }
-        self.update_interests(common);
+        let ended = std::mem::take(&mut self.ended);
         let Some(plan) = &self.settings.plan else {
             return;
         };
+        for ended in ended {
+            let presence = Presence {
+                is_canary: rollout.selects(plan, &ended.node, ended.chosen_in),
+                opened: ended.opened,
+                soaks_since: None,
+            };
+            if ended.had_change || !presence.is_canary {
+                tally.add_ended(ended.node, presence);
+            }
+        }
         for stream in self.streams.values().filter(|stream| stream.is_steered()) {
             let subscriber = Subscriber {
                 node: &stream.node,
                 voter: &stream.voter,
                 resources: stream.interest.map_or(0, |(_, resources)| resources),
+                is_labelled: stream.chosen_in == Some(rollout.step),
             };
-            match rollout.selects(plan, &stream.node, stream.chosen_in) {
-                true => {
-                    tally.add_canary(&subscriber, outcome(stream, rollout.to), name, rollout.to)
-                }
-                false => tally.add_other(&subscriber, rollout.rank(&stream.node)),
+            let is_canary = rollout.selects(plan, &stream.node, stream.chosen_in);
+            let outcome = is_canary.then(|| outcome(stream, rollout.to));
+            let presence = Presence {
+                is_canary,
+                // Each request of a polling client is a new stream.
+                opened: if stream.is_poll {
+                    Duration::ZERO
+                } else {
+                    stream.opened
+                },
+                soaks_since: (outcome != Some(Outcome::Waiting)).then_some(stream.loaded_since),
+            };
+            tally.add_present(&stream.node, presence);
+            match outcome {
+                Some(outcome) => tally.add_canary(&subscriber, outcome, name, rollout.to),
+                None => tally.add_other(&subscriber, rollout.rank(&stream.node)),
             }
         }
     }
 }
 
-fn outcome(stream: &Stream, config: ConfigId) -> Outcome {
-    let is_loaded = stream
-        .loaded
-        .as_ref()
-        .is_some_and(|loaded| loaded.origin == config);
+pub(super) fn outcome(stream: &Stream, config: ConfigId) -> Outcome {
+    let loaded = stream.loaded.as_ref().filter(|_| !stream.has_probe);
+    let is_loaded = loaded.is_some_and(|loaded| loaded.origin == config);
     let Some(answer) = stream.answer.as_ref().filter(|_| is_loaded) else {
         return Outcome::Waiting;
     };

@@ -3,12 +3,13 @@
 //! Each function compares the two, and decides what is missing. It therefore does not matter which states a replica has missed, or
 //! how many replicas make the same decision for a group with a record.
 
+use super::canaries::outcome;
 use super::state::Group;
 use crate::config::ConfigId;
 use crate::decisions::Change;
 use crate::fleet::{Ballot, Cohort, Resolver, Verdict, View};
 use crate::quarantine::{QuarantineChange, SharedQuorum, Suspect};
-use crate::rollout::{Outcome, Rollout, RolloutChange};
+use crate::rollout::{Outcome, Report, Rollout, RolloutChange};
 use crate::settings::Sharing;
 
 impl Group {
@@ -122,6 +123,17 @@ impl Group {
         let (id, target) = (self.decisions().failed_in()?, self.target()?);
         // A late group has never seen the cohort running. Its next model must close the cohort too.
         self.membership.joined = Some((self.decisions().model.unwrap_or(target.id), id));
+        // A replica without the canaries of the group can be the first to take the verdict. No stream has been rolled back yet.
+        let answers = || self.streams.values().map(|it| outcome(it, target.id));
+        if let Some(nacked) = self.decisions().nacked().filter(|_| self.may_leave())
+            && nacked.rollout.to == target.id
+            && answers().any(|it| it == Outcome::Acked)
+            && !answers().any(|it| matches!(it, Outcome::Nacked(_)))
+        {
+            let (began, replica) = (nacked.began, self.settings.replica);
+            self.decide(Change::Repeat { began, replica });
+            return None;
+        }
         match &view.state.cohort(id)?.verdict {
             // This replica may have seen a failure while another one stored the opposite.
             Some(Verdict::Released | Verdict::Passed) => self.decide(Change::Retry(id, target)),
@@ -135,7 +147,7 @@ impl Group {
 
     fn follow_cohort(&mut self, view: &View) -> Option<()> {
         let Some(to) = self.decisions().rollout().map(|rollout| rollout.to) else {
-            self.membership.own = None;
+            (self.membership.own, self.membership.deferred) = (None, None);
             let has_failed = self.decisions().failed_in().is_some();
             self.membership.joined.take_if(|_| !has_failed);
             return None;
@@ -144,10 +156,14 @@ impl Group {
             .state
             .cohort_of(to)
             .filter(|_| self.shares_rollout(view))?;
-        if let Some(reason) = cohort.failure() {
-            let change = RolloutChange::FailShared(cohort.id, reason.to_owned());
+        if cohort.failure().is_some() {
+            let change = self.answer_failure(cohort)?;
             self.decide(Change::Rollout(to, change));
             return self.follow_failure(view);
+        }
+        if let Some(change) = self.refusal(cohort) {
+            self.decide(Change::Rollout(to, change));
+            return None;
         }
         if cohort.verdict.is_none() {
             self.membership.joined = Some((to, cohort.id));
@@ -168,6 +184,62 @@ impl Group {
             self.decide(Change::Rollout(to, end));
         }
         Some(())
+    }
+
+    /// The NACKs of other groups only count for a group without canaries. `None` while the group waits for its own.
+    fn answer_failure(&mut self, cohort: &Cohort) -> Option<RolloutChange> {
+        let (rollout, mut reason) = (self.decisions().rollout()?, cohort.failure()?.to_owned());
+        if cohort.nacked_in().is_none() {
+            return Some(RolloutChange::FailShared(cohort.id, reason));
+        }
+        let (to, canaries, now) = (
+            rollout.to,
+            self.canaries(rollout),
+            self.settings.clock.elapsed(),
+        );
+        let has = |outcome: Outcome| canaries.iter().any(|(it, _)| *it == outcome);
+        if !canaries.iter().any(|it| matches!(it.0, Outcome::Nacked(_))) {
+            if self.may_leave() && has(Outcome::Acked) {
+                // A report makes all replicas judge the rollout for this group alone.
+                return Some(RolloutChange::Report(
+                    self.settings.replica,
+                    Report::default(),
+                ));
+            }
+            if self.may_leave() && has(Outcome::Waiting) {
+                self.membership.deferred.take_if(|(known, _)| *known != to);
+                let (_, since) = *self.membership.deferred.get_or_insert((to, now));
+                if now < since.saturating_add(self.settings.plan.as_ref()?.timeout / 4) {
+                    return None;
+                }
+            }
+            reason.extend(cohort.waits_for().iter().flat_map(|it| ["; ", it]));
+        }
+        Some(RolloutChange::Nacked {
+            reason,
+            voters: None,
+            cohort: Some(cohort.id),
+        })
+    }
+
+    fn may_leave(&self) -> bool {
+        self.settings.sharing == Sharing::SmallGroups && self.is_live() && self.can_judge()
+    }
+
+    /// The canaries of other groups can pass a step whose labelled canaries in this group all NACK. The group does not follow them.
+    fn refusal(&self, cohort: &Cohort) -> Option<RolloutChange> {
+        let rollout = self.decisions().rollout()?;
+        let has_passed = cohort.rollout.step > rollout.step && !cohort.is_skipped;
+        let canaries = has_passed.then(|| self.canaries(rollout))?.into_iter();
+        let labelled = canaries.filter(|(_, step)| *step == Some(rollout.step));
+        let Outcome::Nacked(error) = labelled.map(|(outcome, _)| outcome).min()? else {
+            return None;
+        };
+        Some(RolloutChange::Nacked {
+            reason: format!("all labelled canaries of the group NACKed: {error}"),
+            voters: None,
+            cohort: None,
+        })
     }
 
     /// Any replica can be the first to conclude the rollout, even one without nodes, so the answers must be in the record by then.

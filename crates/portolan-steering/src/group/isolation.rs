@@ -32,7 +32,7 @@ impl Group {
                 stream.probing = None;
             }
         }
-        // During a rollout, NACKs cause a rollback instead.
+        // During a rollout, NACKs first cause a rollback, see `second_try.rs`.
         let may_start = self.decisions().rollout().is_none();
         for id in self.open_streams().into_iter().filter(|_| may_start) {
             let has_place = searching.len() / 2 < self.settings.quorum
@@ -51,6 +51,7 @@ impl Group {
         });
         notice(&mut self.notices.probing, text, self.settings.clock.time());
         self.count_acks();
+        self.try_again();
     }
 
     pub(crate) fn end_searches(&mut self) {

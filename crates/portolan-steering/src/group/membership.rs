@@ -9,6 +9,8 @@ pub(super) struct Membership {
     pub(super) own: Option<ConfigId>,
     /// The last configuration that was in a running or failed cohort, and this cohort.
     pub(super) joined: Option<(ConfigId, ConfigId)>,
+    /// The model that waits for the answers of its own canaries although its cohort has failed, and since when.
+    pub(super) deferred: Option<(ConfigId, Duration)>,
     /// The failed cohort in which canaries had the model, and this model.
     pub(super) tested: Option<(ConfigId, ConfigId)>,
     /// Whether the model was in the history when it arrived.

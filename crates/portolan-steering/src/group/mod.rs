@@ -11,6 +11,7 @@ mod offers;
 mod parking;
 mod placement;
 mod probing;
+mod second_try;
 mod sharing;
 mod staging;
 mod state;

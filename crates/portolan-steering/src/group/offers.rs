@@ -82,7 +82,7 @@ impl Group {
         let (stream, snapshot) = (self.streams.get_mut(&id)?, offer.snapshot().clone());
         stream.offered = Some(snapshot.id());
         if let Offer::Whole(variant) = offer {
-            stream.load(variant);
+            stream.load(variant, self.settings.clock.elapsed());
             return Some(snapshot);
         }
         (stream.loaded, stream.answer) = (None, None);
@@ -147,6 +147,12 @@ impl Group {
     }
 
     fn assigned_offer(&mut self, id: u64) -> Option<Offer> {
+        if let Some(variant) = self
+            .search_target(id)
+            .and_then(|it| self.variant_for(id, it))
+        {
+            return Some(Offer::Whole(variant));
+        }
         let stream = self.streams.get(&id)?;
         let is_resumed = stream.is_resumed;
         if !self.is_live() {
@@ -213,7 +219,12 @@ impl Group {
             .or(variant)
     }
 
-    fn variant_of(&mut self, config: ConfigId, client: &str) -> Option<Variant> {
+    fn variant_for(&mut self, id: u64, config: ConfigId) -> Option<Variant> {
+        let client = self.streams.get(&id)?.client.clone();
+        self.variant_of(config, &client)?.for_running_node()
+    }
+
+    pub(super) fn variant_of(&mut self, config: ConfigId, client: &str) -> Option<Variant> {
         self.variants
             .get(config, client, &self.archive, &self.settings)
     }

@@ -30,6 +30,8 @@ pub(crate) struct Standing {
     /// A failed cohort whose canaries had the previous model. Only one pass gets it.
     pub(crate) corrected: Option<ConfigId>,
     pub(crate) has_base: bool,
+    /// Whether the nodes have the first model of the group, which skipped the steps.
+    pub(crate) is_first: bool,
     /// The rollback of the fleet that holds the group.
     pub(crate) order: Option<Order>,
     pub(crate) first_step: Option<usize>,
@@ -49,10 +51,13 @@ impl Group {
         let listed = view.state.cohort_of(rollout.to).zip(self.archive.key);
         let is_large = self.voters() >= settings.quorum
             || listed.is_some_and(|(cohort, key)| cohort.voters(key) >= settings.quorum);
-        // Without a record the replicas could not agree, and without a base a verdict of its own could only make new nodes wait.
-        let can_judge = decisions.base() != Some(ConfigId::UNKNOWN)
-            && (!self.archive.ledger.is_local() || self.fleet.stores.records.has_room(Claim::Own));
-        !(settings.sharing == Sharing::SmallGroups && is_large && can_judge)
+        !(settings.sharing == Sharing::SmallGroups && is_large && self.can_judge())
+    }
+
+    /// Without a record the replicas could not agree, and without a base a verdict of its own could only make new nodes wait.
+    pub(super) fn can_judge(&self) -> bool {
+        self.decisions().base() != Some(ConfigId::UNKNOWN)
+            && (!self.archive.ledger.is_local() || self.fleet.stores.records.has_room(Claim::Own))
     }
 
     /// Whether the next rollout of the group is shared, as far as this replica knows.
@@ -161,6 +166,7 @@ impl Group {
             failed_in: decisions.failed_in().filter(|_| !self.is_parked()),
             corrected: corrected.map(|(cohort, _)| cohort),
             has_base: decisions.base() != Some(ConfigId::UNKNOWN),
+            is_first: self.archive.history.len() == 1 && decisions.decided().is_none(),
             order: decisions
                 .order()
                 .filter(|_| decisions.is_held_by_fleet())

@@ -8,7 +8,7 @@ use portolan_core::{Generation, Resource, Snapshot};
 
 use super::membership::Membership;
 use super::staging::{Hurry, Staging};
-use super::stream::Stream;
+use super::stream::{Ended, Stream};
 use super::variants::Variants;
 use super::waking::Waking;
 use crate::archive::Archive;
@@ -16,8 +16,9 @@ use crate::compose::compose;
 use crate::config::{Config, ConfigId, Target};
 use crate::decisions::{Change, Decisions};
 use crate::fleet::Fleet;
-use crate::ledger::{GroupLedger, Proposal};
+use crate::ledger::GroupLedger;
 use crate::quarantine::Finding;
+use crate::replication::{Link, Proposal};
 use crate::rollout::{Judge, RolloutChange};
 use crate::settings::Settings;
 
@@ -50,6 +51,8 @@ pub(crate) struct Group {
     pub(super) variants: Variants,
     pub(super) waking: Waking,
     pub(crate) judge: Option<Judge>,
+    /// The streams that ended during the rollout, until its judge takes them.
+    pub(super) ended: Vec<Ended>,
     /// The configurations before and after the rollout, and the changed resources.
     pub(super) change: Option<([ConfigId; 2], Vec<Resource>)>,
     /// The suspects that only other replicas still need, see [`corrections`](super::corrections).
@@ -108,6 +111,7 @@ impl Group {
             variants: Variants::default(),
             waking: Waking::default(),
             judge: None,
+            ended: Vec::new(),
             change: None,
             corrected: Vec::new(),
             notices: Notices {
@@ -328,10 +332,15 @@ impl Group {
         is_lost
     }
 
-    pub(crate) fn accepted(&mut self, proposal: Proposal, written: SystemTime) {
+    pub(crate) fn accepted(
+        &mut self,
+        proposal: Proposal<Decisions>,
+        is_local: bool,
+        written: SystemTime,
+    ) {
         let has_events = !proposal.events.is_empty();
         self.is_unsaved |= has_events;
-        self.change_ledger(|ledger| ledger.accepted(proposal, written));
+        self.change_ledger(|ledger| ledger.accepted(proposal, is_local, written));
         // The end of a rollout can replace the last configuration with a suspect.
         if has_events && self.is_live() && self.decisions().rollout().is_none() {
             self.retire_changed_parts();
@@ -340,8 +349,8 @@ impl Group {
 
     /// Returns the error if it is the first one since the last success.
     pub(crate) fn set_store_error(&mut self, error: Option<String>) -> Option<String> {
-        let is_alone = error.is_some() && !self.settings.is_shared;
-        self.change_ledger(|ledger| ledger.set_alone(is_alone));
+        let link = Link::new(error.is_some(), self.settings.is_shared);
+        self.change_ledger(|ledger| ledger.set_link(link));
         notice(&mut self.store_error, error, self.settings.clock.time())
     }
 

@@ -67,10 +67,22 @@ impl Group {
         let view = self.fleet.view();
         let cohort = view.state.cohort_of(rollout.to);
         let cohort = cohort.filter(|it| it.verdict.is_none() && self.shares_rollout(&view));
-        let (acked, nacked, waiting) = match cohort.and_then(|it| self.fleet.rollout(it)) {
-            Some(shared) => (shared.acked, shared.nacked, shared.waiting),
-            None => (total.acked, total.nacked.len(), total.waiting),
-        };
+        let own = self
+            .judge
+            .as_ref()
+            .map(|it| it.outlook(&self.settings.clock));
+        let own = own.unwrap_or_default();
+        let (acked, nacked, waiting, soak_ends, waits_for) =
+            match cohort.and_then(|it| self.fleet.rollout(it)) {
+                Some(it) => (it.acked, it.nacked, it.waiting, it.soak_ends, it.waits_for),
+                None => (
+                    total.acked,
+                    total.nacked.len(),
+                    total.waiting,
+                    own.soak_ends,
+                    own.waits_for,
+                ),
+            };
         RolloutStatus {
             to: rollout.to,
             step: rollout.step + 1,
@@ -80,6 +92,8 @@ impl Group {
             waiting,
             shared: cohort.map(|cohort| cohort.id),
             is_joining: cohort.is_none() && self.shares_rollout(&view),
+            soak_ends,
+            waits_for,
             overtaken: rollout.overtaken().collect(),
         }
     }

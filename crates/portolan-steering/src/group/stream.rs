@@ -28,6 +28,9 @@ pub(crate) struct Stream {
     pub(super) client: String,
     pub(super) chosen_in: Option<usize>,
     pub(super) waker: Waker,
+    /// The start of the stream, and the time since when it has its configuration.
+    pub(super) opened: Duration,
+    pub(super) loaded_since: Duration,
     /// The requested types, each with the error of its last NACK.
     pub(super) types: BTreeMap<TypeUrl, String>,
     /// Whether the client has resources from an earlier stream.
@@ -44,6 +47,8 @@ pub(crate) struct Stream {
     pub(super) cache_epoch: Option<u64>,
     /// The last offer, if it was a whole variant.
     pub(super) loaded: Option<Variant>,
+    /// Whether `loaded` is a probe, whose ACK is none of its origin.
+    pub(super) has_probe: bool,
     /// The last answer to the loaded configuration.
     pub(super) answer: Option<Answer>,
     /// The last configuration that the client ACKed, and the one before.
@@ -57,6 +62,15 @@ pub(crate) struct Stream {
     pub(super) ended: Option<Duration>,
     /// The configuration of the last search. A client gets one search for each configuration.
     pub(super) searched: Option<ConfigId>,
+}
+
+/// A stream that ended during a rollout.
+#[derive(Debug)]
+pub(super) struct Ended {
+    pub(super) node: String,
+    pub(super) chosen_in: Option<usize>,
+    pub(super) opened: Duration,
+    pub(super) had_change: bool,
 }
 
 /// A configuration as a client ACKed it. The client only received the subscribed resources.
@@ -93,6 +107,8 @@ impl Stream {
             client: shorten(&client, MAX_NAME / 2),
             chosen_in: settings.plan.as_ref().and_then(|plan| plan.chosen_in(node)),
             waker,
+            opened: settings.clock.elapsed(),
+            loaded_since: Duration::ZERO,
             types: BTreeMap::new(),
             is_resumed: false,
             has_resources: false,
@@ -101,6 +117,7 @@ impl Stream {
             offered: None,
             cache_epoch: None,
             loaded: None,
+            has_probe: false,
             answer: None,
             acked: None,
             acked_before: None,
@@ -154,8 +171,12 @@ impl Stream {
         self.is_resumed || self.was_overtaken
     }
 
-    pub(super) fn load(&mut self, variant: Variant) {
+    pub(super) fn load(&mut self, variant: Variant, now: Duration) {
         let loaded = self.loaded.as_ref();
+        if loaded.is_none_or(|it| it.origin != variant.origin) {
+            self.loaded_since = now;
+        }
+        self.has_probe = self.probing.is_some();
         self.was_overtaken |=
             self.answer.is_none() && loaded.is_some_and(|it| it.content != variant.content);
         if self.answer_to(&variant).is_none() {

@@ -46,6 +46,7 @@ impl Group {
             self.streams.insert(id, stream);
             return (Some(waker), self.polls.len() == MAX_POLLS);
         }
+        self.note_ended(&stream);
         (
             Some(waker),
             self.settings.counts_nodes()
@@ -135,6 +136,8 @@ impl Group {
             || self.archive.model().map(|it| it.id) == self.decisions().rollout().map(|it| it.to);
         let is_shared = self.shares_rollout(&self.fleet.view()) && is_tested();
         (self.decisions().rollout().is_some() && !is_shared)
+            || self.membership.deferred.is_some()
+            || self.is_pausing()
             || notices.probing.is_some()
             || (notices.small.is_some() && !notices.stays_small)
     }

@@ -1,10 +1,11 @@
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use super::state::{Report, Rollout, RolloutChange};
+use super::state::{MAX_INHERITED, Report, Roll, Rollout, RolloutChange};
+use super::turnover::{Attendance, Seats};
 use crate::config::ConfigId;
-use crate::plan::RolloutPlan;
-use crate::settings::Settings;
+use crate::plan::{RolloutPlan, Step};
+use crate::settings::{Clock, Settings};
 
 /// The time that the other replicas have for their first report.
 const FIRST_REPORTS: Duration = Duration::from_secs(1);
@@ -12,6 +13,8 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 /// A report that does not change for this time is from a replica that has stopped.
 pub(crate) const EXPIRY: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The soak time lasts this much longer than the wait for a successor, so that the last health check includes the successor.
+const LAST_CHECK: Duration = Duration::from_secs(1);
 
 /// Decides when a step passes or fails. It only uses the clock of its replica, so a restart repeats the times of the step.
 #[derive(Debug)]
@@ -33,6 +36,21 @@ struct StepState {
     soak_end: Option<Duration>,
     /// The start of the last health check, and its result.
     check: Option<(Duration, Option<Result<(), String>>)>,
+    seats: Seats,
+    /// The last roll of each other replica. An earlier release removes them from the record whenever it writes.
+    rolls: BTreeMap<u64, Roll>,
+    /// The sum of the rolls, and whether each live replica has one.
+    roll: Roll,
+    is_roll_complete: bool,
+    /// The lost canaries for whose successors the step waits.
+    missing: usize,
+}
+
+/// The state of a step, for operators.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Outlook {
+    pub(crate) soak_ends: Option<SystemTime>,
+    pub(crate) waits_for: Option<String>,
 }
 
 /// The nodes of this replica.
@@ -45,6 +63,9 @@ pub(crate) struct Observed {
     pub(crate) is_isolated: bool,
     /// Whether the step selects nodes by their attributes in groups that do not share the rollout.
     pub(crate) has_unaffected_canaries: bool,
+    /// Whether further groups, and therefore canaries, can still join the rollout.
+    pub(crate) is_open: bool,
+    pub(super) attendance: Attendance,
 }
 
 impl Judge {
@@ -54,21 +75,23 @@ impl Judge {
         rollout: &Rollout,
         now: Duration,
     ) -> &'a mut Self {
-        let step = || StepState {
+        let step = |seats: Option<Seats>| StepState {
             number: rollout.step,
             began: now,
+            seats: seats.unwrap_or_else(|| Seats::new(now)),
             ..StepState::default()
         };
-        slot.take_if(|judge| judge.to != rollout.to);
+        let overtaken = slot.take_if(|judge| judge.to != rollout.to);
+        let overtaken = overtaken.filter(|judge| judge.step.number == rollout.step);
         let judge = slot.get_or_insert_with(|| Self {
             to: rollout.to,
-            step: step(),
+            step: step(overtaken.map(|judge| judge.step.seats.inherited())),
             heartbeats: BTreeMap::new(),
             own: Report::default(),
             total: Report::default(),
         });
         if judge.step.number != rollout.step {
-            judge.step = step();
+            judge.step = step(None);
         }
         let arrived = |(replica, report): &(u64, Report)| {
             let known = judge
@@ -92,8 +115,8 @@ impl Judge {
     /// The next change of the rollout.
     ///
     /// A step passes when it is *answered* (all live replicas have reported, and fewer than a quorum of canaries NACK or are silent),
-    /// *tested* (canaries have ACKed the changed resources that other nodes subscribe to), and has soaked on each replica. The checks
-    /// for a failure come first and need no complete reports, because further reports cannot undo a quorum of NACKs.
+    /// *tested* (canaries have ACKed the changed resources that other nodes subscribe to), has [lost](super::turnover) no canary, and
+    /// has soaked on each replica. Most checks for a failure need no complete reports, because further reports cannot undo it.
     pub(crate) fn judge(
         &mut self,
         rollout: &Rollout,
@@ -102,18 +125,17 @@ impl Judge {
         settings: &Settings,
         now: Duration,
     ) -> Option<RolloutChange> {
-        let Observed {
-            mut report,
-            candidates,
-            is_isolated,
-            has_unaffected_canaries,
-        } = observed;
         let step = plan.through(rollout.step).last()?;
-        report.step = rollout.step;
-        report.drafted = Some(rollout.drafted.len());
-        report.heartbeat = now.as_secs() / HEARTBEAT.as_secs();
-        report.is_soaking = report.acked > 0 && !self.step.has_soaked(plan, now);
-        let have_all_reported = self.add_up(rollout, &report, settings.replica, now);
+        let have_all_reported = self.add_up(rollout, &observed, plan, settings, now);
+        let elapsed = self.elapsed(&observed, plan, now);
+        let is_known = have_all_reported && elapsed >= FIRST_REPORTS;
+        let is_refused = step.share().is_none() && self.do_all_labelled_nack();
+        let is_late = elapsed >= plan.timeout.saturating_add(step.soak_time);
+        // Without the store, the labelled canaries of the other replicas are unknown.
+        let is_final = is_refused && is_known && !observed.is_open && !observed.is_isolated;
+        if let Some(failure) = self.failure(settings.quorum, is_final, is_late) {
+            return Some(failure);
+        }
         let Report {
             acked,
             waiting,
@@ -121,24 +143,9 @@ impl Judge {
             coverage,
             ..
         } = self.total;
-        let nacked = self.total.nacked.len();
-        if acked + waiting + nacked == 0 && candidates.is_empty() {
-            // A group without nodes cannot test a configuration, so the rollout pauses.
-            self.step.began = now;
-        }
-        if is_isolated {
-            // An outage of the store is no reason for a timeout, or to ignore the other replicas. Health checks continue.
-            self.step.began = self.step.began.max(now.saturating_sub(plan.timeout / 4));
-            self.heartbeats.clear();
-        }
-        let elapsed = now.saturating_sub(self.step.began);
-        let is_late = elapsed >= plan.timeout.saturating_add(step.soak_time);
-        if let Some(reason) = self.failure(settings.quorum, is_late) {
-            return Some(RolloutChange::Fail(reason));
-        }
-        let is_answered = have_all_reported
-            && elapsed >= FIRST_REPORTS
-            && waiting + nacked < settings.quorum
+        let is_answered = is_known
+            && !is_refused
+            && waiting + self.total.nacked.len() < settings.quorum
             && (waiting == 0 || elapsed >= plan.timeout / 4);
         // A step that chooses its nodes drafts fewer than a quorum, because the operator did not choose these.
         let max_drafts = step
@@ -150,37 +157,48 @@ impl Judge {
         if !is_tested {
             self.step.soak_end = None;
         } else if is_answered {
-            self.step
-                .soak_end
-                .get_or_insert_with(|| now.saturating_add(step.soak_time));
+            let end = now.saturating_add(step.soak_time);
+            let end = self.step.soak_end.get_or_insert(end);
+            if self.step.missing > 0 && !step.soak_time.is_zero() {
+                *end = (*end).max(now + LAST_CHECK);
+            }
         }
-        let place = rollout.drafted.len();
-        // The change may still be on its way to the groups of the chosen canaries.
-        let is_spared = has_unaffected_canaries && elapsed >= plan.timeout / 4;
-        let has_canaries = acked > 0 || step.share().is_some() || is_spared;
-        let drafts = is_answered && !is_tested && can_draft && has_canaries;
-        let helps =
-            |(resources, _): &(u64, _)| drafts && (untested == 0 || resources & untested != 0);
-        let candidate = candidates
-            .into_iter()
-            .filter(helps)
-            .map(|(_, node)| node)
-            .min();
         if is_answered && is_tested && !is_soaking {
-            let is_last = rollout.step + 1 >= plan.steps.len();
-            Some(if is_last {
-                RolloutChange::Complete
-            } else {
-                RolloutChange::Pass(rollout.step)
-            })
-        } else if let Some((_, node)) = candidate {
-            Some(RolloutChange::Draft { place, node })
-        } else {
-            let is_stored = rollout
-                .reports
-                .iter()
-                .any(|(replica, stored)| *replica == settings.replica && *stored == report);
-            (!is_stored).then_some(RolloutChange::Report(settings.replica, report))
+            return Some(match rollout.step + 1 >= plan.steps.len() {
+                true => RolloutChange::Complete,
+                false => RolloutChange::Pass(rollout.step),
+            });
+        }
+        // The change may still be on its way to the groups of the chosen canaries.
+        let is_spared = observed.has_unaffected_canaries
+            && self.step.roll.labelled == 0
+            && elapsed >= plan.timeout / 4;
+        let has_canaries = acked > 0 || step.share().is_some() || is_spared;
+        let helps = |(resources, _): &(&u64, _)| untested == 0 || *resources & untested != 0;
+        let candidates = observed.candidates.iter().filter(helps);
+        let candidate = match self.step.missing {
+            _ if !is_answered => None,
+            // A further canary would be the next one to crash.
+            1.. => self.successor(rollout, step, &observed.attendance),
+            0 if is_tested || !can_draft || !has_canaries => None,
+            0 => candidates.map(|(_, it)| it).min().map(|(_, node)| node),
+        };
+        if let Some(node) = candidate.cloned() {
+            let place = rollout.drafted.len();
+            return Some(RolloutChange::Draft { place, node });
+        }
+        let mut reports = rollout.reports.iter();
+        let is_stored = reports.any(|(by, it)| *by == settings.replica && *it == self.own);
+        (!is_stored).then(|| RolloutChange::Report(settings.replica, self.own.clone()))
+    }
+
+    pub(crate) fn outlook(&self, clock: &Clock) -> Outlook {
+        let (step, names) = (&self.step, self.step.roll.turnover.names());
+        let end = step.soak_end.filter(|_| step.missing == 0);
+        Outlook {
+            soak_ends: end.and_then(|end| clock.time_at(Duration::ZERO).checked_add(end)),
+            waits_for: (step.missing > 0)
+                .then(|| format!("the step waits for successors of the lost canaries {names}")),
         }
     }
 
@@ -209,61 +227,134 @@ impl Judge {
         }
     }
 
-    /// Updates the total. Returns whether all live replicas have reported on this step.
-    fn add_up(&mut self, rollout: &Rollout, own: &Report, replica: u64, now: Duration) -> bool {
-        (self.own, self.total) = (own.clone(), own.clone());
+    /// Updates the reports. Returns whether all live replicas have reported on this step.
+    fn add_up(
+        &mut self,
+        rollout: &Rollout,
+        observed: &Observed,
+        plan: &RolloutPlan,
+        settings: &Settings,
+        now: Duration,
+    ) -> bool {
+        let (step, mut own) = (&mut self.step, observed.report.clone());
+        let last = plan.through(rollout.step).last();
+        let soak_time = last.map_or(Duration::ZERO, |it| it.soak_time);
+        own.step = rollout.step;
+        own.drafted = Some(rollout.drafted.len());
+        own.heartbeat = now.as_secs() / HEARTBEAT.as_secs();
+        own.is_soaking = own.acked > 0 && !step.has_soaked(plan, now);
+        let roll = own.roll.get_or_insert_default();
+        roll.turnover = step.seats.count(&observed.attendance, soak_time, now);
+        (step.roll, step.is_roll_complete) = (roll.clone(), true);
+        self.total = own.clone();
+        step.rolls.retain(|it, _| self.heartbeats.contains_key(it));
+        // In a store that no other replica uses, the other reports are from earlier processes.
+        let is_live = |(other, _): &&(u64, Report)| {
+            let arrived = self.heartbeats.get(other).map(|(_, arrived)| *arrived);
+            settings.is_shared
+                && *other != settings.replica
+                && arrived.is_some_and(|arrived| now < arrived + EXPIRY)
+        };
         let mut is_complete = true;
-        for (other, report) in rollout
-            .reports
-            .iter()
-            .filter(|(other, _)| *other != replica)
-        {
-            if self
-                .heartbeats
-                .get(other)
-                .is_some_and(|(_, arrived)| now < *arrived + EXPIRY)
-            {
-                is_complete &= report.step == rollout.step
-                    && report
-                        .drafted
-                        .is_none_or(|drafted| drafted == rollout.drafted.len());
-                self.total.coverage.add(report.coverage);
-                self.total.acked += report.acked;
-                self.total.waiting += report.waiting;
-                self.total.nacked.extend(report.nacked.iter().cloned());
-                self.total.is_soaking |= report.is_soaking;
-                if self.total.error.is_empty() {
-                    self.total.error.clone_from(&report.error);
-                }
+        for (other, report) in rollout.reports.iter().filter(is_live) {
+            is_complete &= report.step == rollout.step
+                && report.drafted.is_none_or(|it| it == rollout.drafted.len());
+            self.total.coverage.add(report.coverage);
+            self.total.acked += report.acked;
+            self.total.waiting += report.waiting;
+            self.total.nacked.extend(report.nacked.iter().cloned());
+            self.total.is_soaking |= report.is_soaking;
+            if self.total.error.is_empty() {
+                self.total.error.clone_from(&report.error);
             }
+            let roll = report.roll.clone().filter(|_| report.step == rollout.step);
+            step.rolls.extend(roll.map(|roll| (*other, roll)));
+            let Some(roll) = step.rolls.get(other) else {
+                step.is_roll_complete = false;
+                continue;
+            };
+            step.roll.turnover.add(&roll.turnover);
+            step.roll.labelled += roll.labelled;
+            step.roll.labelled_nacks += roll.labelled_nacks;
         }
+        step.seats.gather(&step.roll.turnover, now);
+        let has_others = self.total.coverage.others != 0;
+        step.missing = step.roll.turnover.missing(has_others);
+        own.is_soaking |= step.missing > 0 && !soak_time.is_zero();
+        self.total.is_soaking |= own.is_soaking;
+        self.own = own;
         is_complete
     }
 
-    fn failure(&self, quorum: usize, is_late: bool) -> Option<String> {
-        let Report {
-            acked,
-            waiting,
-            nacked,
-            error,
-            ..
-        } = &self.total;
-        let nacked = nacked.len();
-        match &self.step.check {
-            Some((_, Some(Err(reason)))) => Some(format!("the health check failed: {reason}")),
-            _ if nacked >= quorum => Some(format!("{nacked} nodes NACKed: {error}")),
-            _ if !is_late => None,
-            Some((_, None)) => Some("timeout: the health check did not return".to_owned()),
-            _ if acked + waiting + nacked == 0 => {
-                Some("timeout: the step selects no node".to_owned())
-            }
-            _ if nacked == 0 => Some(format!(
-                "timeout: {acked} nodes ACKed, {waiting} did not answer"
-            )),
-            _ => Some(format!(
-                "timeout: {acked} nodes ACKed, {waiting} did not answer, {nacked} NACKed: {error}"
-            )),
+    /// The time that counts towards the timeout of the step.
+    fn elapsed(&mut self, observed: &Observed, plan: &RolloutPlan, now: Duration) -> Duration {
+        let canaries = self.total.acked + self.total.waiting + self.total.nacked.len();
+        if canaries == 0 && observed.candidates.is_empty() && self.step.roll.turnover.is_general() {
+            // A group without nodes cannot test a configuration, so the rollout pauses.
+            self.step.began = now;
         }
+        if observed.is_isolated {
+            // An outage of the store is no reason for a timeout, or to ignore the other replicas. Health checks continue.
+            self.step.began = self.step.began.max(now.saturating_sub(plan.timeout / 4));
+            self.heartbeats.clear();
+        }
+        now.saturating_sub(self.step.began)
+    }
+
+    fn do_all_labelled_nack(&self) -> bool {
+        let (roll, total) = (&self.step.roll, &self.total);
+        roll.labelled > 0
+            && roll.labelled_nacks == roll.labelled
+            && (self.step.is_roll_complete || total.acked + total.waiting == 0)
+    }
+
+    /// The replacement of a labelled pod has the label too. That of another canary has a new rank, so the step must select it.
+    fn successor<'a>(
+        &self,
+        rollout: &Rollout,
+        step: &Step,
+        nodes: &'a Attendance,
+    ) -> Option<&'a String> {
+        let turnover = &self.step.roll.turnover;
+        let was_drawn =
+            step.share().is_some() || rollout.drafted.iter().any(|it| turnover.has_lost(it));
+        let is_due = was_drawn && turnover.needs_successor() && rollout.drafts() < MAX_INHERITED;
+        self.step.seats.newcomer(nodes).filter(|_| is_due)
+    }
+
+    fn failure(&self, quorum: usize, is_refused: bool, is_late: bool) -> Option<RolloutChange> {
+        let (total, step) = (&self.total, &self.step);
+        let (acked, waiting, nacked) = (total.acked, total.waiting, total.nacked.len());
+        let (error, turnover) = (&total.error, &step.roll.turnover);
+        let by_nacks = |voters: usize, who: String| RolloutChange::Nacked {
+            reason: format!("{who} NACKed: {error}"),
+            voters: Some(voters.min(quorum)),
+            cohort: None,
+        };
+        let reason = match &step.check {
+            Some((_, Some(Err(reason)))) => format!("the health check failed: {reason}"),
+            _ if nacked >= quorum => return Some(by_nacks(nacked, format!("{nacked} nodes"))),
+            _ if is_refused => {
+                return Some(by_nacks(nacked, "all labelled canaries".to_owned()));
+            }
+            _ if step.missing > 0 && turnover.is_flapping() => format!(
+                "the canaries keep reconnecting, and the other nodes do not: {}",
+                turnover.names()
+            ),
+            _ if !is_late => return None,
+            _ if step.missing > 0 => format!(
+                "timeout: the step lost {} of its canaries, and no successor has soaked: {}",
+                step.missing,
+                turnover.names()
+            ),
+            Some((_, None)) => "timeout: the health check did not return".to_owned(),
+            _ if acked + waiting + nacked == 0 => "timeout: the step selects no node".to_owned(),
+            _ if nacked == 0 => format!("timeout: {acked} nodes ACKed, {waiting} did not answer"),
+            _ => format!(
+                "timeout: {acked} nodes ACKed, {waiting} did not answer, {nacked} NACKed: {error}"
+            ),
+        };
+        Some(RolloutChange::Fail(reason))
     }
 }
 

@@ -3,7 +3,9 @@
 mod judge;
 mod state;
 mod tally;
+mod turnover;
 
-pub(crate) use self::judge::{EXPIRY, Judge};
+pub(crate) use self::judge::{EXPIRY, Judge, Outlook};
 pub(crate) use self::state::{Report, Rollout, RolloutChange};
 pub(crate) use self::tally::{Common, Outcome, Subscriber, Tally};
+pub(crate) use self::turnover::Presence;

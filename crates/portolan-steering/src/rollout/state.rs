@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::turnover::Turnover;
 use crate::config::{ConfigId, Target, digest};
 use crate::plan::{RolloutPlan, Step};
 
 /// Each restart of a replica adds a report.
 const MAX_REPORTS: usize = 128;
 /// Each rollout that overtakes another one can add drafted nodes.
-const MAX_INHERITED: usize = 32;
+pub(super) const MAX_INHERITED: usize = 32;
 
 /// The shared state of a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -58,6 +59,18 @@ pub(crate) struct Report {
     /// Earlier releases count each ACK for the whole change.
     #[serde(default = "Coverage::complete")]
     pub(crate) coverage: Coverage,
+    /// Earlier releases report none, and drop those of other replicas. They still wait, because lost canaries set `is_soaking`.
+    #[serde(default)]
+    pub(super) roll: Option<Roll>,
+}
+
+/// The nodes of a replica, beyond the answers of its canaries.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Roll {
+    pub(super) turnover: Turnover,
+    /// The canaries that the step selects by their attributes, and those of them that NACK.
+    pub(super) labelled: usize,
+    pub(super) labelled_nacks: usize,
 }
 
 impl Report {
@@ -111,6 +124,13 @@ pub(crate) enum RolloutChange {
     Pass(usize),
     Complete,
     Fail(String),
+    /// Fails because of NACKs, so that the quarantine can find their cause.
+    Nacked {
+        reason: String,
+        /// The number of canaries that sufficed, if the group had its own judge.
+        voters: Option<usize>,
+        cohort: Option<ConfigId>,
+    },
     /// The entry of a replica in [`Rollout::answers`].
     Answer(u64, Option<String>),
     /// The cohort has passed. Acts as `Fail` if all nodes of the group NACK, and otherwise as `Complete`.
@@ -147,6 +167,16 @@ impl Rollout {
             inherited: self.drafted.len(),
             drafted: self.drafted,
             ..Self::new(to)
+        }
+    }
+
+    /// The same step with the same canaries, without the reports on them.
+    pub(crate) fn resumed(&self) -> Self {
+        Self {
+            reports: Vec::new(),
+            overtaken: Vec::new(),
+            answers: Vec::new(),
+            ..self.clone()
         }
     }
 

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use portolan_core::Resource;
 
 use super::judge::Observed;
+use super::state::Roll;
+use super::turnover::{Attendance, Presence};
 use crate::config::ConfigId;
 use crate::plan::Canary;
 
@@ -21,6 +23,8 @@ pub(crate) struct Subscriber<'a> {
     pub(crate) node: &'a str,
     pub(crate) voter: &'a str,
     pub(crate) resources: u64,
+    /// Whether the current step selects it by its attributes.
+    pub(crate) is_labelled: bool,
 }
 
 #[derive(Debug, Default)]
@@ -35,6 +39,10 @@ pub(crate) struct Tally {
     /// The configurations of all canaries, and those that canaries NACKed.
     pub(crate) tested: BTreeSet<ConfigId>,
     pub(crate) nacked: BTreeSet<ConfigId>,
+    /// The groups of the canaries that NACKed.
+    pub(crate) nacked_in: BTreeSet<String>,
+    labelled: BTreeSet<String>,
+    attendance: Attendance,
 }
 
 impl Tally {
@@ -51,8 +59,14 @@ impl Tally {
                 self.acked.insert(stream.node.to_owned());
                 self.groups.insert(group.to_owned(), config);
             }
-            Outcome::Nacked(_) => _ = self.nacked.insert(config),
+            Outcome::Nacked(_) => {
+                self.nacked.insert(config);
+                self.nacked_in.insert(group.to_owned());
+            }
             Outcome::Waiting => {}
+        }
+        if stream.is_labelled {
+            self.labelled.insert(stream.voter.to_owned());
         }
         let voter = self.canaries.entry(stream.voter.to_owned());
         let (greatest, resources) = voter.or_insert((Outcome::Acked, 0));
@@ -71,6 +85,18 @@ impl Tally {
         ));
     }
 
+    pub(crate) fn add_present(&mut self, node: &str, stream: Presence) {
+        let oldest = self.attendance.present.entry(node.to_owned());
+        let oldest = oldest.or_insert(stream);
+        if stream.opened < oldest.opened {
+            *oldest = stream;
+        }
+    }
+
+    pub(crate) fn add_ended(&mut self, node: String, stream: Presence) {
+        self.attendance.ended.push((node, stream));
+    }
+
     pub(crate) fn has_acks(&self) -> bool {
         !self.acked.is_empty()
     }
@@ -84,9 +110,18 @@ impl Tally {
             .len()
     }
 
-    pub(crate) fn observed(&self, quorum: usize) -> Observed {
-        let mut observed = Observed::default();
+    pub(crate) fn observed(&mut self, quorum: usize) -> Observed {
+        let mut observed = Observed {
+            attendance: std::mem::take(&mut self.attendance),
+            ..Observed::default()
+        };
         let report = &mut observed.report;
+        let nacks = |voter: &&String| matches!(self.canaries[*voter], (Outcome::Nacked(_), _));
+        report.roll = Some(Roll {
+            labelled: self.labelled.len(),
+            labelled_nacks: self.labelled.iter().filter(nacks).count(),
+            ..Roll::default()
+        });
         let others = self.others.iter();
         for (_, resources, rank, node) in others.filter(|it| !self.canaries.contains_key(&it.0)) {
             report.coverage.others |= resources;

@@ -12,7 +12,7 @@ use portolan_testkit::fixture;
 
 use crate::bed::{GROUP, Replica, fleet, model, routes, run, with};
 
-fn plan(steps: impl IntoIterator<Item = Step>) -> RolloutPlan {
+pub(crate) fn plan(steps: impl IntoIterator<Item = Step>) -> RolloutPlan {
     let steps = steps
         .into_iter()
         .map(|step| step.with_soak_time(Duration::from_secs(10)));
@@ -28,7 +28,7 @@ pub(crate) fn in_steps() -> SteeringBuilder {
 }
 
 #[track_caller]
-fn assert_failed(replica: &Replica, text: &str) {
+pub(crate) fn assert_failed(replica: &Replica, text: &str) {
     let reason = replica.status().rollback.unwrap().reason;
     assert!(reason.contains(text), "{reason}");
 }

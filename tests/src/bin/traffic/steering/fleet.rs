@@ -48,7 +48,13 @@ impl Fleet {
             directory: TempDir::new()?,
         };
         for disk in ["a", "b"] {
-            let replica = Replica::start(fleet.directory.path(), disk, "at-once").await?;
+            let replica = Replica::start(
+                fleet.directory.path(),
+                fleet.replicas.len(),
+                disk,
+                "at-once",
+            )
+            .await?;
             fleet.links.push(Forwarder::to(replica.xds).await?);
             fleet.replicas.push(replica);
         }
@@ -88,7 +94,8 @@ impl Fleet {
             replica.process.kill().await?;
         }
         for (disk, link) in disks.into_iter().zip(&mut self.links) {
-            let replica = Replica::start(self.directory.path(), disk, mode).await?;
+            let replica =
+                Replica::start(self.directory.path(), self.replicas.len(), disk, mode).await?;
             link.redirect(replica.xds).await?;
             self.replicas.push(replica);
         }
@@ -109,6 +116,12 @@ impl Fleet {
             replica.command(line).await?;
         }
         Ok(())
+    }
+
+    /// Lets the health checks end. They succeed if the first canary answers.
+    pub(super) async fn end_health_checks(&mut self) -> Result<(), TestError> {
+        let line = format!("probe {}", self.proxies[0].listener);
+        self.command(&line).await
     }
 
     /// Waits until a value in the status of both replicas contains a text. Returns one status.
@@ -207,6 +220,11 @@ async fn release(listener: SocketAddr, host: usize) -> Result<String, TestError>
     Ok(release.ok_or_else(|| format!("s{host}: status {}", reply.status))?)
 }
 
+/// The absolute path of the program for the first replica, if it is not this one.
+pub(super) fn first_replica() -> Option<PathBuf> {
+    std::env::var_os("PORTOLAN_FIRST_REPLICA").map(PathBuf::from)
+}
+
 pub(super) struct Replica {
     process: Child,
     output: Lines<BufReader<ChildStdout>>,
@@ -216,8 +234,14 @@ pub(super) struct Replica {
 
 impl Replica {
     /// Also connects a client that NACKs every response.
-    async fn start(directory: &Path, disk: &str, mode: &str) -> Result<Self, TestError> {
-        let mut command = Command::new(std::env::current_exe()?);
+    async fn start(
+        directory: &Path,
+        number: usize,
+        disk: &str,
+        mode: &str,
+    ) -> Result<Self, TestError> {
+        let earlier = first_replica().filter(|_| number == 0);
+        let mut command = Command::new(earlier.map_or_else(std::env::current_exe, Ok)?);
         command
             .args(["--replica", disk, "decisions", mode])
             .current_dir(directory);

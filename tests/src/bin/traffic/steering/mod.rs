@@ -1,5 +1,7 @@
 //! Quarantine, rollouts, a rollback and restarts, with four Envoys under load and two control plane processes. A client that
 //! NACKs everything is connected to both all the time. Each scenario continues from the one before.
+//!
+//! `PORTOLAN_FIRST_REPLICA` can name this program from an earlier release, which then runs beside the current one.
 
 mod fleet;
 mod replica;
@@ -12,7 +14,7 @@ use portolan_tests::TestError;
 use portolan_tests::load::Answer;
 use tokio::time::sleep;
 
-use self::fleet::{Fleet, Proxy};
+use self::fleet::{Fleet, Proxy, first_replica};
 pub(crate) use self::replica::serve;
 use self::replica::{BAD_HOST, HOSTS};
 use crate::mode::GRACE;
@@ -33,7 +35,8 @@ pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
     under_load(fleet, "restart_without_source", restart_without_source).await?;
     under_load(fleet, "canary_nacks", canary_nacks).await?;
     under_load(fleet, UNHEALTHY, canary_unhealthy).await?;
-    under_load(fleet, "canary_overtaken", canary_overtaken).await
+    under_load(fleet, "canary_overtaken", canary_overtaken).await?;
+    under_load(fleet, "canary_crashes", canary_crashes).await
 }
 
 async fn under_load(
@@ -147,20 +150,25 @@ async fn canary_nacks(fleet: &mut Fleet) -> Result<(), TestError> {
     fleet.publish("valid v7").await?;
     let nacks = fleet.counters("update_rejected").await?;
     fleet.publish("invalid v8").await?;
-    fleet
-        .reports("/rollback/reason", "step 1: 2 nodes NACKed")
-        .await?;
+    fleet.reports("/events", "step 1: 2 nodes NACKed").await?;
+    // The canary on an earlier release does not search after a rollback, so the quarantine has no quorum.
+    if first_replica().is_none() {
+        fleet.serves(&[0], &["v8", "v8", "v7", "v7"]).await?;
+        fleet.end_health_checks().await?;
+        fleet.serves(&[0], &["v8"]).await?;
+        fleet.serves(&[BAD_HOST], &["v7"]).await?;
+        fleet.publish("valid v7").await?;
+        fleet.reports("/quarantine", "[]").await?;
+    }
     fleet.serves(&[0], &["v7"]).await?;
     ensure(
         nacks[2..] == fleet.counters("update_rejected").await?[2..],
-        "the change reached other nodes",
+        "the invalid virtual host reached other nodes",
     )
 }
 
 async fn canary_unhealthy(fleet: &mut Fleet) -> Result<(), TestError> {
-    fleet
-        .command(&format!("probe {}", fleet.proxies[0].listener))
-        .await?;
+    fleet.end_health_checks().await?;
     fleet.command("valid v9 127.0.0.1:1").await?;
     fleet
         .reports(
@@ -183,12 +191,23 @@ async fn canary_overtaken(fleet: &mut Fleet) -> Result<(), TestError> {
         reloads[2..] == fleet.counters("config_reload").await?[2..],
         "a change reached other nodes",
     )?;
-    fleet
-        .command(&format!("probe {}", fleet.proxies[0].listener))
-        .await?;
+    fleet.end_health_checks().await?;
     fleet.serves(&[0], &["v11"]).await?;
     fleet
         .reports("/events/0/kind", "rollout_completed")
         .await
         .map(drop)
+}
+
+async fn canary_crashes(fleet: &mut Fleet) -> Result<(), TestError> {
+    fleet.command("probe later").await?;
+    fleet.publish("valid v12").await?;
+    fleet.serves(&[0], &["v12", "v12", "v11", "v11"]).await?;
+    fleet.proxies.remove(1);
+    fleet.reports("/rollout/acked", "1").await?;
+    fleet.end_health_checks().await?;
+    sleep(Duration::from_secs(5)).await;
+    fleet.serves(&[0], &["v12", "v11", "v11"]).await?;
+    fleet.add_envoy("canary-3").await?;
+    fleet.serves(&[0], &["v12"]).await
 }

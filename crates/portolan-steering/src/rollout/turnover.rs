@@ -1,0 +1,228 @@
+//! The nodes that come and go during a step. A proxy that a change crashes sends no NACK, so its absence is the only evidence.
+//!
+//! Each node that was connected when the step began has a *seat*. A seat is *steady* while that connection lasts, or when a successor
+//! has soaked. Replicas only add up numbers, because a successor can have another id and another replica.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// The first stream of a group can start its rollout, and must not be the only one with a seat.
+const SETTLED: Duration = Duration::from_millis(500);
+/// If no canary has a seat, as after a restart, the nodes that connect within this time after the first one get seats.
+const GATHERING: Duration = Duration::from_secs(5);
+/// The nodes without a seat whose ids are remembered, and the lost canaries that a report names.
+const MAX_REMEMBERED: usize = 1024;
+const MAX_NAMED: usize = 5;
+/// From this size on, a step can lose more canaries than the other nodes by chance.
+const LARGE: usize = 10;
+
+/// The turnover on one replica, or on all.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Turnover {
+    canaries: Count,
+    others: Count,
+    /// Some canaries that have left, or have not soaked since.
+    lost: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Count {
+    seats: usize,
+    present: usize,
+    steady: usize,
+    /// How often a node left again, or a successor left. The replacement of each pod causes none.
+    relapses: usize,
+}
+
+/// A node by its oldest stream.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Presence {
+    pub(crate) is_canary: bool,
+    pub(crate) opened: Duration,
+    /// Since when it uses its configuration; `None` for a canary that has not answered.
+    pub(crate) soaks_since: Option<Duration>,
+}
+
+/// The nodes of this replica, and those whose streams have ended since the last pass.
+#[derive(Debug, Default)]
+pub(crate) struct Attendance {
+    pub(super) present: HashMap<String, Presence>,
+    pub(super) ended: Vec<(String, Presence)>,
+}
+
+/// The memory of a judge about the nodes that have left.
+#[derive(Debug, Default)]
+pub(super) struct Seats {
+    /// The streams that were open at this time have seats.
+    began: Duration,
+    is_gathered: bool,
+    left: BTreeMap<String, Left>,
+    /// Of the other nodes, and of the canaries.
+    relapses: [usize; 2],
+}
+
+#[derive(Debug)]
+struct Left {
+    is_canary: bool,
+    has_seat: bool,
+}
+
+impl Seats {
+    pub(super) fn new(now: Duration) -> Self {
+        Self {
+            began: now.saturating_sub(SETTLED),
+            ..Self::default()
+        }
+    }
+
+    /// For a newer change with the same canaries. They keep their seats, or each commit would find new nodes to crash.
+    pub(super) fn inherited(mut self) -> Self {
+        self.relapses = [0; 2];
+        self
+    }
+
+    pub(super) fn count(&mut self, nodes: &Attendance, soak: Duration, now: Duration) -> Turnover {
+        self.note_ended(nodes);
+        let (mut sides, mut lost) = ([Count::default(); 2], BTreeSet::new());
+        let has_soaked = |it: &Presence| {
+            it.soaks_since
+                .is_some_and(|since| now >= since.saturating_add(soak))
+        };
+        for (node, presence) in &nodes.present {
+            let side = &mut sides[usize::from(presence.is_canary)];
+            let has_stayed = self.has_stayed(node, presence);
+            side.present += 1;
+            side.seats += usize::from(has_stayed);
+            side.steady += usize::from(has_stayed || has_soaked(presence));
+        }
+        for (node, left) in &self.left {
+            sides[usize::from(left.is_canary)].seats += usize::from(left.has_seat);
+            let is_back = nodes.present.get(node).is_some_and(has_soaked);
+            if left.is_canary && !is_back && lost.len() < MAX_NAMED {
+                lost.insert(node.clone());
+            }
+        }
+        let [mut others, mut canaries] = sides;
+        [others.relapses, canaries.relapses] = self.relapses;
+        Turnover {
+            canaries,
+            others,
+            lost,
+        }
+    }
+
+    /// Gives seats to the first canaries if no replica has any.
+    pub(super) fn gather(&mut self, total: &Turnover, now: Duration) {
+        if total.canaries.seats == 0 && total.canaries.present > 0 && !self.is_gathered {
+            (self.began, self.is_gathered) = (now + GATHERING, true);
+        }
+    }
+
+    /// A node that has started during the step, and so may have replaced a canary.
+    pub(super) fn newcomer<'a>(&self, nodes: &'a Attendance) -> Option<&'a String> {
+        let is_new = |(node, it): &(&String, &Presence)| {
+            !it.is_canary && it.opened > self.began && !self.left.contains_key(*node)
+        };
+        nodes.present.iter().filter(is_new).map(|it| it.0).min()
+    }
+
+    fn has_stayed(&self, node: &str, presence: &Presence) -> bool {
+        presence.opened <= self.began && !self.left.contains_key(node)
+    }
+
+    fn note_ended(&mut self, nodes: &Attendance) {
+        let mut ended: Vec<_> = nodes.ended.iter().collect();
+        ended.sort_by_key(|(_, it)| it.opened);
+        let mut seen = HashSet::new();
+        for (node, presence) in ended {
+            // Without ADS, a running proxy closes the stream of each resource that it no longer needs.
+            let oldest = nodes.present.get(node);
+            if oldest.is_some_and(|it| it.opened <= presence.opened) || !seen.insert(node) {
+                continue;
+            }
+            let (is_canary, has_seat) = (presence.is_canary, self.has_stayed(node, presence));
+            self.relapses[usize::from(is_canary)] += usize::from(!has_seat);
+            if has_seat || self.left.len() < MAX_REMEMBERED {
+                self.left.entry(node.clone()).or_insert(Left {
+                    is_canary,
+                    has_seat,
+                });
+            }
+        }
+    }
+}
+
+impl Turnover {
+    pub(super) fn add(&mut self, other: &Self) {
+        for (sum, count) in [
+            (&mut self.canaries, other.canaries),
+            (&mut self.others, other.others),
+        ] {
+            sum.seats += count.seats;
+            sum.present += count.present;
+            sum.steady += count.steady;
+            sum.relapses += count.relapses;
+        }
+        self.lost.extend(other.lost.iter().cloned());
+    }
+
+    /// The canaries that have no soaked successor, unless the turnover of the other nodes explains their number. `has_others` is set
+    /// if there are other nodes although they may have no seats.
+    pub(super) fn missing(&self, has_others: bool) -> usize {
+        let (own, others) = (self.canaries, self.others);
+        // If no node keeps a stream for the soak time, the streams have a maximum age.
+        let is_all_new = others.steady == 0 && others.seats >= 3 && others.present >= 3;
+        let there = if is_all_new { own.present } else { own.steady };
+        let missing = own.seats.saturating_sub(there);
+        let tolerated = match has_others || others.seats > 0 {
+            true => self.usual_loss().max(own.seats / 50),
+            // Waiting protects no further node, so only a clear loss is worth a rollback.
+            false => own.seats / 2,
+        };
+        if missing > tolerated { missing } else { 0 }
+    }
+
+    /// Whether the other nodes have left too, if there were any.
+    pub(super) fn is_general(&self) -> bool {
+        self.canaries.seats == 0 || (self.others.seats > 0 && self.others.present == 0)
+    }
+
+    /// Whether a seat is empty, and no successor has left. The change has then at most crashed its first canaries.
+    pub(super) fn needs_successor(&self) -> bool {
+        self.canaries.present < self.canaries.seats && !self.relapses_exceed(1)
+    }
+
+    pub(super) fn is_flapping(&self) -> bool {
+        let own = self.canaries;
+        self.others.seats > 0 && own.relapses >= (own.seats / 2).max(3) && self.relapses_exceed(3)
+    }
+
+    pub(super) fn has_lost(&self, node: &str) -> bool {
+        self.lost.contains(node)
+    }
+
+    /// Some of the lost canaries, for a message.
+    pub(super) fn names(&self) -> String {
+        Vec::from_iter(self.lost.iter().take(MAX_NAMED).map(|it| format!("{it:?}"))).join(", ")
+    }
+
+    fn relapses_exceed(&self, factor: usize) -> bool {
+        let (own, others) = (self.canaries, self.others);
+        own.relapses.saturating_mul(others.seats.max(1))
+            > (factor * others.relapses).saturating_mul(own.seats)
+    }
+
+    /// The canaries that would be missing at the rate of the other nodes.
+    fn usual_loss(&self) -> usize {
+        let (seats, others) = (self.canaries.seats, self.others);
+        // The two further seats keep one or two other nodes from excusing all canaries.
+        let sample = others.seats as f64 + 2.0;
+        let rate = others.seats.saturating_sub(others.steady) as f64 / sample;
+        let mean = seats as f64 * rate;
+        let chance = 3.0 * (mean * (1.0 - rate) * (1.0 + seats as f64 / sample)).sqrt();
+        let most = if seats >= LARGE { seats / 2 } else { 0 };
+        (mean as usize).max(most.min((mean + chance) as usize))
+    }
+}

@@ -1,0 +1,191 @@
+//! Canaries that crash, and pods that are replaced during a step. The soak time is 10 s, and the step times out 20 s later.
+
+use portolan_core::Node;
+use portolan_steering::EventKind::StepPassed;
+use portolan_steering::{MemoryStore, Steering, Step};
+use portolan_testkit::EnvoyMux;
+
+use crate::bed::{Envoy, Replica, fleet, model, routes, run};
+use crate::disk::on_disk;
+use crate::mesh::{self, Mesh, own};
+use crate::rollout::{assert_failed, in_steps, plan};
+
+fn pod(replica: &Replica, id: &str, is_canary: bool) -> Envoy {
+    let node = Node::new(id).with_metadata("canary", is_canary.to_string());
+    replica.connect(node, EnvoyMux::ALL[0])
+}
+
+/// The positions of the nodes that have the change `b`.
+fn reached(fleet: &[Envoy]) -> Vec<usize> {
+    Vec::from_iter(routes(fleet).match_indices('b').map(|(at, _)| at))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_loses_a_canary_times_out_and_names_it() {
+    for lost in 1..=3 {
+        let (replica, mut fleet) = fleet(in_steps(), 6).await;
+        replica.publish(&model("b"));
+        run(&mut fleet, 3).await;
+        assert!(replica.status().rollout.unwrap().soak_ends.is_some());
+        fleet.drain(..lost);
+        run(&mut fleet, 25).await;
+        assert!(routes(&fleet).ends_with("aaa"));
+        let waits_for = replica.status().rollout.unwrap().waits_for.unwrap();
+        assert!(waits_for.contains("\"n0\""), "{waits_for}");
+        run(&mut fleet, 5).await;
+        assert_failed(&replica, &format!("lost {lost} of its canaries"));
+        assert_failed(&replica, "\"n0\"");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_canary_that_crashes_before_its_ack_is_lost_too() {
+    let (replica, mut fleet) = fleet(in_steps(), 6).await;
+    fleet[0].set_reading(false);
+    replica.publish(&model("b"));
+    run(&mut fleet, 1).await;
+    fleet.remove(0);
+    run(&mut fleet, 31).await;
+    assert_failed(&replica, "\"n0\"");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_canary_delays_the_step_until_its_successor_has_soaked() {
+    // The successor has the same id or a new one, starts before or after the end of its predecessor, and has any replica.
+    for (id, overlaps, moves) in [
+        ("n0", false, false),
+        ("n0", false, true),
+        ("new", true, false),
+        ("new", true, true),
+        ("new", false, false),
+    ] {
+        let store = MemoryStore::default();
+        let (first, mut envoys) = fleet(in_steps().with_decisions(store.clone()), 6).await;
+        let (second, _) = fleet(in_steps().with_decisions(store), 0).await;
+        first.publish(&model("b"));
+        second.publish(&model("b"));
+        run(&mut envoys, 6).await;
+        let predecessor = Some(envoys.remove(0)).filter(|_| overlaps);
+        envoys.push(pod(if moves { &second } else { &first }, id, true));
+        run(&mut envoys, 2).await;
+        drop(predecessor);
+        run(&mut envoys, 7).await;
+        assert_eq!(routes(&envoys), "bbaaab", "{id} {overlaps} {moves}");
+        run(&mut envoys, 6).await;
+        assert_eq!(routes(&envoys), "bbbbbb", "{id} {overlaps} {moves}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn canaries_that_keep_reconnecting_fail_the_step_unless_all_nodes_do() {
+    for (flapping, passes) in [(3, false), (6, true)] {
+        let (replica, mut fleet) = fleet(in_steps(), 6).await;
+        replica.publish(&model("b"));
+        for second in 0..18 {
+            run(&mut fleet, 1).await;
+            for node in (0..flapping).filter(|node| node % 3 == second % 3) {
+                fleet[node].connect_to(&replica.0);
+            }
+        }
+        match passes {
+            true => assert!(
+                replica.events().contains(&StepPassed),
+                "{:?}",
+                replica.status()
+            ),
+            false => assert_failed(&replica, "keep reconnecting"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_share_sends_a_fatal_change_to_no_further_node_even_after_another_commit() {
+    for share in [0, 30] {
+        let steering = Steering::builder().with_rollout(plan([Step::percent(share)]));
+        let (replica, mut fleet) = fleet(steering, 12).await;
+        replica.publish(&model("b"));
+        run(&mut fleet, 3).await;
+        let canaries = reached(&fleet);
+        assert!(!canaries.is_empty());
+        canaries.iter().rev().for_each(|at| drop(fleet.remove(*at)));
+        run(&mut fleet, 10).await;
+        replica.publish(&model("c"));
+        for _ in 0..32 {
+            run(&mut fleet, 1).await;
+            assert_eq!(routes(&fleet), "a".repeat(fleet.len()));
+        }
+        assert_failed(&replica, "no successor has soaked");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_share_selects_the_replacement_of_its_canary_but_only_once() {
+    for is_fatal in [false, true] {
+        let steering = Steering::builder().with_rollout(plan([Step::percent(0)]));
+        let (replica, mut fleet) = fleet(steering, 6).await;
+        replica.publish(&model("b"));
+        for number in 0..1 + usize::from(is_fatal) {
+            run(&mut fleet, 3).await;
+            fleet.remove(reached(&fleet)[0]);
+            fleet.push(pod(&replica, &format!("new{number}"), false));
+        }
+        run(&mut fleet, 8).await;
+        assert_eq!(routes(&fleet), if is_fatal { "aaaaaa" } else { "aaaaab" });
+        run(&mut fleet, 18).await;
+        assert_eq!(routes(&fleet), if is_fatal { "aaaaaa" } else { "bbbbbb" });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_step_tolerates_the_turnover_of_the_other_nodes() {
+    for (lost_others, passes) in [(0, false), (3, true)] {
+        let (replica, _) = fleet(in_steps(), 0).await;
+        let pods = (0..40).map(|number| pod(&replica, &format!("p{number}"), number < 20));
+        let mut fleet: Vec<_> = pods.collect();
+        run(&mut fleet, 1).await;
+        replica.publish(&model("b"));
+        run(&mut fleet, 3).await;
+        fleet.drain(16..20 + lost_others);
+        run(&mut fleet, 11).await;
+        assert_eq!(replica.status().rollout.is_none(), passes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_restart_each_canary_counts_once_and_its_loss_is_noticed() {
+    let directory = tempfile::tempdir().unwrap();
+    let steering = || on_disk(directory.path()).with_rollout(mesh::plan());
+    let (replica, mut fleet) = fleet(steering(), 6).await;
+    replica.publish(&model("b"));
+    run(&mut fleet, 3).await;
+    fleet.iter_mut().for_each(Envoy::disconnect);
+    drop(replica);
+    let replica = Replica::start(steering());
+    replica.publish(&model("b"));
+    fleet.iter_mut().for_each(|it| it.connect_to(&replica.0));
+    run(&mut fleet, 3).await;
+    assert_eq!(replica.status().rollout.unwrap().acked, 3);
+    fleet.remove(0);
+    run(&mut fleet, 30).await;
+    assert_failed(&replica, "\"n0\"");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_rollout_waits_for_the_new_group_that_replaces_a_lost_canary() {
+    for is_replaced in [false, true] {
+        let first = Step::nodes(|node| ["n0", "n1", "n12"].contains(&node.id()));
+        let settings = move |_| Steering::builder().with_rollout(plan([first.clone()]));
+        let mut mesh = Mesh::start(settings, 12).await;
+        mesh.publish(|group| own(group, 2));
+        mesh.run(5).await;
+        mesh.nodes[0].envoy.disconnect();
+        if is_replaced {
+            mesh.add("new", 1);
+        }
+        mesh.run(9).await;
+        assert_eq!(&mesh.revisions()[1..12], "21111111111");
+        mesh.run(20).await;
+        let expected = if is_replaced { "2" } else { "1" };
+        assert_eq!(mesh.revisions()[1..12], expected.repeat(11));
+    }
+}
