@@ -1,7 +1,8 @@
 use std::sync::Arc;
 
 use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
-use portolan_core::{Node, NodeHash, Peer, References};
+use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
+use portolan_core::{Node, NodeHash, Peer, References, TypeUrl};
 
 use crate::archive::Secrets;
 use crate::cache::SteeredCache;
@@ -50,9 +51,27 @@ impl SteeringBuilder {
     /// The nodes get the last ACKed version instead, or none if the resource is new. Changes that decide about the
     /// same requests are withheld with it, and the nodes get all others. If some
     /// nodes ACK the resource, the quarantine only applies to the client versions that NACK it. The quarantine ends when the
-    /// resource changes. During a [rollout](Self::with_rollout), NACKs cause a rollback instead.
+    /// resource changes. During a [rollout](Self::with_rollout), NACKs first cause a rollback. The canaries then find the
+    /// invalid resources, and the rollout starts again without them.
     pub fn with_quarantine(mut self) -> Self {
         self.settings.quarantines = true;
+        self
+    }
+
+    /// Makes the resources of this type a part of the [configuration](crate), so that rollouts and rollbacks cover them. Default: a
+    /// type of your own, like a runtime layer, always comes from the newest snapshot.
+    ///
+    /// All replicas need the same declarations, because these resources change the [id](Steering::config_id) of a configuration.
+    /// Their NACKs stop a rollout, but the quarantine does not search them.
+    ///
+    /// # Panics
+    /// Panics for endpoints and secrets. Their older versions can lead to dead backends, or be revoked.
+    pub fn with_configuration_type(mut self, type_url: TypeUrl) -> Self {
+        assert!(
+            ![ENDPOINT, LOCALITY_ENDPOINT, SECRET].contains(&type_url),
+            "{type_url} cannot be configuration, because nodes always need the newest endpoints and secrets"
+        );
+        self.settings.types.declare(type_url);
         self
     }
 

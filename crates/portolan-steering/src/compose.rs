@@ -3,7 +3,8 @@
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan_core::{Name, Reference, References, Resource, Snapshot, Strength, TypeUrl};
 
-use crate::config::{STEERED, changed, set_of};
+use crate::config::set_of;
+use crate::config_types::ConfigTypes;
 
 /// Returns `model` with the configuration of `config`.
 ///
@@ -13,11 +14,12 @@ pub(crate) fn compose(
     config: &Snapshot,
     model: &Snapshot,
     earlier: &[&Snapshot],
+    types: &ConfigTypes,
     references: &dyn References,
 ) -> Snapshot {
-    let mut out = model.rebuild(STEERED.iter().cloned());
+    let mut out = model.rebuild(types.iter().cloned());
     let mut differing = Vec::new();
-    for url in &STEERED {
+    for url in types.iter() {
         let Some(set) = config.set(url).or_else(|| model.set(url)) else {
             continue;
         };
@@ -74,13 +76,14 @@ pub(crate) fn add_missing(
 pub(crate) fn removed_secrets(
     config: &Snapshot,
     model: &Snapshot,
+    types: &ConfigTypes,
     references: &dyn References,
 ) -> Vec<(Resource, Name)> {
     let Some(secrets) = model.set(&SECRET) else {
         return Vec::new();
     };
     let mut removed = Vec::new();
-    for resource in changed(config, model) {
+    for resource in types.changed(config, model) {
         let needed = resource.facts(references).references().iter();
         for reference in
             needed.filter(|it| *it.target() == SECRET && it.strength() == Strength::Hard)

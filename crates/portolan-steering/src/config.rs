@@ -7,11 +7,11 @@ use std::time::SystemTime;
 use portolan_core::well_known::{
     CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
-use portolan_core::{Name, Resource, ResourceSet, Snapshot, TypeUrl, Version};
+use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl, Version};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The types of a configuration.
+/// The built-in types of a configuration. The quarantine only divides these.
 pub(crate) static STEERED: [TypeUrl; 7] = [
     CLUSTER,
     EXTENSION_CONFIG,
@@ -32,7 +32,8 @@ impl ConfigId {
     /// The earlier configuration of a group on a replica that never had it. Earlier releases treat it as a lost one.
     pub(crate) const UNKNOWN: Self = Self(0);
 
-    /// The id of the configuration in a snapshot.
+    /// The id of the configuration in a snapshot, without [declared](crate::SteeringBuilder::with_configuration_type) types.
+    /// [`Steering::config_id`](crate::Steering::config_id) includes them.
     #[must_use]
     pub fn of(snapshot: &Snapshot) -> Self {
         let chains = snapshot.set(&FILTER_CHAIN);
@@ -158,14 +159,6 @@ pub(crate) fn set_of(snapshot: &Snapshot, url: &TypeUrl) -> ResourceSet {
 pub(crate) fn describe(type_url: &str, name: &str) -> String {
     let message = type_url.rsplit('.').next().unwrap_or_default();
     format!("{message} {name:?}")
-}
-
-/// The resources of the steered types that are new or changed in `new`.
-pub(crate) fn changed(new: &Snapshot, old: &Snapshot) -> Vec<Resource> {
-    let diffs = STEERED
-        .iter()
-        .map(|url| set_of(new, url).diff_from(&set_of(old, url)));
-    diffs.flat_map(|diff| diff.upserts().to_vec()).collect()
 }
 
 /// A hash that is equal in all processes.

@@ -11,7 +11,8 @@
 //! | let all replicas obey the same decisions | [`DecisionStore`] |
 //!
 //! A *configuration* consists of the clusters, listeners, filter chains, scoped routes, route configurations, virtual hosts and extension
-//! configurations of a snapshot. Endpoints, secrets, runtime layers and custom types always come from the newest snapshot.
+//! configurations of a snapshot. Endpoints, secrets, runtime layers and custom types come from the newest snapshot, unless you
+//! [declare](SteeringBuilder::with_configuration_type) a type as configuration.
 //! If that snapshot removed endpoints or a secret together with all references to them, an older configuration keeps them.
 //!
 //! With the crate `portolan`, pass a [`SteeringBuilder`] to `ControlPlaneBuilder::with_steering`. Without it, wrap a cache:
@@ -45,6 +46,7 @@ mod builder;
 mod cache;
 mod compose;
 mod config;
+mod config_types;
 mod coordinator;
 mod decisions;
 mod driver;

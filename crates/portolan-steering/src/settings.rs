@@ -8,6 +8,7 @@ use portolan_references::EnvoyReferences;
 use tokio::time::Instant;
 
 use crate::config::{ConfigId, Target};
+use crate::config_types::ConfigTypes;
 use crate::plan::RolloutPlan;
 
 /// The groups that share their rollouts, see [`SteeringBuilder::with_sharing`](crate::SteeringBuilder::with_sharing).
@@ -28,6 +29,7 @@ pub(crate) struct Settings {
     pub(crate) history: usize,
     /// Whether a group keeps its history after the publisher has cleared it.
     pub(crate) keeps_histories: bool,
+    pub(crate) types: ConfigTypes,
     pub(crate) plan: Option<RolloutPlan>,
     pub(crate) quarantines: bool,
     pub(crate) quorum: usize,
@@ -70,6 +72,7 @@ impl Default for Settings {
         Self {
             history: 16,
             keeps_histories: false,
+            types: ConfigTypes::default(),
             plan: None,
             quarantines: false,
             quorum: 3,

@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
-use portolan_core::{Resource, Snapshot};
+use portolan_core::{Resource, Snapshot, TypeUrl};
 
 use crate::archive::has_inline_secret;
-use crate::config::{ConfigId, STEERED, Target, changed, describe, set_of};
+use crate::config::{ConfigId, Target, describe, set_of};
 use crate::decisions::{Change, Decisions, Until};
 use crate::driver::Driver;
 use crate::group::{Group, PlacedNode, Placement, PlannedStep, Reception};
@@ -107,6 +107,19 @@ impl Steering {
         self.groups.get(group)?.group().archive.filled(id)
     }
 
+    /// The id of the configuration in a snapshot, with the [declared](crate::SteeringBuilder::with_configuration_type) types.
+    #[must_use]
+    pub fn config_id(&self, snapshot: &Snapshot) -> ConfigId {
+        self.groups.settings.types.id(snapshot)
+    }
+
+    /// Whether rollouts and rollbacks cover the resources of this type.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn steers(&self, type_url: &TypeUrl) -> bool {
+        self.groups.settings.types.contains(type_url)
+    }
+
     /// The status of a group, or `None` if it has no snapshot.
     #[must_use]
     pub fn status(&self, group: &str) -> Option<GroupStatus> {
@@ -173,9 +186,9 @@ impl Steering {
                 model,
             )
         };
-        let restored = changed(&target, &model);
+        let restored = self.groups.settings.types.changed(&target, &model);
         let name = |resource: &Resource| describe(resource.type_url().as_str(), resource.name());
-        let removed = STEERED.iter().flat_map(|url| {
+        let removed = self.groups.settings.types.iter().flat_map(|url| {
             let diff = set_of(&target, url).diff_from(&set_of(&model, url));
             Vec::from_iter(
                 diff.removals()

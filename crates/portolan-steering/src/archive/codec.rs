@@ -16,6 +16,7 @@ use prost::Message;
 use super::secrets::{Secrets, has_inline_secret};
 use super::state::Archive;
 use crate::config::{Config, ConfigId, Omitted, label_of};
+use crate::config_types::ConfigTypes;
 use crate::store_error::StoreError;
 
 /// A change that earlier releases may ignore keeps the format.
@@ -96,7 +97,7 @@ struct StoredConfig {
     /// Positions in `sets` of the archive, with their labels.
     #[prost(btree_map = "uint32, string", tag = "3")]
     sets: BTreeMap<u32, String>,
-    /// The well-known types without a set that are empty. Other types without a set are not published.
+    /// The well-known and the declared types without a set that are empty. Other types without a set are not published.
     #[prost(string, repeated, tag = "4")]
     empty: Vec<String>,
     #[prost(string, optional, tag = "5")]
@@ -138,12 +139,12 @@ impl Encoder {
             copies: archive
                 .copies
                 .iter()
-                .map(|config| self.config(config))
+                .map(|config| self.config(config, &archive.types))
                 .collect(),
             history: archive
                 .history
                 .iter()
-                .map(|config| self.config(config))
+                .map(|config| self.config(config, &archive.types))
                 .collect(),
             ledger: serde_json::to_vec(&archive.ledger)
                 .expect("the keys of all maps are texts or numbers"),
@@ -174,6 +175,7 @@ impl Encoder {
             label,
             omitted,
         }: &Config,
+        steered: &ConfigTypes,
     ) -> StoredConfig {
         let secrets = self.secrets;
         let is_stored = |url: &TypeUrl| secrets == Secrets::Store || *url != SECRET;
@@ -188,7 +190,10 @@ impl Encoder {
                 )
             });
         let types = ResourceTypes::well_known();
-        let urls = types.iter().map(|known| known.url());
+        let urls = types
+            .iter()
+            .map(|known| known.url())
+            .chain(steered.declared());
         let empty = urls
             .filter(|url| is_stored(url) && snapshot.set(url).is_some_and(ResourceSet::is_empty));
         StoredConfig {
@@ -300,6 +305,7 @@ impl StoredArchive {
                 .map(|position| set(position).map(|(url, set, _)| (url, set)))
                 .collect::<Result<_, _>>()?,
             key: self.key,
+            types: ConfigTypes::default(),
             timeline: Vec::new(),
             answers: serde_json::from_slice(&self.answers).unwrap_or_default(),
             earlier: None,

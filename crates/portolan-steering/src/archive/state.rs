@@ -5,7 +5,8 @@ use std::time::SystemTime;
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
 use super::timeline::{Answers, Period};
-use crate::config::{Config, ConfigId, STEERED};
+use crate::config::{Config, ConfigId};
+use crate::config_types::ConfigTypes;
 use crate::decisions::Change;
 use crate::ledger::GroupLedger;
 use crate::settings::Settings;
@@ -30,6 +31,8 @@ pub(crate) struct Archive {
     /// first period, so the returning group starts like a new one: its nodes may have had newer configurations from another server.
     pub(crate) earlier: Option<(Box<Self>, usize)>,
     pub(crate) ledger: GroupLedger,
+    /// From the settings; not stored.
+    pub(crate) types: ConfigTypes,
     /// The [fingerprint](crate::key) of the group key. Earlier releases stored none.
     pub(crate) key: Option<u64>,
 }
@@ -52,14 +55,14 @@ impl Archive {
     /// same version, and otherwise stays pending. Another version may be the very mistake that was rolled back.
     pub(crate) fn filled(&self, id: ConfigId) -> Option<Snapshot> {
         let config = self.config(id)?;
-        if !config.has_gaps() {
+        if !config.has_gaps() || self.types.id(&config.snapshot) == id {
             return Some(config.snapshot.clone());
         }
         let fill = |is_right: &dyn Fn(&Resource) -> bool| {
             let gaps = config
                 .snapshot
                 .sets()
-                .filter(|(url, set)| STEERED.contains(url) && set.has_pending());
+                .filter(|(url, set)| self.types.contains(url) && set.has_pending());
             config.snapshot.with_sets(gaps.map(|(url, set)| {
                 let mut filled = set.edit();
                 for name in set.pending() {
@@ -74,7 +77,7 @@ impl Archive {
             }))
         };
         // Without stored versions, only the id of the whole configuration can confirm the newest resources.
-        let newest = Some(fill(&|_| true)).filter(|newest| ConfigId::of(newest) == id);
+        let newest = Some(fill(&|_| true)).filter(|newest| self.types.id(newest) == id);
         Some(newest.unwrap_or_else(|| {
             fill(&|resource| {
                 let versions = config.omitted.get(resource.type_url());
@@ -191,10 +194,10 @@ impl Archive {
         snapshot: &Snapshot,
         is_requested: impl Fn(&TypeUrl) -> bool,
     ) -> bool {
-        let mut is_new = false;
+        let (mut is_new, types) = (false, self.types.clone());
         for (url, set) in snapshot
             .sets()
-            .filter(|(url, set)| STEERED.contains(url) && is_requested(url) && !set.has_pending())
+            .filter(|(url, set)| types.contains(url) && is_requested(url) && !set.has_pending())
         {
             if self.sent(url).any(|sent| sent.same_content(set)) {
                 continue;
@@ -211,7 +214,7 @@ impl Archive {
 
     /// The sets of a type that a reconnecting client may have.
     pub(crate) fn sets(&self, url: &TypeUrl) -> Vec<ResourceSet> {
-        let configs = self.configs().filter(|_| STEERED.contains(url));
+        let configs = self.configs().filter(|_| self.types.contains(url));
         let published = configs.filter_map(|config| config.snapshot.set(url));
         self.sent(url).chain(published).cloned().collect()
     }

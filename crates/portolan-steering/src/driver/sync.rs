@@ -195,7 +195,14 @@ impl StoredKey for GroupKey<'_> {
         if ids == *record.configs() {
             *self.upload = None;
         } else if self.upload.as_ref().is_none_or(|it| it.configs != ids) {
-            *self.upload = Some(records.encode(std::mem::take(&mut self.copies)).await?);
+            *self.upload = Some(
+                records
+                    .encode(
+                        std::mem::take(&mut self.copies),
+                        &self.driver.settings.types,
+                    )
+                    .await?,
+            );
         }
         (record.decisions, record.written) = (decisions.clone(), self.driver.settings.clock.time());
         records

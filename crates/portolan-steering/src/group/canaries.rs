@@ -7,7 +7,7 @@ use portolan_core::Resource;
 
 use super::state::Group;
 use super::stream::{Ended, Stream};
-use crate::config::{ConfigId, changed};
+use crate::config::ConfigId;
 use crate::decisions::Change;
 use crate::plan::Canary;
 use crate::rollout::{
@@ -144,7 +144,9 @@ impl Group {
         let ids = [self.decisions().base().unwrap_or(to), to];
         if self.change.as_ref().is_none_or(|(known, _)| *known != ids) {
             let [old, new] = ids.map(|id: ConfigId| self.archive.filled(id));
-            self.change = old.zip(new).map(|(old, new)| (ids, changed(&new, &old)));
+            self.change = old
+                .zip(new)
+                .map(|(old, new)| (ids, self.settings.types.changed(&new, &old)));
         }
         Some(ids)
     }

@@ -11,7 +11,7 @@ use super::state::{Group, notice};
 use super::stream::Stream;
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
-use crate::config::{Config, ConfigId, STEERED, set_of};
+use crate::config::{ConfigId, STEERED, set_of};
 use crate::decisions::Change;
 use crate::quarantine::{Finding, Part, Probe, Progress, QuarantineChange, Units, Vote};
 
@@ -73,7 +73,8 @@ impl Group {
             .get(&id)
             .filter(|stream| stream.searched != Some(assigned.content))?;
         let answer = stream.answer_to(&assigned)?;
-        let url = answer.first_nacked()?;
+        let nacked = answer.nacked.iter().filter(|url| STEERED.contains(url));
+        let url = nacked.clone().find(|url| !answer.delayed.contains(url))?;
         let error = stream.types.get(url)?;
         let suspects = &self.decisions().quarantine.0;
         let is_likely = |part: &Part| {
@@ -84,7 +85,7 @@ impl Group {
             .and_then(|(fallback, received)| {
                 let changed = Some(changed_parts(stream, url, &assigned.snapshot, &fallback))
                     .filter(|changed| !changed.is_empty())?;
-                let others = answer.nacked.iter().filter(|other| *other != url);
+                let others = nacked.filter(|other| *other != url);
                 let postponed = others
                     .flat_map(|url| suspicious(stream, url, &assigned.snapshot, &fallback))
                     .collect();
@@ -109,7 +110,7 @@ impl Group {
         if self
             .archive
             .filled(nacked.origin)
-            .is_none_or(|config| ConfigId::of(&config) != nacked.origin)
+            .is_none_or(|config| self.settings.types.id(&config) != nacked.origin)
         {
             return None;
         }
@@ -184,7 +185,10 @@ impl Group {
 
     fn vote(&mut self, id: u64, probing: &Probing, origin: ConfigId) -> Option<()> {
         let (config, stream) = (self.archive.filled(origin)?, &self.streams[&id]);
-        let fallback = Config::new(probing.probe.fallback.clone(), self.settings.clock.time());
+        let fallback = self
+            .settings
+            .types
+            .config(probing.probe.fallback.clone(), self.settings.clock.time());
         let units = Units::new(&config, &fallback.snapshot, &*self.settings.references);
         let vote = |(part, error): &(Part, String)| {
             let replacement = part.version(&fallback.snapshot);

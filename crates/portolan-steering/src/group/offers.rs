@@ -113,7 +113,13 @@ impl Group {
     pub(crate) fn missing_secret(&mut self, to: ConfigId) -> Option<String> {
         let served = self.variant_of(self.served()?, "");
         let (config, model) = (self.archive.filled(to)?, &self.archive.model()?.snapshot);
-        let mut removed = removed_secrets(&config, model, &*self.settings.references).into_iter();
+        let mut removed = removed_secrets(
+            &config,
+            model,
+            &self.settings.types,
+            &*self.settings.references,
+        )
+        .into_iter();
         match removed.find(|(_, name)| {
             served
                 .as_ref()
@@ -167,9 +173,11 @@ impl Group {
             }
             let (variant, model) = (self.chosen(id)?, &self.archive.model()?.snapshot);
             return Some(match is_resumed {
-                true => {
-                    Offer::Partial(variant.without_model_source(model, &*self.settings.references))
-                }
+                true => Offer::Partial(variant.without_model_source(
+                    model,
+                    &self.settings.types,
+                    &*self.settings.references,
+                )),
                 false => Offer::Provisional(variant.snapshot),
             });
         }

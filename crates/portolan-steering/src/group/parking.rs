@@ -59,6 +59,7 @@ impl Group {
             self.archive = Archive {
                 key: self.archive.key,
                 earlier: earlier.map(|earlier| (earlier, self.settings.history)),
+                types: self.settings.types.clone(),
                 ..Archive::default()
             };
             self.membership = Membership {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use portolan_core::Resource;
 
 use super::state::Group;
-use crate::config::{Config, ConfigId, changed};
+use crate::config::{Config, ConfigId};
 use crate::fleet::{Ballot, Cohort, Past, View};
 use crate::order::Order;
 use crate::settings::Sharing;
@@ -210,7 +210,9 @@ impl Group {
     pub(crate) fn withheld_resources(&self) -> Vec<Resource> {
         let configs = self.archive.model().zip(self.served_config());
         configs.map_or_else(Vec::new, |(model, served)| {
-            changed(&model.snapshot, &served.snapshot)
+            self.settings
+                .types
+                .changed(&model.snapshot, &served.snapshot)
         })
     }
 

@@ -85,12 +85,13 @@ pub(super) struct Notices {
 
 impl Group {
     pub(crate) fn new(
-        archive: Archive,
+        mut archive: Archive,
         revision: Option<u64>,
         write_wait: Duration,
         fleet: Arc<Fleet>,
         settings: Arc<Settings>,
     ) -> Self {
+        archive.types = settings.types.clone();
         let mut group = Self {
             settings,
             fleet,
@@ -173,7 +174,10 @@ impl Group {
     /// Takes a snapshot from the publisher. With `waits`, nodes get it after the next write.
     pub(crate) fn set_model(&mut self, snapshot: Snapshot, waits: bool) -> ConfigId {
         self.unpark();
-        let mut model = Config::new(snapshot, self.settings.clock.time());
+        let mut model = self
+            .settings
+            .types
+            .config(snapshot, self.settings.clock.time());
         model
             .label
             .iter()
@@ -182,7 +186,7 @@ impl Group {
         if let Some(stored) = self
             .archive
             .model()
-            .filter(|stored| ConfigId::of(&stored.snapshot) == model.id)
+            .filter(|stored| self.settings.types.id(&stored.snapshot) == model.id)
         {
             (model.id, model.omitted) = (stored.id, stored.omitted.clone());
         }
@@ -233,8 +237,13 @@ impl Group {
             (Some(Hurry::Everything(model)), _) => self.adopt(&model),
             (Some(Hurry::Endpoints(model)), Some(mut current)) => {
                 let old = &current.snapshot;
-                current.snapshot =
-                    compose(old, &model.snapshot, &[old], &*self.settings.references);
+                current.snapshot = compose(
+                    old,
+                    &model.snapshot,
+                    &[old],
+                    &self.settings.types,
+                    &*self.settings.references,
+                );
                 self.adopt(&current);
             }
             _ => {}

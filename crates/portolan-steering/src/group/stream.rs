@@ -10,7 +10,8 @@ use portolan_core::{Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, 
 use super::probing::Probing;
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
-use crate::config::{ConfigId, STEERED, digest, set_of};
+use crate::config::{ConfigId, digest, set_of};
+use crate::config_types::ConfigTypes;
 use crate::settings::Settings;
 
 /// Limits for texts from clients that reach the store, in bytes.
@@ -31,6 +32,7 @@ pub(crate) struct Stream {
     /// The start of the stream, and the time since when it has its configuration.
     pub(super) opened: Duration,
     pub(super) loaded_since: Duration,
+    steered: ConfigTypes,
     /// The requested types, each with the error of its last NACK.
     pub(super) types: BTreeMap<TypeUrl, String>,
     /// Whether the client has resources from an earlier stream.
@@ -109,6 +111,7 @@ impl Stream {
             waker,
             opened: settings.clock.elapsed(),
             loaded_since: Duration::ZERO,
+            steered: settings.types.clone(),
             types: BTreeMap::new(),
             is_resumed: false,
             has_resources: false,
@@ -163,7 +166,7 @@ impl Stream {
     }
 
     pub(super) fn is_steered(&self) -> bool {
-        STEERED.iter().any(|url| self.types.contains_key(url))
+        self.steered.iter().any(|url| self.types.contains_key(url))
     }
 
     /// Whether the client may use resources although it has not ACKed a whole configuration on this stream.
@@ -205,14 +208,17 @@ impl Stream {
         let nacked: Vec<_> = turn
             .nacked?
             .iter()
-            .filter(|url| STEERED.contains(url))
+            .filter(|url| self.steered.contains(url))
             .cloned()
             .collect();
         let is_delayed = |url: &&TypeUrl| {
             let (loaded, permitted) = (set_of(turn.loaded, url), set_of(turn.permitted, url));
             !loaded.same_content(&permitted) && !loaded.diff_from(&permitted).upserts().is_empty()
         };
-        let requested = STEERED.iter().filter(|url| self.types.contains_key(*url));
+        let requested = self
+            .steered
+            .iter()
+            .filter(|url| self.types.contains_key(*url));
         let delayed: Vec<_> = requested.filter(is_delayed).cloned().collect();
         if !nacked.is_empty() {
             // A client ACKs a listener before it subscribes to the routes that it then NACKs.
@@ -263,7 +269,7 @@ impl Stream {
                 && !answer.delayed.contains(url)
         };
         let mut sets = Vec::new();
-        for url in STEERED.iter().filter(is_taken) {
+        for url in self.steered.iter().filter(is_taken) {
             let (mut set, old) = (set_of(&loaded.snapshot, url), set_of(&acked.snapshot, url));
             if *url == CLUSTER {
                 // The NACKed types still use the removed clusters.
@@ -278,7 +284,7 @@ impl Stream {
             sets.push((url.clone(), set));
         }
         acked.snapshot = acked.snapshot.with_sets(sets);
-        acked.content = ConfigId::of(&acked.snapshot);
+        acked.content = self.steered.id(&acked.snapshot);
     }
 }
 

@@ -9,7 +9,6 @@ use portolan_core::{SubscriptionChange, TurnEnd};
 
 use super::state::{Group, notice};
 use super::stream::Stream;
-use crate::config::STEERED;
 
 /// A polling client counts as a node for this time after each request.
 const POLL_MEMORY: Duration = Duration::from_secs(120);
@@ -55,7 +54,8 @@ impl Group {
     }
 
     pub(crate) fn subscription_changed(&mut self, id: u64, change: &SubscriptionChange<'_>) {
-        let is_needed = self.settings.counts_nodes() && STEERED.contains(change.type_url);
+        let is_needed =
+            self.settings.counts_nodes() && self.settings.types.contains(change.type_url);
         if let Some(stream) = self.streams.get_mut(&id).filter(|_| is_needed) {
             stream.subscription_changed(change);
         }

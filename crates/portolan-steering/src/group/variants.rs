@@ -5,7 +5,8 @@ use portolan_core::{References, Resource, ResourceSet, Snapshot};
 
 use crate::archive::Archive;
 use crate::compose::{compose, removed_secrets, with_types, without_types};
-use crate::config::{ConfigId, STEERED, describe, set_of};
+use crate::config::{ConfigId, describe, set_of};
+use crate::config_types::ConfigTypes;
 use crate::quarantine::{Finding, Units, withhold};
 use crate::settings::Settings;
 
@@ -38,8 +39,9 @@ impl Variant {
         let snapshot = match model.id() == config.id() {
             true => config.clone(),
             false => {
-                let snapshot = compose(&config, model, &snapshots[1..], references);
-                let mut removed = removed_secrets(&config, model, references).into_iter();
+                let snapshot = compose(&config, model, &snapshots[1..], &archive.types, references);
+                let mut removed =
+                    removed_secrets(&config, model, &archive.types, references).into_iter();
                 let removed = removed.find(|(_, name)| !has_secret(&snapshot, name));
                 lack = removed.map(|(resource, name)| needs_secret(&resource, &name).into());
                 snapshot
@@ -47,7 +49,7 @@ impl Variant {
         };
         Self {
             origin,
-            content: ConfigId::of(&snapshot),
+            content: archive.types.id(&snapshot),
             snapshot,
             lack,
             without_gaps: None,
@@ -71,6 +73,7 @@ impl Variant {
     pub(super) fn without_model_source(
         &self,
         model: &Snapshot,
+        types: &ConfigTypes,
         references: &dyn References,
     ) -> Snapshot {
         let build = || {
@@ -98,7 +101,7 @@ impl Variant {
                     .into_iter()
                     .for_each(|resource| _ = endpoints.upsert(resource.clone()));
             }
-            with_types(&self.snapshot, &STEERED).with_sets([(ENDPOINT, endpoints.finish())])
+            with_types(&self.snapshot, types.iter()).with_sets([(ENDPOINT, endpoints.finish())])
         };
         self.without_model_source.get_or_init(build).clone()
     }
@@ -108,7 +111,8 @@ impl Variant {
         let (Some(model), Some(config)) = (archive.model(), archive.config(self.origin)) else {
             return;
         };
-        let gaps = STEERED
+        let gaps = archive
+            .types
             .iter()
             .filter(|url| set_of(&self.snapshot, url).has_pending());
         let gaps: Vec<_> = gaps.cloned().collect();
@@ -130,7 +134,7 @@ impl Variant {
             set.pending().for_each(|name| _ = edit.remove(name));
             (url, edit.finish())
         }));
-        self.content = ConfigId::of(&self.snapshot);
+        self.content = archive.types.id(&self.snapshot);
     }
 }
 
@@ -200,7 +204,7 @@ impl Variants {
             }
         }
         let mut variant = Variant::new(id, config, archive, references);
-        if ConfigId::of(&origin) != id {
+        if archive.types.id(&origin) != id {
             variant.close_gaps(archive);
         }
         self.known.push((withheld, variant.clone()));
@@ -212,7 +216,7 @@ impl Variants {
         let model = &archive.model()?.snapshot;
         Some(
             self.passing
-                .get_or_insert_with(|| without_types(model, &STEERED))
+                .get_or_insert_with(|| without_types(model, &archive.types))
                 .clone(),
         )
     }
@@ -225,7 +229,7 @@ impl Variants {
         archive: &Archive,
         references: &dyn References,
     ) {
-        let is_same = STEERED.iter().all(|url| {
+        let is_same = archive.types.iter().all(|url| {
             let id = |snapshot: &Snapshot| {
                 snapshot
                     .set(url)

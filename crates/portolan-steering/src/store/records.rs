@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use super::interface::{DecisionStore, StoreFuture};
 use crate::archive::{Archive, Encoder, Secrets, decode};
 use crate::config::{Config, ConfigId, digest};
+use crate::config_types::ConfigTypes;
 use crate::decisions::Decisions;
 use crate::key::{with_suffix, without_suffix};
 use crate::store_error::StoreError;
@@ -252,15 +253,20 @@ impl Records {
         decoding.await.map_err(StoreError::new)?
     }
 
-    pub(crate) async fn encode(&self, copies: Vec<Config>) -> Result<Upload, StoreError> {
+    pub(crate) async fn encode(
+        &self,
+        copies: Vec<Config>,
+        types: &ConfigTypes,
+    ) -> Result<Upload, StoreError> {
         let configs = copies.iter().map(|config| config.id).collect();
-        let mut encoder = Encoder::new(self.secrets);
+        let (mut encoder, types) = (Encoder::new(self.secrets), types.clone());
         // One group at a time, because a model can change thousands of them.
         let _encoding = self.encoding.lock().await;
         let encoding = spawn_blocking(move || {
             let bytes = encoder
                 .encode(&Archive {
                     copies,
+                    types,
                     ..Archive::default()
                 })
                 .concat();

@@ -4,6 +4,7 @@
 
 mod bed;
 mod crash;
+mod declared_types;
 mod disk;
 mod disk_faults;
 mod fleet_rollback;
