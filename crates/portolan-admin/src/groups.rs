@@ -10,7 +10,7 @@ use portolan_cache::{PastPublication, SnapshotCacheWriter};
 use portolan_core::well_known::SECRET;
 use portolan_core::{Generation, GroupKey, Name, Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_server::{NodeStatus, StreamStatus, XdsServer};
-use portolan_steering::ConfigId;
+use portolan_steering::{ConfigId, Steering};
 use serde::Serialize;
 
 use crate::api::{ChangeCounts, GroupJson, GroupProblemsJson, GroupsJson};
@@ -45,8 +45,28 @@ pub(crate) trait GroupStore: Debug + Send + Sync {
 pub(crate) struct StoredGroup {
     pub(crate) name: String,
     last: Option<PastPublication>,
-    /// The last publication that changed the configuration.
-    pub(crate) configuration: Option<PastPublication>,
+    /// The last publication that changed a built-in type of the configuration.
+    configuration: Option<PastPublication>,
+}
+
+impl StoredGroup {
+    /// The present configuration, and a publication that has it. The cache does not know the types that steering has declared.
+    pub(crate) fn configuration(
+        &self,
+        steering: Option<&Steering>,
+    ) -> Option<(ConfigId, &PastPublication)> {
+        let id = |it: &PastPublication| match steering {
+            Some(steering) => steering.config_id(it.snapshot()),
+            None => ConfigId::of(it.snapshot()),
+        };
+        let first = self.configuration.as_ref()?;
+        let later = self
+            .last
+            .as_ref()
+            .filter(|last| steering.is_some() && id(last) != id(first));
+        let publication = later.unwrap_or(first);
+        Some((id(publication), publication))
+    }
 }
 
 impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
@@ -127,8 +147,7 @@ pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<Group
         let (problems, all) = (titles(&gaps), groups.store.groups());
         let describe = |group: &StoredGroup| {
             let (name, last) = (group.name.as_str(), group.last.as_ref());
-            let first = group.configuration.as_ref();
-            let configuration = first.map(|first| ConfigId::of(first.snapshot()));
+            let (configuration, first) = group.configuration(steering).unzip();
             // The publications start anew with each process, but a store keeps the time of steering.
             let placement = steering.and_then(|steering| steering.placement(name));
             let since = placement.filter(|it| Some(it.served) == configuration);

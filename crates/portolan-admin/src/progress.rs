@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use http::{HeaderMap, Uri};
 use portolan_core::{Generation, LogLimit, ResourceTypes};
 use portolan_server::{NodeStatus, StreamStatus, TypeStatus};
-use portolan_steering::{ConfigId, HoldCause};
+use portolan_steering::{ConfigId, HoldCause, Steering};
 
 use crate::api::{NamedReason, NamedReasons, NodeState, NodeVerdict, ProgressJson};
 use crate::fleet::Fleet;
@@ -79,12 +79,14 @@ impl ProgressJson {
     fn of(fleet: &Fleet, histories: &Histories, group: Option<&str>, node: Option<&str>) -> Self {
         let is_meant = |name: &str| group.is_none_or(|group| group == name);
         let (mut progress, mut changed) = (Self::default(), BTreeMap::new());
+        let steering = histories.steering.as_ref();
         for stored in histories.store.iter().flat_map(|store| store.groups()) {
-            if let Some(last) = stored.configuration.filter(|_| is_meant(&stored.name)) {
+            if let Some((id, last)) = stored
+                .configuration(steering)
+                .filter(|_| is_meant(&stored.name))
+            {
                 changed.insert(stored.name.clone(), last.generation());
-                progress
-                    .served
-                    .insert(stored.name, ConfigId::of(last.snapshot()));
+                progress.served.insert(stored.name.clone(), id);
             }
         }
         let status = fleet.xds.status();
@@ -95,6 +97,7 @@ impl ProgressJson {
                     &status_of_node,
                     changed.get(of_node).copied(),
                     status.resource_types(),
+                    steering,
                 );
             }
         }
@@ -115,9 +118,15 @@ impl ProgressJson {
     }
 
     /// `changed` is the last publication that changed the configuration of the node's group.
-    fn count(&mut self, node: &NodeStatus, changed: Option<Generation>, types: &ResourceTypes) {
+    fn count(
+        &mut self,
+        node: &NodeStatus,
+        changed: Option<Generation>,
+        types: &ResourceTypes,
+        steering: Option<&Steering>,
+    ) {
         let is_open = |(_, ty): &(&StreamStatus, &TypeStatus)| {
-            ty.is_rejecting() || is_configuration(ty.type_url())
+            ty.is_rejecting() || is_configuration(ty.type_url(), steering)
         };
         let verdicts = node.types().filter(is_open);
         let worst = verdicts.map(|(stream, ty)| NodeVerdict::of_type(stream, ty, types));

@@ -84,7 +84,7 @@ pub struct RolloutStatus {
     pub is_joining: bool,
     /// The end of the step's soak time on this replica. `None` until the canaries have ACKed, and while lost ones have no successor.
     pub soak_ends: Option<SystemTime>,
-    /// A sentence that names the lost canaries whose successors the step waits for.
+    /// A text for operators if the step has lost canaries, for example `successors of the lost canaries "a", "b"`.
     pub waits_for: Option<String>,
 }
 

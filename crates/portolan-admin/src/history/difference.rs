@@ -5,6 +5,7 @@ use portolan_core::well_known::{
 };
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_files::Printer;
+use portolan_steering::Steering;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -18,24 +19,26 @@ use crate::type_names::type_name;
 const MAX_CHANGES: usize = 1_000;
 
 /// The types that a comparison covers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Types {
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Types<'a> {
     All,
-    Configuration,
+    /// With the types that steering has declared.
+    Configuration(Option<&'a Steering>),
 }
 
 /// Whether a rollback or a rollout affects this type.
-pub(crate) fn is_configuration(url: &TypeUrl) -> bool {
-    [
-        CLUSTER,
-        EXTENSION_CONFIG,
-        FILTER_CHAIN,
-        LISTENER,
-        ROUTE,
-        SCOPED_ROUTE,
-        VIRTUAL_HOST,
-    ]
-    .contains(url)
+pub(crate) fn is_configuration(url: &TypeUrl, steering: Option<&Steering>) -> bool {
+    steering.is_some_and(|steering| steering.steers(url))
+        || [
+            CLUSTER,
+            EXTENSION_CONFIG,
+            FILTER_CHAIN,
+            LISTENER,
+            ROUTE,
+            SCOPED_ROUTE,
+            VIRTUAL_HOST,
+        ]
+        .contains(url)
 }
 
 /// The difference between two snapshots, which have names of type `N`.
@@ -52,7 +55,7 @@ pub(crate) struct Difference<N> {
 }
 
 impl<N> Difference<N> {
-    pub(crate) fn between([(from, old), (to, new)]: [(N, &Snapshot); 2], types: Types) -> Self {
+    pub(crate) fn between([(from, old), (to, new)]: [(N, &Snapshot); 2], types: Types<'_>) -> Self {
         let changes = changes(old, new, types);
         let mut drains: Vec<_> = changes.iter().flat_map(Drain::all).collect();
         let omitted_drains = drains.len().saturating_sub(MAX_CHANGES);
@@ -68,15 +71,16 @@ impl<N> Difference<N> {
                 .collect(),
             drains,
             omitted_drains,
-            also_changed: (types == Types::Configuration)
-                .then(|| describe_updates(old, new))
-                .flatten(),
+            also_changed: match types {
+                Types::All => None,
+                Types::Configuration(steering) => describe_updates(old, new, steering),
+            },
         }
     }
 }
 
 impl ChangeCounts {
-    pub(crate) fn between(old: &Snapshot, new: &Snapshot, types: Types) -> Self {
+    pub(crate) fn between(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Self {
         let mut counts = Self::default();
         for change in changes(old, new, types) {
             match (&change.before, &change.after) {
@@ -97,9 +101,11 @@ pub(super) struct Change {
     pub(super) after: Option<Resource>,
 }
 
-fn changes(old: &Snapshot, new: &Snapshot, types: Types) -> Vec<Change> {
+fn changes(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Vec<Change> {
     let mut urls: Vec<_> = old.sets().chain(new.sets()).map(|(url, _)| url).collect();
-    urls.retain(|url| types == Types::All || is_configuration(url));
+    if let Types::Configuration(steering) = types {
+        urls.retain(|url| is_configuration(url, steering));
+    }
     urls.sort_unstable();
     urls.dedup();
     let nothing = ResourceSet::empty();

@@ -79,6 +79,7 @@ pub(crate) struct Entry {
     snapshot: Snapshot,
     /// `None` without steering.
     pub(crate) reception: Option<Reception>,
+    steering: Option<Steering>,
 }
 
 impl History {
@@ -153,7 +154,11 @@ impl History {
 
     /// Names the resources that have changed since an entry was replaced, and that a rollback to it leaves alone.
     pub(crate) fn updates_since(&self, entry: &Entry) -> Option<String> {
-        describe_updates(&entry.snapshot, &self.model().snapshot)
+        describe_updates(
+            &entry.snapshot,
+            &self.model().snapshot,
+            entry.steering.as_ref(),
+        )
     }
 }
 
@@ -166,7 +171,8 @@ impl Entry {
         let (receptions, rollout) = (steering.receptions(&status.name), status.rollout.as_ref());
         let entries = status.history.iter().filter_map(|config| {
             let mut published = published.iter().rev();
-            let publication = published.find(|past| ConfigId::of(past.snapshot()) == config.id);
+            let publication =
+                published.find(|past| steering.config_id(past.snapshot()) == config.id);
             let reception = receptions.iter().find(|it| it.id == config.id).copied();
             let json = ConfigurationJson {
                 id: config.id,
@@ -190,6 +196,7 @@ impl Entry {
                 json,
                 snapshot: steering.configuration(&status.name, config.id)?,
                 reception,
+                steering: Some(steering.clone()),
             })
         });
         entries.collect()
@@ -222,6 +229,7 @@ impl Entry {
                 json,
                 snapshot: past.snapshot().clone(),
                 reception: None,
+                steering: None,
             });
         }
         entries
@@ -237,7 +245,7 @@ impl Entry {
 
     pub(crate) fn difference_to(&self, to: &Self) -> Difference<ConfigId> {
         let ends = [(self.json.id, &self.snapshot), (to.json.id, &to.snapshot)];
-        Difference::between(ends, Types::Configuration)
+        Difference::between(ends, Types::Configuration(self.steering.as_ref()))
     }
 
     /// The difference for the preview of a command, which changes no other type.
@@ -257,7 +265,11 @@ async fn list(
         let history = histories.of(&name)?;
         let entries = history.entries.iter().enumerate().map(|(at, new)| {
             let count = |old: &Entry| {
-                ChangeCounts::between(&old.snapshot, &new.snapshot, Types::Configuration)
+                ChangeCounts::between(
+                    &old.snapshot,
+                    &new.snapshot,
+                    Types::Configuration(new.steering.as_ref()),
+                )
             };
             ConfigurationJson {
                 changes: history.entries.get(at + 1).map(count),
@@ -269,7 +281,10 @@ async fn list(
             steered: history.steered,
             entries: entries.collect(),
             previous: history.previous().ok().map(|entry| entry.json.id),
-            updates: updates(&publications.unwrap_or_default()),
+            updates: updates(
+                &publications.unwrap_or_default(),
+                histories.steering.as_ref(),
+            ),
             name,
         }))
     };

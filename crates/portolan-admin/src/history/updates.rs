@@ -3,6 +3,7 @@
 use portolan_cache::PastPublication;
 use portolan_core::well_known::{ENDPOINT, SECRET};
 use portolan_core::{LogLimit, Snapshot};
+use portolan_steering::Steering;
 
 use super::is_configuration;
 use crate::api::UpdateJson;
@@ -13,10 +14,13 @@ use crate::type_names::type_name;
 const MAX_NAMES: usize = 3;
 
 /// Takes the publications oldest first, and returns the updates newest first.
-pub(super) fn updates(publications: &[PastPublication]) -> Vec<UpdateJson> {
+pub(super) fn updates(
+    publications: &[PastPublication],
+    steering: Option<&Steering>,
+) -> Vec<UpdateJson> {
     let updates = publications.windows(2).rev().filter_map(|pair| {
         Some(UpdateJson {
-            text: describe_updates(pair[0].snapshot(), pair[1].snapshot())?,
+            text: describe_updates(pair[0].snapshot(), pair[1].snapshot(), steering)?,
             publication: pair[1].generation().get(),
             at: published_at(&pair[1]),
         })
@@ -25,9 +29,13 @@ pub(super) fn updates(publications: &[PastPublication]) -> Vec<UpdateJson> {
 }
 
 /// Names the resources of such types that differ. A type that a store has left out of one snapshot does not count.
-pub(super) fn describe_updates(old: &Snapshot, new: &Snapshot) -> Option<String> {
+pub(super) fn describe_updates(
+    old: &Snapshot,
+    new: &Snapshot,
+    steering: Option<&Steering>,
+) -> Option<String> {
     let mut urls: Vec<_> = old.sets().chain(new.sets()).map(|(url, _)| url).collect();
-    urls.retain(|url| !is_configuration(url));
+    urls.retain(|url| !is_configuration(url, steering));
     urls.sort_unstable();
     urls.dedup();
     let texts = urls.into_iter().filter_map(|url| {

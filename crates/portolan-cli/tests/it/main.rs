@@ -8,6 +8,7 @@
 mod bootstrap;
 mod check;
 mod folders;
+mod load_reports;
 mod on_call;
 mod operate;
 mod production;

@@ -356,13 +356,11 @@ impl Cohort {
         }
     }
 
-    /// A sentence for the groups that the NACKs of others hold.
+    /// The event that groups without a canary wait for, after the NACKs of others.
     pub(crate) fn waits_for(&self) -> Option<String> {
         let names = self.nacked_in().filter(|names| !names.is_empty())?.iter();
         let names = Vec::from_iter(names.map(|name| format!("{name:?}"))).join(", ");
-        Some(format!(
-            "the change waits for a correction in the groups {names}"
-        ))
+        Some(format!("a correction in the groups {names}"))
     }
 
     /// An entry for [`FleetChange::Count`]. `group` is the fingerprint of the group's key.

@@ -59,7 +59,7 @@ pub struct SharedRollout {
     pub failure: Option<String>,
     /// The end of the step's soak time on this replica. `None` until the canaries have ACKed, and while lost ones have no successor.
     pub soak_ends: Option<SystemTime>,
-    /// A sentence that names the lost canaries whose successors the step waits for, or after a failure the groups that NACKed.
+    /// A text for operators: the successors of lost canaries, or after a failure a correction in the groups that NACKed.
     pub waits_for: Option<String>,
 }
 

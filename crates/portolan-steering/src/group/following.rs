@@ -213,7 +213,12 @@ impl Group {
                     return None;
                 }
             }
-            reason.extend(cohort.waits_for().iter().flat_map(|it| ["; ", it]));
+            reason.extend(
+                cohort
+                    .waits_for()
+                    .iter()
+                    .flat_map(|it| ["; the change waits for ", it]),
+            );
         }
         Some(RolloutChange::Nacked {
             reason,

@@ -91,7 +91,11 @@ impl Group {
         else {
             return has_new_sets;
         };
-        if let Some(loaded) = stream.loaded.as_ref().filter(|_| stream.is_steered()) {
+        if let Some(loaded) = stream
+            .loaded
+            .as_ref()
+            .filter(|_| stream.is_steered() && !stream.has_probe)
+        {
             self.archive.note_answer(loaded.origin, is_nacking);
         }
         let content = stream.loaded.as_ref().map(|loaded| loaded.content);

@@ -198,7 +198,7 @@ impl Judge {
         Outlook {
             soak_ends: end.and_then(|end| clock.time_at(Duration::ZERO).checked_add(end)),
             waits_for: (step.missing > 0)
-                .then(|| format!("the step waits for successors of the lost canaries {names}")),
+                .then(|| format!("successors of the lost canaries {names}")),
         }
     }
 
