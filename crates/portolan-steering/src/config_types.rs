@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -38,6 +39,16 @@ impl ConfigTypes {
             .iter()
             .map(|url| set_of(new, url).diff_from(&set_of(old, url)));
         diffs.flat_map(|diff| diff.upserts().to_vec()).collect()
+    }
+
+    /// The other types that differ, sorted. A type that a store left out of one snapshot does not count.
+    pub(crate) fn others_changed(&self, new: &Snapshot, old: &Snapshot) -> Vec<TypeUrl> {
+        let urls = new.sets().chain(old.sets()).map(|(url, _)| url);
+        let differs = |url: &&TypeUrl| {
+            let sets = new.set(url).zip(old.set(url));
+            !self.contains(url) && sets.is_some_and(|(new, old)| !new.same_content(old))
+        };
+        Vec::from_iter(urls.filter(differs).cloned().collect::<BTreeSet<_>>())
     }
 
     /// A type without resources leaves the id as it is, so a declaration only affects the groups that use the type.

@@ -58,6 +58,9 @@ pub struct RollbackPreview {
     pub removed: Vec<String>,
     /// The restored resources that contain a credential. It may have been revoked since.
     pub inline_credentials: Vec<String>,
+    /// The types that have changed since that configuration and that the rollback leaves alone, sorted: endpoints, secrets, runtime
+    /// layers, and types that are not [declared](crate::SteeringBuilder::with_configuration_type).
+    pub left_alone: Vec<TypeUrl>,
 }
 
 /// A rollout in progress. The numbers of canaries include all replicas.

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan_core::{Resource, Snapshot, TypeUrl};
 
 use crate::archive::has_inline_secret;
@@ -199,6 +200,7 @@ impl Steering {
         Ok(RollbackPreview {
             restored: restored.iter().map(name).collect(),
             removed: removed.collect(),
+            left_alone: self.groups.settings.types.others_changed(&model, &target),
             inline_credentials: restored
                 .iter()
                 .filter(|resource| has_inline_secret(resource))
@@ -213,7 +215,8 @@ impl Steering {
     /// configurations. To freeze a group, roll it back to its model until it is released.
     ///
     /// A configuration with an inline credential that the model no longer has is sent nevertheless. The log and the reason of the
-    /// rollback then have a warning, and [`preview_rollback`](Self::preview_rollback) reports it beforehand.
+    /// rollback then have a warning, and [`preview_rollback`](Self::preview_rollback) reports it beforehand. The same
+    /// holds for changed runtime layers and undeclared types, which the rollback [leaves alone](RollbackPreview::left_alone).
     ///
     /// # Errors
     /// The group or the configuration is unknown, the configuration needs a missing secret, or the store failed.
@@ -223,12 +226,27 @@ impl Steering {
         to: ConfigId,
         until: Until,
     ) -> Result<(), SteeringError> {
-        let credentials = self.preview_rollback(group, to)?.inline_credentials;
+        let preview = self.preview_rollback(group, to)?;
+        let credentials = preview.inline_credentials;
         let warning = (!credentials.is_empty()).then(|| {
             let mut named = credentials[..credentials.len().min(MAX_NAMED)].join(", ");
             named.extend((credentials.len() > MAX_NAMED).then_some(" and others"));
             format!("warning: it brings back inline credentials, which may be revoked, in {named}")
         });
+        // Endpoints and secrets change all the time, and no operator expects their rollback.
+        let mut alone = preview.left_alone;
+        alone.retain(|url| ![ENDPOINT, LOCALITY_ENDPOINT, SECRET].contains(url));
+        let alone = (!alone.is_empty()).then(|| {
+            let names = Vec::from_iter(alone.iter().take(MAX_NAMED).map(TypeUrl::as_str));
+            format!(
+                "warning: it does not restore the changed {}",
+                names.join(", ")
+            )
+        });
+        let warning = [warning, alone]
+            .into_iter()
+            .flatten()
+            .reduce(|a, b| format!("{a}; {b}"));
         self.command(group, |state, model| {
             check_rollback(state, to)?;
             Ok(vec![Change::Rollback {

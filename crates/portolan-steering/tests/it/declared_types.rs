@@ -3,7 +3,7 @@
 use portolan_core::well_known::SECRET;
 use portolan_core::{Node, ResourceType, ResourceTypes, Snapshot, TypeUrl};
 use portolan_steering::{ConfigId, MemoryStore, Steering, Until};
-use portolan_testkit::fixture::Fixture;
+use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Pair, PlainClient, Setup};
 
 use crate::bed::{GROUP, Replica, model, with};
@@ -91,6 +91,17 @@ async fn a_rollback_restores_or_removes_a_declared_resource_also_on_a_new_replic
             assert_eq!(revisions(&clients), expected);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_names_the_undeclared_type_that_it_leaves_alone() {
+    let replica = Replica::start(Steering::builder());
+    let (steering, to) = (replica.0.steering(), replica.publish(&policy(1)));
+    replica.publish(&with(&policy(2), [fixture::static_cluster("x")]));
+    let preview = steering.preview_rollback(GROUP, to).unwrap();
+    assert_eq!(preview.left_alone, [POLICY]);
+    steering.rollback(GROUP, to, Until::Released).await.unwrap();
+    assert_failed(&replica, &format!("does not restore the changed {POLICY}"));
 }
 
 #[test]
