@@ -173,7 +173,8 @@ impl Turnover {
     pub(super) fn missing(&self, has_others: bool) -> usize {
         let (own, others) = (self.canaries, self.others);
         // If no node keeps a stream for the soak time, the streams have a maximum age.
-        let is_all_new = others.steady == 0 && others.seats >= 3 && others.present >= 3;
+        let is_all_new =
+            others.steady == 0 && others.seats >= 3 && others.present > others.seats / 2;
         let there = if is_all_new { own.present } else { own.steady };
         let missing = own.seats.saturating_sub(there);
         let tolerated = match has_others || others.seats > 0 {
