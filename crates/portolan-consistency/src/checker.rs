@@ -108,12 +108,13 @@ impl Checker {
         if !resource.is_resource() || resource.is_valid_for(*number) {
             return;
         }
-        let violations = validator.validate(resource.type_url().as_str(), &resource.body());
+        let violations = validator.with_warnings(resource.type_url().as_str(), &resource.body());
         if violations.is_empty() {
             resource.set_valid_for(*number);
         }
         for (nth, violation) in violations.into_iter().enumerate() {
             let (kind, severity) = match violation.rule() {
+                _ if violation.is_warning() => (FindingKind::Structure, Severity::Warning),
                 Rule::Structure => (FindingKind::Structure, Severity::Error),
                 Rule::GrpcStructure => (FindingKind::Structure, Severity::Warning),
                 _ => (FindingKind::Schema, Severity::Error),
@@ -121,6 +122,11 @@ impl Checker {
             let policy = violation
                 .policy()
                 .unwrap_or_else(|| self.checks.policy_of(kind, severity));
+            // The proxies may accept the resource, so no policy denies it.
+            let policy = match policy {
+                Policy::Deny if violation.is_warning() => Policy::Warn,
+                policy => policy,
+            };
             if policy != Policy::Ignore {
                 let key = FindingKey {
                     nth,

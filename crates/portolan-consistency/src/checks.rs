@@ -83,6 +83,14 @@ impl Checks {
         Self::new(EnvoyReferences::default()).with_errors_denied()
     }
 
+    /// The [strict](Self::strict) checks, and those of [all fields](Self::with_schema), for Envoys with this limit for regular
+    /// expressions.
+    #[cfg(feature = "schema")]
+    #[must_use]
+    pub fn all(regex_limit: crate::schema::RegexLimit) -> Self {
+        Self::strict().with_schema(crate::schema::Validator::new().with_regex_limit(regex_limit))
+    }
+
     /// Denies each [error](Severity::Error) whose kind has no [policy](Self::with_policy) of its own. Use it instead of
     /// [`strict`](Self::strict) if the server has another reader of references.
     #[must_use]
@@ -92,6 +100,8 @@ impl Checks {
     }
 
     /// Sets the policy for a kind of finding, whatever its severity is. Default: [`Policy::Warn`].
+    ///
+    /// No policy denies a warning that depends on the proxies' bootstrap or on the date, such as an expired certificate.
     #[must_use]
     pub fn with_policy(mut self, kind: FindingKind, policy: Policy) -> Self {
         self.policies.insert(kind, policy);

@@ -15,7 +15,7 @@
 //! | [`InnerName`](FindingKind::InnerName) | error | the name of a resource differs from the name in its body |
 //! | [`AddressClash`](FindingKind::AddressClash) | error | two listeners bind the same address |
 //! | [`Schema`](FindingKind::Schema) | error | the schema does not allow the value of a field |
-//! | [`Structure`](FindingKind::Structure) | error; warning if only gRPC clients reject it | fields of a resource do not fit together |
+//! | [`Structure`](FindingKind::Structure) | error; warning if only gRPC clients reject it, or if that depends on the bootstrap or the date | fields do not fit together, or Envoy cannot use a value such as a regular expression or a certificate |
 //! | [`DuplicateName`](FindingKind::DuplicateName) | warning | an alias is also a name or an alias of another resource |
 //! | [`NoServiceName`](FindingKind::NoServiceName) | warning | an EDS cluster with an `xdstp:` name has no `service_name` |
 //! | [`ServedElsewhere`](FindingKind::ServedElsewhere) | warning | the snapshot has resources of a type that another source serves |
@@ -31,11 +31,14 @@
 //! [`Checks::with_schema`] adds its violations to the findings.
 //!
 //! # Limits
-//! Clients check more than this crate does: for instance, that a certificate matches its key. To find all errors of a
+//! Clients check more than this crate does: for instance, that a file exists. To find all errors of a
 //! snapshot, validate it with a real Envoy (`portolan-envoy-gate`).
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[cfg(feature = "schema")]
+#[doc(hidden)]
+pub mod certificates;
 mod change;
 mod checker;
 mod checks;

@@ -11,6 +11,8 @@ pub(super) struct Location<'a> {
     pub(super) before: Option<&'a Self>,
     step: Step<'a>,
     pub(super) depth: usize,
+    /// The depth for a protobuf parser. It counts map entries, and starts again in each `Any`.
+    pub(super) parser_depth: usize,
     /// The full name of the message and the name of its field.
     pub(super) field: (&'static str, &'static str),
 }
@@ -30,6 +32,7 @@ impl<'a> Location<'a> {
         before: None,
         step: Step::Start,
         depth: 0,
+        parser_depth: 0,
         field: ("", ""),
     };
 
@@ -43,6 +46,7 @@ impl<'a> Location<'a> {
             before: Some(self),
             step,
             depth: self.depth + 1,
+            parser_depth: self.parser_depth + 1,
             field: (plan.name, field),
         }
     }
@@ -68,6 +72,7 @@ impl<'a> Location<'a> {
         Location {
             before,
             step,
+            parser_depth: self.parser_depth + 1,
             ..*self
         }
     }
@@ -80,6 +85,7 @@ impl<'a> Location<'a> {
         Location {
             before,
             step: Step::Typed(plan),
+            parser_depth: 0,
             ..*self
         }
     }

@@ -6,7 +6,7 @@
 //! of a snapshot.
 //!
 //! Clients also check requirements that the schema does not declare: for instance, that the domains of virtual hosts
-//! differ. A violation of such a requirement has the rule [`Structure`](Rule::Structure).
+//! differ, that RE2 can read a regular expression, and that a key belongs to its certificate. A violation of such a requirement has the rule [`Structure`](Rule::Structure).
 //!
 //! The rules belong to the API version that `portolan-types` is generated from. For clients with another version,
 //! change the policy of a rule ([`Validator::with_rule`]) or of a field ([`Validator::with_place`]).
@@ -21,6 +21,7 @@ mod generated;
 mod location;
 mod messages;
 mod plan;
+mod re2;
 mod requirements;
 mod rule;
 mod structure;
@@ -29,6 +30,7 @@ mod violation;
 mod walk;
 mod wire;
 
+pub use re2::RegexLimit;
 pub use rule::Rule;
 pub use validator::{UnknownPlace, Validator};
 pub use violation::Violation;

@@ -56,7 +56,8 @@ pub enum Rule {
     MaxItems,
     /// The elements of a repeated field must be unique.
     Unique,
-    /// Fields must fit together as Envoy requires: for instance, two virtual hosts cannot have an equal domain.
+    /// Envoy must be able to use the values, alone and together: for instance, a regular expression must have RE2's syntax,
+    /// and two virtual hosts cannot have an equal domain.
     Structure,
     /// Fields must fit together as only gRPC clients require: for instance, priorities cannot have gaps.
     GrpcStructure,

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use super::messages::message_named;
 use super::walk::walk;
-use super::{Rule, Violation};
+use super::{RegexLimit, Rule, Violation};
 use crate::Policy;
 
 /// Validates encoded messages by the rules of the xDS APIs.
@@ -27,6 +27,7 @@ pub struct Validator {
     rules: BTreeMap<Rule, Policy>,
     places: BTreeMap<String, Policy>,
     pub(super) most: usize,
+    pub(super) regex_limit: Option<RegexLimit>,
 }
 
 /// No message, field or oneof of the schema has this name.
@@ -44,6 +45,7 @@ impl Validator {
             rules: BTreeMap::from([(Rule::KnownType, Policy::Ignore)]),
             places: BTreeMap::new(),
             most: 20,
+            regex_limit: None,
         }
     }
 
@@ -76,6 +78,14 @@ impl Validator {
         Ok(self)
     }
 
+    /// States the limit that your Envoys have for regular expressions, so that a larger one is a violation. Default: the limit is
+    /// unknown, and [`Checks`](crate::Checks) only warn of an expression above [Envoy's default](RegexLimit::ENVOY_DEFAULT).
+    #[must_use]
+    pub fn with_regex_limit(mut self, limit: RegexLimit) -> Self {
+        self.regex_limit = Some(limit);
+        self
+    }
+
     /// Limits the violations that [`validate`](Self::validate) returns. Default: 20.
     #[must_use]
     pub fn with_most(mut self, violations: usize) -> Self {
@@ -86,10 +96,16 @@ impl Validator {
     /// Returns the violations in a message and its nested messages, including those in an `Any`, in the order of the
     /// fields.
     ///
-    /// The bytes need not be valid: malformed bytes are a violation of [`Rule::Encoding`].
+    /// The bytes need not be valid: malformed bytes are a violation of [`Rule::Encoding`]. A fault that depends on the
+    /// proxy or on the date, such as an expired certificate, is no violation; [`Checks`](crate::Checks) warn of it.
     #[must_use]
     pub fn validate(&self, type_url: &str, bytes: &[u8]) -> Vec<Violation> {
-        walk(self, type_url, bytes)
+        walk(self, type_url, bytes, false)
+    }
+
+    /// The violations, and the faults that depend on the proxy or on the date.
+    pub(crate) fn with_warnings(&self, type_url: &str, bytes: &[u8]) -> Vec<Violation> {
+        walk(self, type_url, bytes, true)
     }
 
     pub(super) fn policy(&self, message: &str, field: &str, rule: Rule) -> Option<Policy> {

@@ -17,6 +17,7 @@ pub struct Violation {
     pub(super) says: String,
     pub(super) remedy: Option<&'static str>,
     pub(super) policy: Option<Policy>,
+    pub(super) is_warning: bool,
 }
 
 impl Violation {
@@ -62,6 +63,11 @@ impl Violation {
     #[must_use]
     pub fn policy(&self) -> Option<Policy> {
         self.policy
+    }
+
+    /// Whether the effect depends on the proxy or on the date.
+    pub(crate) fn is_warning(&self) -> bool {
+        self.is_warning
     }
 }
 

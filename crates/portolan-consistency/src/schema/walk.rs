@@ -8,7 +8,7 @@ use super::location::{Location, Step};
 use super::messages::message_of;
 use super::plan::{Field, Holds, Items, Members, Message, Real, Times};
 use super::requirements::Seconds;
-use super::structure::{Body, Problem, Reporter, check_of};
+use super::structure::{Body, Check, Problem, Reporter, check_duration, check_of};
 use super::wire::{self, Order};
 use super::{Rule, Validator, Violation};
 
@@ -23,6 +23,8 @@ pub(super) struct Walk<'v> {
     validator: &'v Validator,
     pass: Pass,
     found: Vec<Violation>,
+    /// The number of warnings in `found`. `None` if the caller wants none.
+    warnings: Option<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,11 +37,17 @@ enum Pass {
     Thorough,
 }
 
-pub(super) fn walk(validator: &Validator, type_url: &str, bytes: &[u8]) -> Vec<Violation> {
+pub(super) fn walk(
+    validator: &Validator,
+    type_url: &str,
+    bytes: &[u8],
+    warns: bool,
+) -> Vec<Violation> {
     let mut walk = Walk {
         validator,
         pass: Pass::Quick,
         found: Vec::new(),
+        warnings: warns.then_some(0),
     };
     let plan = message_of(type_url);
     if let Some(plan) = plan {
@@ -58,7 +66,7 @@ pub(super) fn walk(validator: &Validator, type_url: &str, bytes: &[u8]) -> Vec<V
 
 impl Walk<'_> {
     fn message(&mut self, plan: &'static Message, bytes: &[u8], location: &Location<'_>) {
-        if location.depth > MAX_DEPTH {
+        if location.depth.max(location.parser_depth) > MAX_DEPTH {
             return self.report(
                 location,
                 Rule::Depth,
@@ -86,15 +94,21 @@ impl Walk<'_> {
         if let Some(check) = check_of(plan.name, &plan.structure)
             && !self.is_done()
         {
-            let location = location.at_message(plan);
-            check(
-                Body::new(bytes),
-                &mut Reporter {
-                    is_resource: location.before.is_none(),
-                    report: &mut |problem| self.report_structure(&location, problem),
-                },
-            );
+            self.run(check, bytes, &location.at_message(plan), location.field.0);
         }
+    }
+
+    fn run(&mut self, check: Check, bytes: &[u8], location: &Location<'_>, parent: &'static str) {
+        check(
+            Body::new(bytes),
+            &mut Reporter {
+                is_resource: location.before.is_none(),
+                parent,
+                warns: self.warnings.is_some(),
+                regex_limit: self.validator.regex_limit,
+                report: &mut |problem| self.report_structure(location, problem),
+            },
+        );
     }
 
     /// Checks all fields of a message. The elements of each repeated field must be adjacent.
@@ -314,6 +328,8 @@ impl Walk<'_> {
                 let value = read_duration(bytes)?;
                 if !range.allows(value) {
                     range.report(value, Seconds, &mut report);
+                } else if !(0..=i128::from(i64::MAX / 2)).contains(&value) {
+                    self.run(check_duration, bytes, location, location.field.0);
                 }
             }
             (Holds::Message(plan), Value::Bytes(bytes)) => self.message(plan, bytes, location),
@@ -353,7 +369,7 @@ impl Walk<'_> {
         match self.pass {
             Pass::Quick => false,
             Pass::Aborted => true,
-            Pass::Thorough => self.found.len() >= self.validator.most,
+            Pass::Thorough => self.found.len() - self.warnings.unwrap_or(0) >= self.validator.most,
         }
     }
 
@@ -378,6 +394,14 @@ impl Walk<'_> {
 
     #[cold]
     fn report_structure(&mut self, location: &Location<'_>, problem: Problem) {
+        // Warnings have a limit of their own, so that they hide no error.
+        if problem.is_warning
+            && self
+                .warnings
+                .is_none_or(|count| count >= self.validator.most)
+        {
+            return;
+        }
         let found = self.found.len();
         self.report(
             location,
@@ -386,6 +410,10 @@ impl Walk<'_> {
         );
         if let Some(violation) = self.found.get_mut(found) {
             violation.remedy = Some(problem.remedy);
+            violation.is_warning = problem.is_warning;
+            self.warnings = self
+                .warnings
+                .map(|count| count + usize::from(problem.is_warning));
             if !violation.path.is_empty() && !problem.path.is_empty() {
                 violation.path.push('.');
             }
@@ -411,6 +439,7 @@ impl Walk<'_> {
                 says: says.to_string(),
                 remedy: None,
                 policy,
+                is_warning: false,
             });
         }
     }

@@ -6,4 +6,5 @@ mod kinds;
 mod references;
 mod schema;
 mod structure;
+mod values;
 mod world;

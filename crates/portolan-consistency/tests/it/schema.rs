@@ -303,7 +303,9 @@ fn violations_do_not_contain_secrets() {
     let found = Validator::new().validate(SECRET.as_str(), &secret.body());
     let expected = "tls_certificate.certificate_chain.environment_variable: must have at least 1 character, and has 0";
     assert_eq!(found[0].to_string(), expected);
-    assert_eq!(found.len(), 1);
+    let expected = "tls_certificate.private_key: has no private key in PEM";
+    assert_eq!(found[1].to_string(), expected);
+    assert_eq!(found.len(), 2);
 }
 
 mod bytes {

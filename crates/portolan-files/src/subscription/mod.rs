@@ -177,6 +177,7 @@ impl SubscriptionFiles {
                 lds_config: source(&LISTENER),
                 ..DynamicResources::default()
             }),
+            layered_runtime: Some(portolan_resources::build::default_runtime()),
             ..Bootstrap::default()
         }
     }

@@ -1,4 +1,3 @@
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -28,6 +27,10 @@ use super::{ClusterExt, ads, config_source, socket_address};
 /// The runtime flag that selects Envoy's implementation of the protocol.
 const UNIFIED_MUX: &str = "envoy.reloadable_features.unified_mux";
 
+/// The value of `re2.max_program_size.error_level` in our bootstraps. Envoy's default of 100 rejects ordinary expressions.
+#[doc(hidden)]
+pub const RAISED_REGEX_LIMIT: u32 = 32_768;
+
 /// A bootstrap for Envoy, which requests its resources with delta on one ADS stream.
 ///
 /// `server` is the cluster of the control plane. Unless it has HTTP options, it uses HTTP/2, and Envoy reconnects if the
@@ -35,6 +38,9 @@ const UNIFIED_MUX: &str = "envoy.reloadable_features.unified_mux";
 ///
 /// A load balancer in front of the control plane may route by `:authority`. Envoy sends the DNS name that it verifies with TLS,
 /// or else the host of the first endpoint, and the port unless it is the default. [`AuthorityExt`] sets another value.
+///
+/// The runtime has a static layer `portolan` and the admin layer `admin`. The static layer raises the size limit of regular
+/// expressions from 100 to 32,768, because Envoy otherwise rejects an expression such as `[a-zA-Z0-9_-]{1,32}`.
 ///
 /// Envoy reads the encoded message from a file that ends with `.pb`. The crate `portolan-files` writes it as YAML.
 ///
@@ -75,9 +81,53 @@ pub fn bootstrap(node: Node, server: Cluster) -> Bootstrap {
             clusters: vec![server],
             ..StaticResources::default()
         }),
+        layered_runtime: Some(default_runtime()),
         ..Bootstrap::default()
     };
     bootstrap.with_authority(authority.unwrap_or_default())
+}
+
+/// The runtime of our bootstraps.
+#[doc(hidden)]
+#[must_use]
+pub fn default_runtime() -> LayeredRuntime {
+    let mut runtime = admin_runtime();
+    let limit = value::Kind::NumberValue(RAISED_REGEX_LIMIT.into());
+    set_flag(&mut runtime, "re2.max_program_size.error_level", limit);
+    runtime
+}
+
+/// The runtime of an Envoy whose bootstrap has none.
+fn admin_runtime() -> LayeredRuntime {
+    LayeredRuntime {
+        layers: vec![layer("admin", LayerSpecifier::AdminLayer(AdminLayer {}))],
+    }
+}
+
+/// Sets a value in the last static layer, or in a new first layer.
+fn set_flag(runtime: &mut LayeredRuntime, name: &str, value: value::Kind) {
+    let flags = Struct {
+        fields: [(name.to_owned(), Value { kind: Some(value) })].into(),
+    };
+    let mut layers = runtime.layers.iter_mut().rev();
+    let last_static = layers.find_map(|layer| match &mut layer.layer_specifier {
+        Some(LayerSpecifier::StaticLayer(flags)) => Some(flags),
+        _ => None,
+    });
+    match last_static {
+        Some(existing) => existing.fields.extend(flags.fields),
+        None => {
+            let flags = layer("portolan", LayerSpecifier::StaticLayer(flags));
+            runtime.layers.insert(0, flags);
+        }
+    }
+}
+
+fn layer(name: &str, specifier: LayerSpecifier) -> RuntimeLayer {
+    RuntimeLayer {
+        name: name.to_owned(),
+        layer_specifier: Some(specifier),
+    }
 }
 
 /// The authority of a URL for this cluster, if its first endpoint has a host and a port.
@@ -167,32 +217,8 @@ impl BootstrapExt for Bootstrap {
     }
 
     fn with_unified_mux(mut self, enabled: bool) -> Self {
-        let flag = Value {
-            kind: Some(value::Kind::BoolValue(enabled)),
-        };
-        let flags = Struct {
-            fields: BTreeMap::from([(UNIFIED_MUX.to_owned(), flag)]),
-        };
-        let layer = |name: &str, specifier| RuntimeLayer {
-            name: name.to_owned(),
-            layer_specifier: Some(specifier),
-        };
-        let runtime = self.layered_runtime.get_or_insert_with(|| LayeredRuntime {
-            // Without a runtime of its own, Envoy has this layer by default.
-            layers: vec![layer("admin", LayerSpecifier::AdminLayer(AdminLayer {}))],
-        });
-        let mut layers = runtime.layers.iter_mut().rev();
-        let last_static = layers.find_map(|layer| match &mut layer.layer_specifier {
-            Some(LayerSpecifier::StaticLayer(flags)) => Some(flags),
-            _ => None,
-        });
-        match last_static {
-            Some(existing) => existing.fields.extend(flags.fields),
-            None => {
-                let flags = layer("static", LayerSpecifier::StaticLayer(flags));
-                runtime.layers.insert(0, flags);
-            }
-        }
+        let runtime = self.layered_runtime.get_or_insert_with(admin_runtime);
+        set_flag(runtime, UNIFIED_MUX, value::Kind::BoolValue(enabled));
         self
     }
 

@@ -65,12 +65,16 @@ mod tls;
 pub use access_log::{FileAccessLogExt, file_access_log};
 pub use address::socket_address;
 pub use bootstrap::{AuthorityExt, BootstrapExt, bootstrap, node};
+#[doc(hidden)]
+pub use bootstrap::{RAISED_REGEX_LIMIT, default_runtime};
 pub use circuit_breaker::CircuitBreakerExt;
 pub use client_address::TrustedHopsExt;
 pub use cluster::{ClusterExt, aggregate_cluster, eds_cluster, static_cluster, strict_dns_cluster};
 pub use config_source::{ads, delta_service, file_source, rest_service, sotw_service};
 pub use connection_manager::{HostPortExt, HttpConnectionManagerExt, http_connection_manager};
 pub use cors::{CorsPolicyExt, cors, cors_policy};
+#[doc(hidden)]
+pub use duration::MAX_DURATION_SECONDS;
 pub use edge::EdgeExt;
 pub use endpoint::{
     EndpointHealthExt, LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment,

@@ -89,10 +89,25 @@ impl<'a> Body<'a> {
 
     /// A duration in nanoseconds.
     pub(super) fn duration(self, field: Field) -> Option<i128> {
-        let duration = self.message(field)?;
-        let seconds = duration.number(Field("seconds", 1)) as i64;
-        let nanos = duration.number(Field("nanos", 2)) as i32;
+        let (seconds, nanos) = self.message(field)?.as_duration();
         Some(i128::from(seconds) * 1_000_000_000 + i128::from(nanos))
+    }
+
+    /// The seconds and nanoseconds of this duration.
+    pub(super) fn as_duration(self) -> (i64, i32) {
+        let (mut seconds, mut nanos) = (0, 0);
+        for field in protobuf::fields(self.bytes).map_while(Result::ok) {
+            match field {
+                (1, Value::Varint(value)) => seconds = value as i64,
+                (2, Value::Varint(value)) => nanos = value as i32,
+                _ => {}
+            }
+        }
+        (seconds, nanos)
+    }
+
+    pub(super) fn as_bytes(self) -> &'a [u8] {
+        self.bytes
     }
 
     /// A field that is a string. Empty if it is not set.

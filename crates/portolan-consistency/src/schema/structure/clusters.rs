@@ -63,7 +63,10 @@ pub(super) fn cluster(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
     match cluster.message(CLUSTER_TYPE) {
         Some(extension) => {
             let (name, _) = extension.any(TYPE_CONFIG).unwrap_or(("", extension));
-            if PROVIDERS.contains(&name) && cluster.number(LB_POLICY) != CLUSTER_PROVIDED {
+            if PROVIDERS.contains(&name)
+                && cluster.number(LB_POLICY) != CLUSTER_PROVIDED
+                && !cluster.has(LOAD_BALANCING_POLICY)
+            {
                 let says = "must be CLUSTER_PROVIDED with this type of cluster";
                 reporter.envoy("lb_policy", says, "set CLUSTER_PROVIDED");
             }

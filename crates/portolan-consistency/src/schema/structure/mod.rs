@@ -1,29 +1,36 @@
-//! Requirements between fields, which the schema does not declare and clients check.
+//! Requirements of values and between fields, which the schema does not declare and clients check.
 //!
 //! The [walk](super::walk) calls the check of each message that has one. A check reads the encoded fields that it needs
 //! and allocates only for what it must compare.
 
 mod body;
 mod clusters;
+mod commands;
 mod endpoints;
 mod extensions;
 mod filters;
+mod formats;
+mod jwt;
 mod listeners;
 mod matches;
 mod patterns;
+mod per_route;
 mod reporter;
 mod routes;
+mod secrets;
 mod slot;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod values;
 
 pub(super) use self::body::Body;
 pub(super) use self::reporter::{Problem, Reporter};
 pub(super) use self::slot::Slot;
+pub(super) use self::values::duration as check_duration;
 
 /// Checks a message. Reports each problem.
-type Check = fn(Body<'_>, &mut Reporter<'_>);
+pub(super) type Check = fn(Body<'_>, &mut Reporter<'_>);
 
 /// The checks by message.
 const CHECKS: &[(&str, Check)] = &[
@@ -98,6 +105,39 @@ const CHECKS: &[(&str, Check)] = &[
     (
         "envoy.extensions.filters.network.thrift_proxy.v3.ThriftFilter",
         extensions::thrift_filter,
+    ),
+    ("envoy.config.core.v3.CidrRange", values::range),
+    ("envoy.config.core.v3.HeaderValueOption", formats::header),
+    (
+        "envoy.config.core.v3.SubstitutionFormatString",
+        formats::substitution,
+    ),
+    ("envoy.config.route.v3.RedirectAction", routes::redirect),
+    (
+        "envoy.config.route.v3.WeightedCluster.ClusterWeight",
+        routes::weighted_cluster,
+    ),
+    (
+        "envoy.extensions.filters.http.jwt_authn.v3.JwtAuthentication",
+        jwt::authentication,
+    ),
+    (
+        "envoy.extensions.filters.http.jwt_authn.v3.JwtProvider",
+        jwt::provider,
+    ),
+    (
+        "envoy.extensions.transport_sockets.tls.v3.CertificateValidationContext",
+        secrets::authorities,
+    ),
+    (
+        "envoy.extensions.transport_sockets.tls.v3.TlsCertificate",
+        secrets::certificate,
+    ),
+    ("envoy.type.v3.TokenBucket", values::token_bucket),
+    ("google.protobuf.Duration", values::duration),
+    (
+        "xds.type.matcher.v3.RegexMatcher",
+        patterns::unlimited_regex,
     ),
 ];
 

@@ -1,29 +1,50 @@
-use regex_syntax::ast::{ErrorKind, parse::Parser};
-
 use super::body::{Body, Field};
 use super::reporter::Reporter;
+use crate::schema::RegexLimit;
+use crate::schema::re2::{self, Unparsed};
 
 pub(super) const REGEX: Field = Field("regex", 2);
 
-/// Finds faults that RE2 reports too. Envoy uses RE2, whose syntax differs in rare details.
+/// Checks the syntax, and the size that Envoy limits.
 pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
-    let pattern = matcher.text(REGEX);
-    let Err(error) = Parser::new().parse(pattern) else {
+    let Some(expr) = parsed(matcher, reporter) else {
         return;
     };
-    let says = match error.kind() {
-        ErrorKind::GroupUnclosed => "has an unclosed group",
-        ErrorKind::GroupUnopened => "closes a group that is not open",
-        ErrorKind::RepetitionMissing => "repeats nothing",
-        ErrorKind::UnsupportedLookAround => "has a look-around, which RE2 does not support",
-        // RE2 does not nest classes, so that `[[a]` is valid there.
-        ErrorKind::ClassUnclosed if pattern.matches('[').count() == 1 => "has an unclosed class",
-        _ => return,
-    };
-    let column = error.span().start.column;
-    reporter.envoy(
-        "regex",
-        format!("{says}, at character {column}"),
-        "use the syntax of RE2",
-    );
+    let limit = reporter.regex_limit;
+    if limit.is_none() && !reporter.warns {
+        return;
+    }
+    let RegexLimit(most) = limit.unwrap_or(RegexLimit::ENVOY_DEFAULT);
+    let remedy = "use + or * instead of a counted repetition such as {1,32}, or raise \
+                  re2.max_program_size.error_level in the bootstrap of the proxies";
+    match re2::size(expr) {
+        None => reporter.envoy("regex", "is too large for RE2", "use fewer repetitions"),
+        Some(size) if size <= most as usize => {}
+        Some(size) if limit.is_some() => {
+            let says = format!(
+                "is too large: its program has {size} instructions, and the limit is {most}"
+            );
+            reporter.envoy("regex", says, remedy);
+        }
+        Some(size) => {
+            let says = format!(
+                "has a program of {size} instructions, and Envoy rejects more than {most} unless its bootstrap raises the limit"
+            );
+            reporter.warn("regex", says, remedy);
+        }
+    }
+}
+
+/// Envoy does not limit the size of the expressions in `xds` matchers.
+pub(super) fn unlimited_regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
+    parsed(matcher, reporter);
+}
+
+fn parsed(matcher: Body<'_>, reporter: &mut Reporter<'_>) -> Option<re2::Expr> {
+    let parsed = re2::parse(matcher.text(REGEX));
+    if let Err(Unparsed::Invalid { says, column }) = parsed {
+        let says = format!("{says}, at character {column}");
+        reporter.envoy("regex", says, "use the syntax of RE2");
+    }
+    parsed.ok()
 }

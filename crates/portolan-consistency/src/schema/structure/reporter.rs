@@ -1,9 +1,14 @@
-use crate::schema::Rule;
+use crate::schema::{RegexLimit, Rule};
 
 /// Receives the problems of a message.
 pub(in crate::schema) struct Reporter<'a> {
     /// Whether the message is a whole resource, not a part of one.
     pub(in crate::schema) is_resource: bool,
+    /// The full name of the message that has this one in a field.
+    pub(in crate::schema) parent: &'static str,
+    /// Whether [warnings](Self::warn) have a reader. Otherwise a check can skip their work.
+    pub(in crate::schema) warns: bool,
+    pub(in crate::schema) regex_limit: Option<RegexLimit>,
     pub(in crate::schema) report: &'a mut dyn FnMut(Problem),
 }
 
@@ -15,6 +20,7 @@ pub(in crate::schema) struct Problem {
     pub(in crate::schema) path: String,
     pub(in crate::schema) says: String,
     pub(in crate::schema) remedy: &'static str,
+    pub(in crate::schema) is_warning: bool,
 }
 
 impl Reporter<'_> {
@@ -26,6 +32,17 @@ impl Reporter<'_> {
         remedy: &'static str,
     ) {
         self.report(Rule::Structure, path.into(), says.into(), remedy);
+    }
+
+    /// Reports a problem whose effect depends on the proxy's bootstrap or version, or on the date.
+    pub(super) fn warn(&mut self, path: &str, says: String, remedy: &'static str) {
+        (self.report)(Problem {
+            rule: Rule::Structure,
+            path: path.to_owned(),
+            says,
+            remedy,
+            is_warning: true,
+        });
     }
 
     /// Reports a problem for which only gRPC clients reject the resource.
@@ -44,6 +61,7 @@ impl Reporter<'_> {
             path,
             says,
             remedy,
+            is_warning: false,
         });
     }
 }

@@ -2,7 +2,10 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::body::{Body, Field};
+use super::formats::{self, Commands};
+use super::per_route;
 use super::reporter::Reporter;
+use super::values::inline;
 
 pub(super) const VIRTUAL_HOSTS: Field = Field("virtual_hosts", 2);
 pub(super) const DOMAINS: Field = Field("domains", 2);
@@ -25,11 +28,20 @@ pub(super) const MIRROR_CLUSTER: Field = Field("cluster", 1);
 pub(super) const MIRROR_HEADER: Field = Field("cluster_header", 5);
 pub(super) const BASE_INTERVAL: Field = Field("base_interval", 1);
 pub(super) const MAX_INTERVAL: Field = Field("max_interval", 2);
+pub(super) const MAX_BODY_SIZE: Field = Field("max_direct_response_body_size_bytes", 11);
+pub(super) const DIRECT_RESPONSE: Field = Field("direct_response", 7);
+pub(super) const BODY: Field = Field("body", 2);
+/// The rewrites that are format strings.
+pub(super) const FORMATTED: [Field; 2] = [Field("host_rewrite", 44), Field("path_rewrite", 45)];
+pub(super) const FORMATTED_REDIRECT: Field = Field("path_rewrite", 10);
 
-/// The fields that add or remove headers, of a message that has them.
+const DEFAULT_MAX_BODY_SIZE: u64 = 4096;
+
+/// The fields that add or remove headers, and that configure filters, of a message that has them.
 pub(super) struct Headers {
     pub(super) added: [Field; 2],
     pub(super) removed: [Field; 2],
+    pub(super) filters: Field,
 }
 
 pub(super) const OF_CONFIGURATION: Headers = Headers {
@@ -41,6 +53,7 @@ pub(super) const OF_CONFIGURATION: Headers = Headers {
         Field("request_headers_to_remove", 8),
         Field("response_headers_to_remove", 5),
     ],
+    filters: Field("typed_per_filter_config", 16),
 };
 pub(super) const OF_VIRTUAL_HOST: Headers = Headers {
     added: [
@@ -51,6 +64,7 @@ pub(super) const OF_VIRTUAL_HOST: Headers = Headers {
         Field("request_headers_to_remove", 13),
         Field("response_headers_to_remove", 11),
     ],
+    filters: Field("typed_per_filter_config", 15),
 };
 pub(super) const OF_ROUTE: Headers = Headers {
     added: [
@@ -61,12 +75,26 @@ pub(super) const OF_ROUTE: Headers = Headers {
         Field("request_headers_to_remove", 12),
         Field("response_headers_to_remove", 11),
     ],
+    filters: Field("typed_per_filter_config", 13),
+};
+pub(super) const OF_WEIGHTED_CLUSTER: Headers = Headers {
+    added: [
+        Field("request_headers_to_add", 4),
+        Field("response_headers_to_add", 5),
+    ],
+    removed: [
+        Field("request_headers_to_remove", 9),
+        Field("response_headers_to_remove", 6),
+    ],
+    filters: Field("typed_per_filter_config", 10),
 };
 pub(super) const HEADER: Field = Field("header", 1);
 pub(super) const KEY: Field = Field("key", 1);
 
 pub(super) fn configuration(table: Body<'_>, reporter: &mut Reporter<'_>) {
+    let table = table.indexed();
     headers(table, &OF_CONFIGURATION, reporter);
+    bodies(table, reporter);
     domains(
         table.all(VIRTUAL_HOSTS),
         |host, at| format!("virtual_hosts[{host}].domains[{at}]"),
@@ -74,7 +102,31 @@ pub(super) fn configuration(table: Body<'_>, reporter: &mut Reporter<'_>) {
     );
 }
 
+/// Finds direct responses that exceed the limit of their route configuration.
+fn bodies(table: Body<'_>, reporter: &mut Reporter<'_>) {
+    let limit = table
+        .wrapped(MAX_BODY_SIZE)
+        .unwrap_or(DEFAULT_MAX_BODY_SIZE);
+    let is_large = |(_, it): &(usize, Body<'_>)| it.as_bytes().len() as u64 > limit;
+    for (nth, host) in table.all(VIRTUAL_HOSTS).enumerate().filter(is_large) {
+        for (at, route) in host.all(ROUTES).enumerate().filter(is_large) {
+            let body = route
+                .message(DIRECT_RESPONSE)
+                .and_then(|it| it.message(BODY));
+            let len = body.and_then(inline).map_or(0, <[u8]>::len);
+            if len as u64 > limit {
+                reporter.envoy(
+                    format!("virtual_hosts[{nth}].routes[{at}].direct_response.body"),
+                    format!("must have at most {limit} bytes, and has {len}"),
+                    "shorten it, or raise max_direct_response_body_size_bytes of the route configuration",
+                );
+            }
+        }
+    }
+}
+
 pub(super) fn virtual_host(host: Body<'_>, reporter: &mut Reporter<'_>) {
+    let host = host.indexed();
     headers(host, &OF_VIRTUAL_HOST, reporter);
     if host.has(MATCHER) && host.has(ROUTES) {
         reporter.envoy("matcher", "excludes routes", "use one of them");
@@ -119,8 +171,18 @@ pub(super) fn route(route: Body<'_>, reporter: &mut Reporter<'_>) {
     headers(route.indexed(), &OF_ROUTE, reporter);
 }
 
-/// Finds pseudo-headers and `host`, which can be neither added nor removed.
+pub(super) fn weighted_cluster(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
+    headers(cluster.indexed(), &OF_WEIGHTED_CLUSTER, reporter);
+}
+
+pub(super) fn redirect(redirect: Body<'_>, reporter: &mut Reporter<'_>) {
+    let (format, path) = (redirect.text(FORMATTED_REDIRECT), FORMATTED_REDIRECT.0);
+    formats::check(format, path, Commands::BuiltIn, reporter);
+}
+
+/// Checks the configurations of filters. Finds pseudo-headers and `host`, which can be neither added nor removed.
 fn headers(message: Body<'_>, fields: &Headers, reporter: &mut Reporter<'_>) {
+    per_route::configurations(message, fields.filters, reporter);
     let is_fixed = |name: &str| name.starts_with(':') || name.eq_ignore_ascii_case("host");
     for field in fields.added {
         for (at, option) in message.all(field).enumerate() {
@@ -150,6 +212,9 @@ pub(super) fn action(action: Body<'_>, reporter: &mut Reporter<'_>) {
     let action = action.indexed();
     if let Some(weighted) = action.message(WEIGHTED_CLUSTERS) {
         weights(weighted, reporter);
+    }
+    for field in FORMATTED {
+        formats::check(action.text(field), field.0, Commands::BuiltIn, reporter);
     }
     let mut rewrites = REWRITES.into_iter().filter(|field| action.has(*field));
     if let (Some(first), Some(second)) = (rewrites.next(), rewrites.next()) {

@@ -16,6 +16,8 @@ fn fields() -> Vec<(&'static str, Vec<Field>)> {
         of_http(),
         of_routes(),
         of_tls(),
+        of_values(),
+        of_jwt(),
     ];
     parts.into_iter().flatten().collect()
 }
@@ -203,7 +205,13 @@ fn of_http() -> Vec<(&'static str, Vec<Field>)> {
 }
 
 fn of_routes() -> Vec<(&'static str, Vec<Field>)> {
-    let headers = |headers: routes::Headers| headers.added.into_iter().chain(headers.removed);
+    let headers = |headers: routes::Headers| {
+        headers
+            .added
+            .into_iter()
+            .chain(headers.removed)
+            .chain([headers.filters])
+    };
     let with = |fields: &[Field], of| fields.iter().copied().chain(headers(of)).collect();
     let action = [routes::WEIGHTED_CLUSTERS, routes::UPGRADE_CONFIGS];
     vec![
@@ -288,6 +296,125 @@ fn of_tls() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
+fn of_values() -> Vec<(&'static str, Vec<Field>)> {
+    use formats::*;
+    use secrets::*;
+    let weighted = routes::OF_WEIGHTED_CLUSTER;
+    let weighted = [&weighted.added[..], &weighted.removed, &[weighted.filters]].concat();
+    vec![
+        (
+            "envoy.config.route.v3.WeightedCluster.ClusterWeight",
+            weighted,
+        ),
+        (
+            "envoy.config.route.v3.RouteConfiguration",
+            vec![routes::MAX_BODY_SIZE],
+        ),
+        ("envoy.config.route.v3.Route", vec![routes::DIRECT_RESPONSE]),
+        (
+            "envoy.config.route.v3.DirectResponseAction",
+            vec![routes::BODY],
+        ),
+        (
+            "envoy.config.route.v3.RouteAction",
+            routes::FORMATTED.into(),
+        ),
+        (
+            "envoy.config.route.v3.RedirectAction",
+            vec![routes::FORMATTED_REDIRECT],
+        ),
+        (
+            "envoy.config.route.v3.FilterConfig",
+            vec![
+                per_route::CONFIG,
+                per_route::IS_OPTIONAL,
+                per_route::DISABLED,
+            ],
+        ),
+        (
+            "envoy.extensions.filters.http.local_ratelimit.v3.LocalRateLimit",
+            vec![per_route::TOKEN_BUCKET],
+        ),
+        (
+            "envoy.type.v3.TokenBucket",
+            vec![values::MAX_TOKENS, values::FILL_INTERVAL],
+        ),
+        (
+            "envoy.config.core.v3.DataSource",
+            vec![values::INLINE_BYTES, values::INLINE_STRING],
+        ),
+        ("envoy.config.core.v3.HeaderValue", vec![HEADER_VALUE]),
+        (
+            "envoy.config.core.v3.SubstitutionFormatString",
+            vec![TEXT_FORMAT, JSON_FORMAT, TEXT_FORMAT_SOURCE, FORMATTERS],
+        ),
+        ("google.protobuf.Struct", vec![STRUCT_FIELDS]),
+        (
+            "google.protobuf.Struct.FieldsEntry",
+            vec![ENTRY_KEY, ENTRY_VALUE],
+        ),
+        (
+            "google.protobuf.Value",
+            vec![STRING_VALUE, STRUCT_VALUE, LIST_VALUE],
+        ),
+        ("google.protobuf.ListValue", vec![LIST_VALUES]),
+        ("xds.type.matcher.v3.RegexMatcher", vec![patterns::REGEX]),
+        (
+            "envoy.extensions.transport_sockets.tls.v3.TlsCertificate",
+            vec![
+                CERTIFICATE_CHAIN,
+                PRIVATE_KEY,
+                PASSWORD,
+                PRIVATE_KEY_PROVIDER,
+                PKCS12,
+            ],
+        ),
+        (
+            "envoy.extensions.transport_sockets.tls.v3.CertificateValidationContext",
+            vec![TRUSTED_CA, CUSTOM_VALIDATOR],
+        ),
+    ]
+}
+
+fn of_jwt() -> Vec<(&'static str, Vec<Field>)> {
+    use jwt::*;
+    vec![
+        (
+            "envoy.extensions.filters.http.jwt_authn.v3.JwtAuthentication",
+            vec![PROVIDERS, RULES, REQUIREMENT_MAP],
+        ),
+        (
+            "envoy.extensions.filters.http.jwt_authn.v3.RequirementRule",
+            vec![REQUIRES, REQUIREMENT_NAME],
+        ),
+        (
+            "envoy.extensions.filters.http.jwt_authn.v3.JwtRequirement",
+            vec![PROVIDER_NAME, WITH_AUDIENCES, LISTS[0], LISTS[1]],
+        ),
+        (
+            "envoy.extensions.filters.http.jwt_authn.v3.JwtRequirementOrList",
+            vec![REQUIREMENTS],
+        ),
+        (
+            "envoy.extensions.filters.http.jwt_authn.v3.JwtRequirementAndList",
+            vec![REQUIREMENTS],
+        ),
+        (
+            "envoy.extensions.filters.http.jwt_authn.v3.ProviderWithAudiences",
+            vec![PROVIDER_NAME],
+        ),
+        (
+            "envoy.extensions.filters.http.jwt_authn.v3.JwtProvider",
+            vec![REMOTE_JWKS, LOCAL_JWKS],
+        ),
+        (
+            "envoy.extensions.filters.http.jwt_authn.v3.RemoteJwks",
+            vec![HTTP_URI],
+        ),
+        ("envoy.config.core.v3.HttpUri", vec![URI]),
+    ]
+}
+
 fn described(pool: &DescriptorPool, name: &str) -> MessageDescriptor {
     let message = pool.get_message_by_name(name);
     message.unwrap_or_else(|| panic!("{name} is not in the schema"))
@@ -340,9 +467,21 @@ fn the_walk_visits_each_message_with_a_check() {
 }
 
 #[test]
-fn each_terminal_filter_exists() {
+fn each_message_that_a_check_names_exists() {
     let pool = DescriptorPool::decode(portolan_types::FILE_DESCRIPTOR_SET).unwrap();
-    for name in filters::TERMINAL {
+    let lists = [
+        filters::TERMINAL,
+        &formats::FORMATTED_HEADERS,
+        &values::STRICT_RANGES,
+        &values::TIMED_BUCKETS,
+    ];
+    for name in lists.concat() {
         described(&pool, name);
+    }
+    let pairs = per_route::TWO_TYPES.into_iter();
+    let pairs = pairs
+        .flat_map(|(package, filter, route)| [filter, route].map(|it| format!("{package}{it}")));
+    for name in pairs.chain(per_route::WITHOUT_ROUTE_TYPE.map(String::from)) {
+        described(&pool, &format!("{}{name}", per_route::HTTP_FILTERS));
     }
 }

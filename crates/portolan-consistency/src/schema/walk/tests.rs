@@ -43,10 +43,10 @@ proptest! {
         let mut thorough = Walk {
             validator: &validator,
             pass: Pass::Thorough,
-            found: Vec::new(),
+            found: Vec::new(), warnings: None,
         };
         let plan = message_of(url.as_str()).expect("the type is in the schema");
         thorough.message(plan, &bytes, &Location::START);
-        prop_assert_eq!(walk(&validator, url.as_str(), &bytes), thorough.found);
+        prop_assert_eq!(walk(&validator, url.as_str(), &bytes, false), thorough.found);
     }
 }

@@ -1,0 +1,187 @@
+//! Reads what the checks and the fleet page need from certificates and keys in PEM, without cryptography.
+//!
+//! A complete X.509 parser would add about 20 crates for these few fields.
+
+use std::iter::from_fn;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use base64::Engine as _;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
+use der::{Decode as _, Tag, Tagged as _};
+
+/// The time in which a certificate is valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Validity {
+    /// The start.
+    pub not_before: SystemTime,
+    /// The end.
+    pub not_after: SystemTime,
+}
+
+/// The validity of each readable certificate, in the order of the text. Other blocks, such as keys, are skipped.
+#[must_use]
+pub fn validities(pem: &[u8]) -> Vec<Validity> {
+    let blocks = blocks(pem).into_iter().filter(Block::is_certificate);
+    blocks.filter_map(|block| validity(&block.der?)).collect()
+}
+
+/// The text from a line `-----BEGIN LABEL-----` to its end.
+#[derive(Debug)]
+pub(crate) struct Block {
+    pub(crate) label: String,
+    /// `None` if the block has no end, or is not Base64.
+    pub(crate) der: Option<Vec<u8>>,
+}
+
+/// The public half of a key.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum PublicKey {
+    /// With its modulus.
+    Rsa(Vec<u8>),
+    /// With its uncompressed point, if the encoding has it.
+    Elliptic(Option<Vec<u8>>),
+    Other,
+}
+
+const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01];
+const ELLIPTIC: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
+
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_allow_trailing_bits(true)
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+/// As for Envoy, a block starts only at the start of a line, and the text between blocks is ignored.
+pub(crate) fn blocks(pem: &[u8]) -> Vec<Block> {
+    let pem = String::from_utf8_lossy(pem);
+    let mut lines = pem
+        .trim_start_matches('\u{feff}')
+        .lines()
+        .map(str::trim_end)
+        .peekable();
+    let mut blocks = Vec::new();
+    while let Some(line) = lines.next() {
+        let label = line.strip_prefix("-----BEGIN ");
+        let label = label.and_then(|label| label.strip_suffix("-----"));
+        let Some(label) = label.filter(|label| !label.contains('-')) else {
+            continue;
+        };
+        let content = from_fn(|| lines.next_if(|line| !line.starts_with("-----")));
+        let content: String = content.flat_map(str::split_whitespace).collect();
+        let has_end = lines
+            .peek()
+            .is_some_and(|line| line.starts_with("-----END "));
+        blocks.push(Block {
+            label: label.to_owned(),
+            der: BASE64.decode(content).ok().filter(|_| has_end),
+        });
+    }
+    blocks
+}
+
+impl Block {
+    pub(crate) fn is_certificate(&self) -> bool {
+        self.label.ends_with("CERTIFICATE")
+    }
+
+    /// The key that a certificate certifies. `None` if the block is damaged.
+    pub(crate) fn certified_key(&self) -> Option<PublicKey> {
+        let mut info = elements(signed_fields(self.der.as_ref()?)?.nth(5)?.value());
+        let algorithm = elements(info.next()?.value()).next()?;
+        let key = info.next()?.value().get(1..)?;
+        Some(match algorithm.value() {
+            RSA => PublicKey::Rsa(unsigned(sequence(key)?.next()?)),
+            ELLIPTIC => PublicKey::Elliptic(uncompressed(key)),
+            _ => PublicKey::Other,
+        })
+    }
+
+    /// The public half of a private key in PKCS #1, SEC 1 or PKCS #8. `None` if the block is damaged.
+    pub(crate) fn private_key(&self) -> Option<PublicKey> {
+        let der = self.der.as_ref()?;
+        let (algorithm, key) = match &*self.label {
+            "RSA PRIVATE KEY" => (RSA, &der[..]),
+            "EC PRIVATE KEY" => (ELLIPTIC, &der[..]),
+            "PRIVATE KEY" => {
+                let mut fields = sequence(der)?.skip(1);
+                let algorithm = elements(fields.next()?.value()).next()?;
+                (algorithm.value(), fields.next()?.value())
+            }
+            _ => return Some(PublicKey::Other),
+        };
+        Some(match algorithm {
+            RSA => PublicKey::Rsa(unsigned(sequence(key)?.nth(1)?)),
+            ELLIPTIC => {
+                let is_point =
+                    |it: &AnyRef<'_>| it.tag().is_context_specific() && it.tag().number().0 == 1;
+                let point = sequence(key)?.find(is_point);
+                let point = point.and_then(|point| elements(point.value()).next());
+                PublicKey::Elliptic(point.and_then(|bits| uncompressed(bits.value().get(1..)?)))
+            }
+            _ => PublicKey::Other,
+        })
+    }
+}
+
+impl PublicKey {
+    /// Whether the two are certainly different keys.
+    pub(crate) fn differs_from(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Other, _)
+            | (_, Self::Other)
+            | (Self::Elliptic(None), Self::Elliptic(_))
+            | (Self::Elliptic(_), Self::Elliptic(None)) => false,
+            _ => self != other,
+        }
+    }
+}
+
+/// RFC 5280, section 4.1.
+fn validity(certificate: &[u8]) -> Option<Validity> {
+    let mut times = elements(signed_fields(certificate)?.nth(3)?.value()).map(|time| {
+        UNIX_EPOCH.checked_add(match time.tag() {
+            Tag::UtcTime => time.decode_as::<UtcTime>().ok()?.to_unix_duration(),
+            _ => time.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
+        })
+    });
+    Some(Validity {
+        // A start before 1970 cannot be decoded.
+        not_before: times.next()?.unwrap_or(UNIX_EPOCH),
+        not_after: times.next()??,
+    })
+}
+
+/// The serial number, the algorithm, the issuer, the validity, the subject and the key.
+fn signed_fields(certificate: &[u8]) -> Option<impl Iterator<Item = AnyRef<'_>>> {
+    let signed = elements(sequence(certificate)?.next()?.value());
+    Some(signed.skip_while(|version| version.tag().is_context_specific()))
+}
+
+fn sequence(der: &[u8]) -> Option<impl Iterator<Item = AnyRef<'_>>> {
+    let sequence = elements(der)
+        .next()
+        .filter(|it| it.tag() == Tag::Sequence)?;
+    Some(elements(sequence.value()))
+}
+
+/// The values in these bytes, up to the first invalid one.
+fn elements(mut rest: &[u8]) -> impl Iterator<Item = AnyRef<'_>> {
+    from_fn(move || {
+        let (element, after) = AnyRef::from_der_partial(rest).ok()?;
+        rest = after;
+        Some(element)
+    })
+}
+
+fn unsigned(integer: AnyRef<'_>) -> Vec<u8> {
+    let bytes = integer.value().iter().copied();
+    bytes.skip_while(|byte| *byte == 0).collect()
+}
+
+fn uncompressed(point: &[u8]) -> Option<Vec<u8>> {
+    point.starts_with(&[4]).then(|| point.to_vec())
+}

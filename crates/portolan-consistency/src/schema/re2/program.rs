@@ -1,0 +1,421 @@
+//! The program of an expression, with only what decides about its size.
+//!
+//! RE2 compiles to a graph of instructions, and then replaces the trees of branches by lists. The size counts the entries of
+//! these lists.
+
+use std::collections::HashMap;
+
+use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
+use regex_syntax::utf8::{Utf8Range, Utf8Sequence, Utf8Sequences};
+
+use super::tree::{Assertion, Bounds, Expr};
+
+/// RE2 compiles no program with this many instructions, whatever Envoy's limit is.
+const MAX_INSTRUCTIONS: usize = 750_000;
+
+/// The size of a larger graph is not worth the time of its lists. Its steps are a lower bound.
+const MAX_FLATTENED: usize = 100_000;
+
+/// The size of the program. `None` if it is too large for RE2.
+pub(in crate::schema) fn size(expr: Expr) -> Option<usize> {
+    let mut expr = without_prefix(expr);
+    expr.coalesce();
+    let is_anchored = take_anchor(&mut expr, Assertion::BeginText, 0);
+    take_anchor(&mut expr, Assertion::EndText, 0);
+    let mut program = Program(Vec::with_capacity(64));
+    let body = program.compile(&expr)?;
+    let end = program.add(Op::Match);
+    let start = program.then(body, Fragment::open(end, Vec::new())).start;
+    let mut entries = vec![start];
+    if !is_anchored {
+        let any = program.step();
+        let search = program.star(any);
+        entries.push(
+            program
+                .then(search, Fragment::open(start, Vec::new()))
+                .start,
+        );
+    }
+    // Each program has an instruction that fails.
+    Some(1 + program.flat_len(&entries))
+}
+
+/// RE2 compares the literals behind a `^` by itself, and compiles only the rest.
+fn without_prefix(expr: Expr) -> Expr {
+    let parts = expr.parts();
+    let is_anchor = |part: &&Expr| **part == Expr::Assert(Assertion::BeginText);
+    let anchors = parts.iter().take_while(is_anchor).count();
+    let Some(Expr::Literal { folds: first, .. }) = parts.get(anchors).filter(|_| anchors > 0)
+    else {
+        return expr;
+    };
+    let is_prefix = |part: &&Expr| matches!(part, Expr::Literal { folds, .. } if folds == first);
+    Expr::concat(
+        parts[anchors..]
+            .iter()
+            .skip_while(is_prefix)
+            .cloned()
+            .collect(),
+    )
+}
+
+/// Removes an anchor at the start or end, which becomes a flag of the program.
+fn take_anchor(expr: &mut Expr, anchor: Assertion, depth: usize) -> bool {
+    let inner = match expr {
+        _ if depth >= 4 => None,
+        Expr::Assert(found) if *found == anchor => {
+            *expr = Expr::Empty;
+            return true;
+        }
+        Expr::Concat(parts) if anchor == Assertion::BeginText => parts.first_mut(),
+        Expr::Concat(parts) => parts.last_mut(),
+        Expr::Capture(sub) => Some(&mut **sub),
+        _ => None,
+    };
+    inner.is_some_and(|inner| take_anchor(inner, anchor, depth + 1))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Op {
+    /// A range of bytes, an end of a capture, or an assertion.
+    Step,
+    Branch,
+    Skip,
+    Match,
+}
+
+struct Instruction {
+    op: Op,
+    next: [usize; 2],
+}
+
+struct Program(Vec<Instruction>);
+
+struct Fragment {
+    start: usize,
+    /// The successors that are not set yet, by instruction and index.
+    holes: Vec<(usize, usize)>,
+    matches_empty: bool,
+}
+
+/// The instructions that the sequences of a class share, by their bytes and their successor.
+type Suffixes = HashMap<(u8, u8, Option<usize>), usize>;
+
+impl Fragment {
+    fn open(start: usize, holes: Vec<(usize, usize)>) -> Self {
+        Self {
+            start,
+            holes,
+            matches_empty: false,
+        }
+    }
+
+    fn or_empty(mut self) -> Self {
+        self.matches_empty = true;
+        self
+    }
+}
+
+impl Program {
+    fn compile(&mut self, expr: &Expr) -> Option<Fragment> {
+        if self.0.len() > MAX_INSTRUCTIONS {
+            return None;
+        }
+        Some(match expr {
+            Expr::Empty => {
+                let skip = self.add(Op::Skip);
+                Fragment::open(skip, vec![(skip, 0)]).or_empty()
+            }
+            Expr::Literal { char, .. } => {
+                let first = self.step();
+                (1..char.len_utf8()).fold(first, |bytes, _| {
+                    let next = self.step();
+                    self.then(bytes, next)
+                })
+            }
+            Expr::Class(class) => self.class(class),
+            Expr::AnyByte => self.step(),
+            Expr::Assert(_) => self.step().or_empty(),
+            Expr::Capture(sub) => {
+                let sub = self.compile(sub)?;
+                let (open, close) = (self.step().or_empty(), self.step().or_empty());
+                let opened = self.then(open, sub);
+                self.then(opened, close)
+            }
+            Expr::Repeat(sub, bounds) => self.repeat(sub, *bounds)?,
+            Expr::Concat(parts) => {
+                let first = self.compile(parts.first()?)?;
+                parts[1..].iter().try_fold(first, |all, part| {
+                    let part = self.compile(part)?;
+                    Some(self.then(all, part))
+                })?
+            }
+            Expr::Alternate(branches) => {
+                let branches = branches.iter().map(|branch| self.compile(branch));
+                let branches: Vec<_> = branches.collect::<Option<_>>()?;
+                branches.into_iter().reduce(|a, b| self.either(a, b))?
+            }
+        })
+    }
+
+    /// `x{2,}` is `xx+`, and `x{2,4}` is `xx(xx?)?`.
+    fn repeat(&mut self, sub: &Expr, Bounds { min, max, .. }: Bounds) -> Option<Fragment> {
+        let count = max.unwrap_or_else(|| min.max(1));
+        let copies = (0..count).map(|_| self.compile(sub));
+        let mut copies: Vec<_> = copies.collect::<Option<_>>()?;
+        let Some(last) = copies.pop() else {
+            return self.compile(&Expr::Empty);
+        };
+        let mut all = match max {
+            None if min == 0 => self.star(last),
+            None => self.plus(last),
+            Some(max) if max > min => self.optional(last),
+            Some(_) => last,
+        };
+        while let Some(copy) = copies.pop() {
+            all = self.then(copy, all);
+            if copies.len() >= min as usize {
+                all = self.optional(all);
+            }
+        }
+        Some(all)
+    }
+
+    fn class(&mut self, class: &ClassUnicode) -> Fragment {
+        let has = |char: char| {
+            class
+                .iter()
+                .any(|it| (it.start()..=it.end()).contains(&char))
+        };
+        let is_upper = |it: &&ClassUnicodeRange| 'A' <= it.start() && it.end() <= 'Z';
+        // An instruction can match both cases, so such a class needs none for its capitals.
+        let folds = class.iter().any(|it| is_upper(&it))
+            && ('a'..='z').all(|it| has(it) == has(it.to_ascii_uppercase()));
+        let ranges = class.iter().filter(|it| !(folds && is_upper(it)));
+        let mut sequences = Vec::new();
+        for range in ranges {
+            if range.start() > '\u{80}' || range.end() < char::MAX {
+                sequences.extend(Utf8Sequences::new(range.start(), range.end()));
+                continue;
+            }
+            // For all characters beyond ASCII, RE2 accepts some invalid sequences to save instructions.
+            let bytes = |start, end| Utf8Range { start, end };
+            let rest = bytes(0x80, 0xbf);
+            let ascii = range
+                .start()
+                .is_ascii()
+                .then(|| bytes(range.start() as u8, 0x7f));
+            sequences.extend(ascii.map(Utf8Sequence::One));
+            sequences.push(Utf8Sequence::Two([bytes(0xc2, 0xdf), rest]));
+            sequences.push(Utf8Sequence::Three([bytes(0xe0, 0xef), rest, rest]));
+            sequences.push(Utf8Sequence::Four([bytes(0xf0, 0xf4), rest, rest, rest]));
+        }
+        let mut holes = Vec::new();
+        match self.trie(&sequences, 0, &mut Suffixes::new(), &mut holes) {
+            Some(start) => Fragment::open(start, holes),
+            None => self.step(),
+        }
+    }
+
+    /// Compiles the bytes from `depth` on of sequences that are equal before it. Returns `None` if they end there.
+    fn trie(
+        &mut self,
+        sequences: &[Utf8Sequence],
+        depth: usize,
+        suffixes: &mut Suffixes,
+        holes: &mut Vec<(usize, usize)>,
+    ) -> Option<usize> {
+        let byte = |sequence: &Utf8Sequence| sequence.as_slice().get(depth).copied();
+        let mut start = None;
+        for alike in sequences.chunk_by(|a, b| byte(a) == byte(b)) {
+            let bytes = byte(&alike[0])?;
+            let next = self.trie(alike, depth + 1, suffixes, holes);
+            let mut add = || {
+                let step = self.add(Op::Step);
+                match next {
+                    Some(next) => self.0[step].next[0] = next,
+                    None => holes.push((step, 0)),
+                }
+                step
+            };
+            let is_shared = depth > 0 && (next.is_none() || bytes.start < bytes.end);
+            let step = match is_shared {
+                true => *suffixes
+                    .entry((bytes.start, bytes.end, next))
+                    .or_insert_with(add),
+                false => add(),
+            };
+            start = Some(start.map_or(step, |start| self.branch(start, step)));
+        }
+        start
+    }
+
+    fn add(&mut self, op: Op) -> usize {
+        self.0.push(Instruction { op, next: [0; 2] });
+        self.0.len() - 1
+    }
+
+    fn step(&mut self) -> Fragment {
+        let step = self.add(Op::Step);
+        Fragment::open(step, vec![(step, 0)])
+    }
+
+    fn branch(&mut self, one: usize, other: usize) -> usize {
+        let branch = self.add(Op::Branch);
+        self.0[branch].next = [one, other];
+        branch
+    }
+
+    fn patch(&mut self, holes: &[(usize, usize)], target: usize) {
+        for (instruction, at) in holes {
+            self.0[*instruction].next[*at] = target;
+        }
+    }
+
+    fn then(&mut self, first: Fragment, mut second: Fragment) -> Fragment {
+        self.patch(&first.holes, second.start);
+        second.start = first.start;
+        second.matches_empty &= first.matches_empty;
+        second
+    }
+
+    fn either(&mut self, mut one: Fragment, other: Fragment) -> Fragment {
+        one.start = self.branch(one.start, other.start);
+        one.holes.extend(other.holes);
+        one.matches_empty |= other.matches_empty;
+        one
+    }
+
+    fn optional(&mut self, mut sub: Fragment) -> Fragment {
+        sub.start = self.branch(sub.start, 0);
+        sub.holes.push((sub.start, 1));
+        sub.or_empty()
+    }
+
+    fn plus(&mut self, mut sub: Fragment) -> Fragment {
+        let again = self.branch(sub.start, 0);
+        self.patch(&sub.holes, again);
+        sub.holes = vec![(again, 1)];
+        sub
+    }
+
+    fn star(&mut self, sub: Fragment) -> Fragment {
+        let mut looped = self.plus(sub);
+        if looped.matches_empty {
+            return self.optional(looped);
+        }
+        looped.start = self.0.len() - 1;
+        looped.or_empty()
+    }
+
+    /// The number of entries in all lists. A list starts at a root: an entry, the successor of a step, or an instruction that
+    /// branches of several lists reach. It has the steps that its branches reach, and a link for each other root.
+    fn flat_len(mut self, entries: &[usize]) -> usize {
+        if self.0.len() > MAX_FLATTENED {
+            return self.0.iter().filter(|it| it.op == Op::Step).count();
+        }
+        let entries: Vec<_> = entries
+            .iter()
+            .map(|entry| self.past_skips(*entry))
+            .collect();
+        let mut lists = Lists::new(self.0.len());
+        entries
+            .iter()
+            .for_each(|entry| lists.is_root[*entry] = true);
+        // From the end, so that most chains of skips are already short.
+        for at in (0..self.0.len()).rev() {
+            let next = self.0[at].next.map(|next| self.past_skips(next));
+            self.0[at].next = next;
+            match self.0[at].op {
+                Op::Step => lists.is_root[next[0]] = true,
+                Op::Branch => next.iter().for_each(|it| lists.branches_to[*it] += 1),
+                Op::Skip | Op::Match => {}
+            }
+        }
+        let roots = |lists: &Lists| -> Vec<_> {
+            (0..self.0.len()).filter(|at| lists.is_root[*at]).collect()
+        };
+        for root in roots(&lists).into_iter().rev() {
+            if !entries.contains(&root) && self.0[root].op == Op::Branch {
+                lists.mark_shared(&self, root);
+            }
+        }
+        let lens = roots(&lists).into_iter().map(|root| {
+            lists.reach(&self, root);
+            let is_entry = |at: &&usize| !lists.is_expanded(&self, root, **at);
+            lists.reached.iter().filter(is_entry).count()
+        });
+        lens.sum()
+    }
+
+    fn past_skips(&self, mut at: usize) -> usize {
+        while self.0[at].op == Op::Skip {
+            at = self.0[at].next[0];
+        }
+        at
+    }
+}
+
+struct Lists {
+    is_root: Vec<bool>,
+    /// The number of branches that lead to each instruction, in the program and in the last search.
+    branches_to: Vec<u32>,
+    found_branches_to: Vec<u32>,
+    reached: Vec<usize>,
+}
+
+impl Lists {
+    fn new(len: usize) -> Self {
+        Self {
+            is_root: vec![false; len],
+            branches_to: vec![0; len],
+            found_branches_to: vec![0; len],
+            reached: Vec::new(),
+        }
+    }
+
+    fn is_expanded(&self, program: &Program, root: usize, at: usize) -> bool {
+        program.0[at].op == Op::Branch && (at == root || !self.is_root[at])
+    }
+
+    /// Follows the branches from a root up to steps and other roots.
+    fn reach(&mut self, program: &Program, root: usize) {
+        for at in self.reached.drain(..) {
+            self.found_branches_to[at] = 0;
+        }
+        self.reached.push(root);
+        let mut done = 0;
+        while let Some(&at) = self.reached.get(done) {
+            done += 1;
+            if self.is_expanded(program, root, at) {
+                for next in program.0[at].next {
+                    self.found_branches_to[next] += 1;
+                    if self.found_branches_to[next] == 1 && next != root {
+                        self.reached.push(next);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Makes a root of each instruction of this list that a branch outside of it also reaches.
+    fn mark_shared(&mut self, program: &Program, root: usize) {
+        self.reach(program, root);
+        // For RE2, the other roots at which the search ended are inside the list.
+        let ends = self
+            .reached
+            .iter()
+            .filter(|at| **at != root && self.is_root[**at]);
+        let ends = ends
+            .map(|at| &program.0[*at])
+            .filter(|it| it.op == Op::Branch);
+        for next in ends.flat_map(|it| it.next) {
+            if self.found_branches_to[next] > 0 {
+                self.found_branches_to[next] += 1;
+            }
+        }
+        for at in &self.reached {
+            self.is_root[*at] |= self.found_branches_to[*at] < self.branches_to[*at];
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The configurations of HTTP filters in routes, virtual hosts and route configurations.
+
+use super::body::{Body, Field};
+use super::extensions::{Kind, kind_of};
+use super::formats::{ENTRY_KEY, ENTRY_VALUE};
+use super::reporter::Reporter;
+
+pub(super) const CONFIG: Field = Field("config", 1);
+pub(super) const IS_OPTIONAL: Field = Field("is_optional", 2);
+pub(super) const DISABLED: Field = Field("disabled", 3);
+pub(super) const TOKEN_BUCKET: Field = Field("token_bucket", 3);
+
+pub(super) const HTTP_FILTERS: &str = "envoy.extensions.filters.http.";
+const WRAPPER: &str = "envoy.config.route.v3.FilterConfig";
+
+/// The filters that have another type for routes: the package, the filter's type, and the route's type.
+pub(super) const TWO_TYPES: [(&str, &str, &str); 12] = [
+    ("api_key_auth.v3.", "ApiKeyAuth", "ApiKeyAuthPerRoute"),
+    ("basic_auth.v3.", "BasicAuth", "BasicAuthPerRoute"),
+    ("buffer.v3.", "Buffer", "BufferPerRoute"),
+    ("compressor.v3.", "Compressor", "CompressorPerRoute"),
+    ("cors.v3.", "Cors", "CorsPolicy"),
+    ("ext_authz.v3.", "ExtAuthz", "ExtAuthzPerRoute"),
+    ("ext_proc.v3.", "ExternalProcessor", "ExtProcPerRoute"),
+    (
+        "header_mutation.v3.",
+        "HeaderMutation",
+        "HeaderMutationPerRoute",
+    ),
+    ("jwt_authn.v3.", "JwtAuthentication", "PerRouteConfig"),
+    ("lua.v3.", "Lua", "LuaPerRoute"),
+    ("ratelimit.v3.", "RateLimit", "RateLimitPerRoute"),
+    ("rbac.v3.", "RBAC", "RBACPerRoute"),
+];
+
+/// The filters without a configuration for routes.
+pub(super) const WITHOUT_ROUTE_TYPE: [&str; 3] = [
+    "grpc_web.v3.GrpcWeb",
+    "health_check.v3.HealthCheck",
+    "router.v3.Router",
+];
+
+/// The two types of the filter that has this one, and whether it is the route's.
+pub(super) fn two_types(name: &str) -> Option<(&'static str, &'static str, bool)> {
+    let name = name.strip_prefix(HTTP_FILTERS)?;
+    TWO_TYPES.iter().find_map(|(package, filter, route)| {
+        let name = name.strip_prefix(package)?;
+        (name == *filter || name == *route).then_some((*filter, *route, name == *route))
+    })
+}
+
+/// Checks the map `typed_per_filter_config` of a message.
+pub(super) fn configurations(message: Body<'_>, map: Field, reporter: &mut Reporter<'_>) {
+    for entry in message.all(map) {
+        let fault = match entry.any(ENTRY_VALUE) {
+            Some((WRAPPER, wrapper)) if wrapper.number(DISABLED) != 0 => None,
+            Some((WRAPPER, wrapper)) if wrapper.number(IS_OPTIONAL) != 0 => None,
+            Some((WRAPPER, wrapper)) => fault(wrapper.any(CONFIG)),
+            config => fault(config),
+        };
+        if let Some((says, remedy)) = fault {
+            let path = format!("{}[{:.100?}]", map.0, entry.text(ENTRY_KEY));
+            reporter.envoy(path, says, remedy);
+        }
+    }
+}
+
+fn fault(config: Option<(&str, Body<'_>)>) -> Option<(String, &'static str)> {
+    let Some((name, config)) = config else {
+        return Some(("has no configuration".into(), "set one with its @type"));
+    };
+    let filter = name.strip_prefix(HTTP_FILTERS).unwrap_or_default();
+    let remedy = "use the type that the filter has for routes";
+    if let Some((filter, route, false)) = two_types(name) {
+        // Envoy does not compare the type of a configuration without fields.
+        let says =
+            format!("has the type {filter}, which is for the filter itself; a route needs {route}");
+        return (!config.as_bytes().is_empty()).then_some((says, remedy));
+    }
+    if WITHOUT_ROUTE_TYPE.contains(&filter) {
+        let says = format!("has the type {name}, and this filter has no configuration for routes");
+        return Some((says, "remove the entry"));
+    }
+    if filter == "local_ratelimit.v3.LocalRateLimit" && !config.has(TOKEN_BUCKET) {
+        return Some((
+            "must have a token_bucket".into(),
+            "set the limit of this route",
+        ));
+    }
+    let is_other = kind_of(name).is_some_and(|kind| kind != Kind::HttpFilter);
+    (is_other || name == "envoy.config.route.v3.CorsPolicy").then(|| {
+        (
+            format!("has the type {name}, which belongs to no HTTP filter"),
+            remedy,
+        )
+    })
+}

@@ -1,0 +1,142 @@
+//! Certificates and keys in a resource. Those in files are on the proxy's machine.
+
+use std::time::SystemTime;
+
+use super::body::{Body, Field};
+use super::reporter::Reporter;
+use super::values::inline;
+use crate::certificates::{Block, PublicKey, blocks, validities};
+
+pub(super) const CERTIFICATE_CHAIN: Field = Field("certificate_chain", 1);
+pub(super) const PRIVATE_KEY: Field = Field("private_key", 2);
+pub(super) const PASSWORD: Field = Field("password", 3);
+pub(super) const PRIVATE_KEY_PROVIDER: Field = Field("private_key_provider", 6);
+pub(super) const PKCS12: Field = Field("pkcs12", 8);
+pub(super) const TRUSTED_CA: Field = Field("trusted_ca", 1);
+pub(super) const CUSTOM_VALIDATOR: Field = Field("custom_validator_config", 12);
+
+/// A config dump has this text in place of a key. The readers of dumps report it.
+const REDACTED: &[u8] = b"[redacted]";
+
+const USE_PEM: &str = "use the PEM text with its line breaks, not indented and not encoded again";
+
+pub(super) fn certificate(secret: Body<'_>, reporter: &mut Reporter<'_>) {
+    if secret.has(PKCS12) {
+        return;
+    }
+    if secret.has(CERTIFICATE_CHAIN)
+        && !secret.has(PRIVATE_KEY)
+        && !secret.has(PRIVATE_KEY_PROVIDER)
+    {
+        reporter.envoy(
+            PRIVATE_KEY.0,
+            "must be set",
+            "set the key of the certificate",
+        );
+    }
+    let chain = secret.message(CERTIFICATE_CHAIN).and_then(inline);
+    let certified = chain.and_then(|chain| first_certificate(chain, CERTIFICATE_CHAIN, reporter));
+    if let Some(chain) = chain.filter(|_| reporter.warns) {
+        dates(chain, reporter);
+    }
+    let key = secret.message(PRIVATE_KEY).and_then(inline);
+    let Some(key) = key.filter(|key| *key != REDACTED && !secret.has(PASSWORD)) else {
+        return;
+    };
+    let mut keys = blocks(key).into_iter();
+    let key = keys.find(|block| block.label.ends_with("PRIVATE KEY"));
+    let (says, remedy) = match key.as_ref().map(|key| (key, key.private_key())) {
+        None => ("has no private key in PEM", USE_PEM),
+        Some((key, _)) if key.label.starts_with("ENCRYPTED") => (
+            "is encrypted, and there is no password",
+            "decrypt it, or set the password",
+        ),
+        Some((_, None)) => (
+            "is damaged or encrypted",
+            "use the complete PEM text of the key",
+        ),
+        Some((_, Some(key))) if certified.is_some_and(|it| it.differs_from(&key)) => (
+            "is not the key of the first certificate in certificate_chain",
+            "use the key that the certificate was issued for, and put the certificate before its issuers",
+        ),
+        Some(_) => return,
+    };
+    reporter.envoy(PRIVATE_KEY.0, says, remedy);
+}
+
+pub(super) fn authorities(context: Body<'_>, reporter: &mut Reporter<'_>) {
+    let pem = context.message(TRUSTED_CA).and_then(inline);
+    let Some(pem) = pem.filter(|pem| !pem.is_empty() && !context.has(CUSTOM_VALIDATOR)) else {
+        return;
+    };
+    first_certificate(pem, TRUSTED_CA, reporter);
+    // A bundle often keeps an expired authority beside its successor.
+    let validities = if reporter.warns {
+        validities(pem)
+    } else {
+        Vec::new()
+    };
+    let last = validities.iter().map(|it| it.not_after).max();
+    if let Some(last) = last.filter(|last| *last < SystemTime::now()) {
+        let says = format!(
+            "has only expired certificates, the last one since {}",
+            date(last)
+        );
+        reporter.warn(
+            TRUSTED_CA.0,
+            says,
+            "add the current certificate of the authority",
+        );
+    }
+}
+
+/// Checks that all certificates are readable, and returns the key of the first one.
+fn first_certificate(pem: &[u8], field: Field, reporter: &mut Reporter<'_>) -> Option<PublicKey> {
+    if pem == REDACTED {
+        return None;
+    }
+    let certificates = blocks(pem).into_iter().filter(Block::is_certificate);
+    let keys: Vec<_> = certificates.map(|block| block.certified_key()).collect();
+    if keys.is_empty() {
+        reporter.envoy(field.0, "has no certificate in PEM", USE_PEM);
+    } else if let Some(at) = keys.iter().position(Option::is_none) {
+        let says = format!(
+            "has a damaged certificate, number {} of {}",
+            at + 1,
+            keys.len()
+        );
+        reporter.envoy(
+            field.0,
+            says,
+            "use the complete PEM text of each certificate",
+        );
+    }
+    keys.into_iter().next()?
+}
+
+/// Envoy accepts such a certificate, and its peers do not. They can often do without an expired issuer.
+fn dates(chain: &[u8], reporter: &mut Reporter<'_>) {
+    let Some(own) = validities(chain).into_iter().next() else {
+        return;
+    };
+    let now = SystemTime::now();
+    let (says, remedy) = if own.not_after < now {
+        (
+            format!("expired at {}", date(own.not_after)),
+            "renew the certificate",
+        )
+    } else if own.not_before > now {
+        let says = format!("is not valid before {}", date(own.not_before));
+        (says, "keep the previous certificate until then")
+    } else {
+        return;
+    };
+    reporter.warn(CERTIFICATE_CHAIN.0, says, remedy);
+}
+
+fn date(time: SystemTime) -> String {
+    let since = time
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
+    der::DateTime::from_unix_duration(since).map_or_else(|_| String::new(), |it| it.to_string())
+}
