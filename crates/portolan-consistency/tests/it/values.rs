@@ -369,3 +369,64 @@ fn a_bundle_of_authorities_needs_one_current_certificate() {
     assert_valid(&bundle(&(old + &new)));
     assert_one(&errors(&bundle("/etc/ssl/ca.pem")), "has no certificate");
 }
+
+#[test]
+fn a_health_check_needs_a_range_of_statuses() {
+    let statuses = |range: &str| {
+        let common = "timeout { seconds: 1 } interval { seconds: 1 } healthy_threshold { value: 1 } unhealthy_threshold { value: 1 }";
+        let check = format!(r#"http_health_check {{ path: "/" expected_statuses {{ {range} }} }}"#);
+        resource(
+            &CLUSTER,
+            "c",
+            &format!("health_checks {{ {common} {check} }}"),
+        )
+    };
+    assert_valid(&statuses("start: 200 end: 600"));
+    assert_one(
+        &errors(&statuses("start: 200 end: 200")),
+        "expected_statuses[0]: must have",
+    );
+}
+
+#[test]
+fn only_a_typing_error_in_a_cipher_or_curve_is_certain() {
+    let tls = |parameters: &str| {
+        let context = format!(
+            "[@ext.transport_sockets.tls.v3.UpstreamTlsContext] {{ common_tls_context {{ tls_params {{ {parameters} }} }} }}"
+        );
+        resource(
+            &CLUSTER,
+            "c",
+            &format!(r#"transport_socket {{ name: "t" typed_config {{ {context} }} }}"#),
+        )
+    };
+    assert_valid(&tls(
+        r#"cipher_suites: ["!ECDHE-RSA-AES128-GCM-SHA256", "DHE-RSA-AES128-GCM-SHA256"] ecdh_curves: ["x25519", "P-224"]"#,
+    ));
+    assert_one(
+        &errors(&tls(r#"cipher_suites: "ecdhe-rsa-aes128-gcm-sha256""#)),
+        "did you mean",
+    );
+    assert_one(
+        &errors(&tls(r#"ecdh_curves: "P256""#)),
+        r#"did you mean "P-256"?"#,
+    );
+}
+
+#[test]
+fn a_path_template_has_a_slash_and_pairs_of_braces() {
+    let template = |text: &str| {
+        let config = format!(
+            "[@ext.path.match.uri_template.v3.UriTemplateMatchConfig] {{ path_template: {text:?} }}"
+        );
+        let matcher = format!(r#"path_match_policy {{ name: "t" typed_config {{ {config} }} }}"#);
+        table(
+            &format!(r#"routes {{ match {{ {matcher} }} route {{ cluster: "c" }} }}"#),
+            "",
+        )
+    };
+    assert_valid(&template("/a/{id}/{rest=**}"));
+    for invalid in ["a/{id}", "/a/{id", "/a/}id{"] {
+        assert_one(&errors(&template(invalid)), "path_template: ");
+    }
+}

@@ -1,5 +1,7 @@
 use super::body::{Body, Field};
 use super::endpoints::addresses;
+use super::extensions::{Kind, kind_of};
+use super::formats::ENTRY_KEY;
 use super::reporter::Reporter;
 
 pub(super) const DISCOVERY_TYPE: Field = Field("type", 2);
@@ -28,6 +30,8 @@ pub(super) const TYPED_CONFIG: Field = Field("typed_config", 3);
 pub(super) const TYPE_CONFIG: Field = Field("typed_config", 2);
 pub(super) const BASE_EJECTION_TIME: Field = Field("base_ejection_time", 3);
 pub(super) const MAX_EJECTION_TIME: Field = Field("max_ejection_time", 21);
+pub(super) const RANGE_START: Field = Field("start", 1);
+pub(super) const RANGE_END: Field = Field("end", 2);
 
 /// `Cluster.DiscoveryType`.
 const STATIC: u64 = 0;
@@ -204,6 +208,18 @@ fn policy(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
 
 fn protocols(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
     negotiation(cluster, reporter);
+    for entry in cluster.all(EXTENSION_OPTIONS) {
+        let name = entry.any(OPTIONS).map_or("", |(name, _)| name);
+        // Network filters such as the Thrift proxy have options too.
+        if !matches!(
+            kind_of(name),
+            None | Some(Kind::ProtocolOptions | Kind::NetworkFilter)
+        ) {
+            let path = format!("{}[{:.100?}]", EXTENSION_OPTIONS.0, entry.text(ENTRY_KEY));
+            let says = format!("must have protocol options, and has the type {name}");
+            reporter.envoy(path, says, "use a type such as HttpProtocolOptions");
+        }
+    }
     // Options in an extension can select HTTP/2 in several ways.
     let can_use_http2 = cluster.has(HTTP2_OPTIONS) || cluster.has(EXTENSION_OPTIONS);
     if can_use_http2 {
@@ -237,6 +253,22 @@ fn negotiation(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
             "transport_socket",
             "must use TLS, since the options of the cluster have auto_config",
             "set a TLS context, or choose the version of HTTP with explicit_http_config",
+        );
+    }
+}
+
+/// The ranges of statuses of an HTTP health check, which exclude their end.
+pub(super) fn statuses(range: Body<'_>, reporter: &mut Reporter<'_>) {
+    if reporter.parent != "envoy.config.core.v3.HealthCheck.HttpHealthCheck" {
+        return;
+    }
+    let [start, end] = [RANGE_START, RANGE_END].map(|field| range.number(field) as i64);
+    if start < 100 || end > 600 || start >= end {
+        let says = format!("must have 100 <= start < end <= 600, and is from {start} to {end}");
+        reporter.envoy(
+            "",
+            says,
+            "the end is excluded: the status 200 alone is from 200 to 201",
         );
     }
 }

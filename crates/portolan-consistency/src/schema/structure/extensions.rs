@@ -22,6 +22,8 @@ pub(super) enum Kind {
     ListenerFilter,
     TransportSocket,
     AccessLog,
+    PathMatcher,
+    ProtocolOptions,
 }
 
 impl Kind {
@@ -32,6 +34,8 @@ impl Kind {
             Self::ListenerFilter => "a listener filter",
             Self::TransportSocket => "a transport socket",
             Self::AccessLog => "an access log",
+            Self::PathMatcher => "a path matcher",
+            Self::ProtocolOptions => "the protocol options of a cluster",
         }
     }
 }
@@ -44,6 +48,8 @@ pub(super) fn kind_of(message: &str) -> Option<Kind> {
         ("filters.listener.", Kind::ListenerFilter),
         ("transport_sockets.", Kind::TransportSocket),
         ("access_loggers.", Kind::AccessLog),
+        ("path.match.", Kind::PathMatcher),
+        ("upstreams.http.v3.", Kind::ProtocolOptions),
     ];
     let mut packages = packages.into_iter();
     packages.find_map(|(package, kind)| name.starts_with(package).then_some(kind))
@@ -135,6 +141,13 @@ pub(super) fn transport_socket(socket: Body<'_>, reporter: &mut Reporter<'_>) {
 
 pub(super) fn access_log(log: Body<'_>, reporter: &mut Reporter<'_>) {
     require(log, CONFIG_4, None, Some(Kind::AccessLog), reporter);
+}
+
+/// Checks the extensions whose kind follows from the message that has them.
+pub(super) fn typed(extension: Body<'_>, reporter: &mut Reporter<'_>) {
+    if reporter.parent == "envoy.config.route.v3.RouteMatch" {
+        require(extension, CONFIG_2, None, Some(Kind::PathMatcher), reporter);
+    }
 }
 
 fn require(

@@ -133,6 +133,19 @@ const CHECKS: &[(&str, Check)] = &[
         "envoy.extensions.transport_sockets.tls.v3.TlsCertificate",
         secrets::certificate,
     ),
+    (
+        "envoy.config.core.v3.TypedExtensionConfig",
+        extensions::typed,
+    ),
+    (
+        "envoy.extensions.path.match.uri_template.v3.UriTemplateMatchConfig",
+        patterns::template,
+    ),
+    (
+        "envoy.extensions.transport_sockets.tls.v3.TlsParameters",
+        tls::parameters,
+    ),
+    ("envoy.type.v3.Int64Range", clusters::statuses),
     ("envoy.type.v3.TokenBucket", values::token_bucket),
     ("google.protobuf.Duration", values::duration),
     (

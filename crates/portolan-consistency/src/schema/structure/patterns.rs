@@ -4,6 +4,7 @@ use crate::schema::RegexLimit;
 use crate::schema::re2::{self, Unparsed};
 
 pub(super) const REGEX: Field = Field("regex", 2);
+pub(super) const PATH_TEMPLATE: Field = Field("path_template", 1);
 
 /// Checks the syntax, and the size that Envoy limits.
 pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
@@ -38,6 +39,30 @@ pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
 /// Envoy does not limit the size of the expressions in `xds` matchers.
 pub(super) fn unlimited_regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
     parsed(matcher, reporter);
+}
+
+/// Checks the outline of a template such as `/orders/{id}/{rest=**}`.
+pub(super) fn template(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
+    let template = matcher.text(PATH_TEMPLATE);
+    let mut braces = template.matches(['{', '}']);
+    let is_paired = braces.clone().count() % 2 == 0
+        && ["{", "}"]
+            .into_iter()
+            .cycle()
+            .zip(&mut braces)
+            .all(|(a, b)| a == b);
+    let says = if !template.is_empty() && !template.starts_with('/') {
+        "must start with a slash"
+    } else if !is_paired {
+        "has a brace without its partner"
+    } else {
+        return;
+    };
+    reporter.envoy(
+        PATH_TEMPLATE.0,
+        says,
+        "use a form such as /orders/{id}/{rest=**}",
+    );
 }
 
 fn parsed(matcher: Body<'_>, reporter: &mut Reporter<'_>) -> Option<re2::Expr> {

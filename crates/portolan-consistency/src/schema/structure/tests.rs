@@ -348,6 +348,22 @@ fn of_values() -> Vec<(&'static str, Vec<Field>)> {
             "envoy.config.core.v3.SubstitutionFormatString",
             vec![TEXT_FORMAT, JSON_FORMAT, TEXT_FORMAT_SOURCE, FORMATTERS],
         ),
+        (
+            "envoy.type.v3.Int64Range",
+            vec![clusters::RANGE_START, clusters::RANGE_END],
+        ),
+        (
+            "envoy.config.core.v3.TypedExtensionConfig",
+            vec![extensions::CONFIG_2],
+        ),
+        (
+            "envoy.extensions.path.match.uri_template.v3.UriTemplateMatchConfig",
+            vec![patterns::PATH_TEMPLATE],
+        ),
+        (
+            "envoy.extensions.transport_sockets.tls.v3.TlsParameters",
+            vec![tls::CIPHER_SUITES, tls::ECDH_CURVES],
+        ),
         ("google.protobuf.Struct", vec![STRUCT_FIELDS]),
         (
             "google.protobuf.Struct.FieldsEntry",
@@ -434,8 +450,10 @@ fn each_field_has_the_number_that_the_schema_has() {
 
 /// The walk merges a message whose fields are out of order, and only keeps fields of its plan. Without these, checks find
 /// fewer problems in such a message, or report an optional filter that Envoy skips.
-const DROPPED: [&str; 4] = [
+const DROPPED: [&str; 6] = [
     "disabled",
+    "end",
+    "start",
     "is_optional",
     "strip_matching_host_port",
     "xff_num_trusted_hops",
