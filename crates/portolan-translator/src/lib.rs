@@ -241,6 +241,7 @@ mod gate;
 mod group_watch;
 mod malformed;
 mod mass_deletion;
+mod member_loss;
 mod model_source;
 mod past_denial;
 mod pending_changes;
@@ -269,6 +270,8 @@ pub use endpoint_loss::EndpointLoss;
 pub use gate::{Gate, GateError, Proposal};
 pub use group_watch::{GroupWatch, WatchedGroups};
 pub use malformed::MalformedResource;
+#[doc(hidden)]
+pub use mass_deletion::Protection;
 pub use mass_deletion::{Loss, MassDeletion, MassDeletionGuard};
 #[doc(hidden)]
 pub use model_source::PartlyInvalid;

@@ -1,10 +1,13 @@
+use std::any::Any;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
-use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, LISTENER, LOCALITY_ENDPOINT};
+use portolan_core::{Name, Resource, TypeUrl};
 
 use crate::difference::Difference;
+use crate::member_loss::MemberKind;
 use crate::{DeletionId, EndpointLoss, Gate, GateError, Names, Proposal, endpoint_loss};
 
 /// Denies snapshots that delete most of a group's resources. Usually such a snapshot comes from an incomplete model.
@@ -15,7 +18,8 @@ use crate::{DeletionId, EndpointLoss, Gate, GateError, Names, Proposal, endpoint
 ///   sets lose half of their resources in normal changes.
 ///
 /// The guard allows the first publication of a group, and ignores types that the new snapshot does not cover. It counts
-/// resources, not their content, unless you [enable](Self::with_max_endpoint_percent) the count of endpoints.
+/// resources, not their content, unless you enable the count of [virtual hosts and filter chains](Self::with_hosts_and_chains)
+/// or of [endpoints](Self::with_max_endpoint_percent).
 ///
 /// After a denial, [endpoints and secrets](crate::PastDenial) still follow the model, and
 /// [`Publisher::confirm_deletion`](crate::Publisher::confirm_deletion) publishes the rest.
@@ -29,6 +33,15 @@ pub struct MassDeletionGuard {
     floor: usize,
     never_empty: Vec<TypeUrl>,
     max_endpoint_percent: Option<u8>,
+    counts_members: bool,
+    protection: Option<Arc<dyn Protection>>,
+}
+
+/// Selects resources whose loss needs a confirmation, however few they are.
+#[doc(hidden)]
+pub trait Protection: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
+    /// Whether it is such a loss that the group with this key gets `next` instead of `published`.
+    fn forbids(&self, group: &dyn Any, published: &Resource, next: Option<&Resource>) -> bool;
 }
 
 impl MassDeletionGuard {
@@ -74,17 +87,54 @@ impl MassDeletionGuard {
         self
     }
 
+    /// Also applies the [percentage](Self::with_max_percent) and the [floor](Self::with_floor) to the virtual hosts of a group,
+    /// and to its filter chains. Default: a route configuration that loses all its hosts counts as changed.
+    ///
+    /// The guard counts by name, so a host or chain can move to another resource. A chain without a name is known by its match.
+    #[must_use]
+    pub fn with_hosts_and_chains(mut self) -> Self {
+        self.counts_members = true;
+        self
+    }
+
+    /// It applies only to the guard of a publish loop, not to one that is used as a [`Gate`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_protection(mut self, protection: Arc<dyn Protection>) -> Self {
+        self.protection = Some(protection);
+        self
+    }
+
     /// The error for a snapshot that deletes too much, and the id of this deletion.
-    pub(crate) fn denial<G>(&self, proposal: &Proposal<'_, G>) -> Option<(GateError, DeletionId)> {
+    pub(crate) fn denial<G: 'static>(
+        &self,
+        proposal: &Proposal<'_, G>,
+    ) -> Option<(GateError, DeletionId)> {
+        self.denial_for(proposal.group(), proposal)
+    }
+
+    fn denial_for<G>(
+        &self,
+        group: &dyn Any,
+        proposal: &Proposal<'_, G>,
+    ) -> Option<(GateError, DeletionId)> {
         let differences = proposal.differences();
-        let losses: Vec<_> = differences.iter().filter_map(|d| self.loss(d)).collect();
+        let mut id = DefaultHasher::new();
+        let loss = |d| {
+            self.loss(d)
+                .or_else(|| self.protected_loss(group, d, &mut id))
+        };
+        let mut losses: Vec<_> = differences.iter().filter_map(loss).collect();
+        for kind in MemberKind::ALL.into_iter().filter(|_| self.counts_members) {
+            losses.extend(self.member_loss(kind, proposal, &mut id));
+        }
+        losses.sort_by(|one, other| one.type_url.cmp(&other.type_url));
         let endpoint_loss = self.endpoint_loss(proposal);
         let counts_endpoints = endpoint_loss.is_some();
         let error = match losses.is_empty() {
             true => GateError::new(endpoint_loss?),
             false => GateError::new(MassDeletion { losses }),
         };
-        let mut id = DefaultHasher::new();
         for difference in differences {
             // Single endpoints come and go while an operator decides, so they count only if they are the reason.
             let is_routine =
@@ -111,14 +161,58 @@ impl MassDeletionGuard {
         EndpointLoss::above(self.max_endpoint_percent?, self.floor, proposal)
     }
 
+    fn member_loss<G>(
+        &self,
+        kind: MemberKind,
+        proposal: &Proposal<'_, G>,
+        id: &mut DefaultHasher,
+    ) -> Option<Loss> {
+        let lost = Some(kind.lost(proposal)).filter(|lost| !lost.is_empty())?;
+        let mut held = 0;
+        for members in kind.published(proposal) {
+            held += members;
+            // Most losses are small, so the first resources decide.
+            if !self.is_most(lost.len(), held) {
+                return None;
+            }
+        }
+        (held >= self.floor).then(|| Loss::of(kind.type_url(), held, &lost, id))
+    }
+
+    fn protected_loss(
+        &self,
+        group: &dyn Any,
+        difference: &Difference,
+        id: &mut DefaultHasher,
+    ) -> Option<Loss> {
+        let (protection, (before, _)) = self.protection.as_ref().zip(difference.before.as_ref())?;
+        let changed = difference.upserts().map(|next| (next.name(), Some(next)));
+        let all = difference
+            .lost()
+            .into_iter()
+            .map(|name| (name, None))
+            .chain(changed);
+        let lost = all.filter(|(name, next)| {
+            before
+                .get(name)
+                .is_some_and(|it| protection.forbids(group, it, *next))
+        });
+        let mut lost: Vec<_> = lost.map(|(name, _)| name.clone()).collect();
+        lost.sort_unstable();
+        (!lost.is_empty()).then(|| Loss::of(difference.type_url.clone(), before.len(), &lost, id))
+    }
+
+    fn is_most(&self, lost: usize, held: usize) -> bool {
+        lost.saturating_mul(100) > held.saturating_mul(usize::from(self.max_percent))
+    }
+
     fn loss(&self, difference: &Difference) -> Option<Loss> {
         let (before, _) = difference.before.as_ref()?;
         let (held, gone) = (before.len(), difference.lost());
         let lost = gone.len();
         let is_emptied = lost > 0 && difference.after.is_empty();
         let emptied = is_emptied && self.never_empty.contains(&difference.type_url);
-        let most = held >= self.floor
-            && lost.saturating_mul(100) > held.saturating_mul(usize::from(self.max_percent));
+        let most = held >= self.floor && self.is_most(lost, held);
         (emptied || most).then(|| Loss {
             type_url: difference.type_url.clone(),
             held,
@@ -134,13 +228,15 @@ impl Default for MassDeletionGuard {
             floor: 10,
             never_empty: vec![LISTENER, CLUSTER],
             max_endpoint_percent: None,
+            counts_members: false,
+            protection: None,
         }
     }
 }
 
 impl<G> Gate<G> for MassDeletionGuard {
     fn check(&self, proposal: &Proposal<'_, G>) -> Result<(), GateError> {
-        self.denial(proposal)
+        self.denial_for(&(), proposal)
             .map_or(Ok(()), |(error, _)| Err(error))
     }
 }
@@ -178,6 +274,17 @@ pub struct Loss {
 }
 
 impl Loss {
+    /// Adds the names to the id of the deletion, since they are not among the removed resources.
+    fn of(type_url: TypeUrl, held: usize, lost: &[Name], id: &mut DefaultHasher) -> Self {
+        lost.iter()
+            .for_each(|name| (type_url.as_str(), name.as_str()).hash(id));
+        Self {
+            type_url,
+            held,
+            lost: Names::of(lost.len(), lost.iter().take(NAMES_SHOWN)),
+        }
+    }
+
     /// The type URL.
     #[must_use]
     pub fn type_url(&self) -> &TypeUrl {

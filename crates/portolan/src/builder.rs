@@ -128,14 +128,40 @@ where
     /// Sets the checks for inconsistent resources, see [`PublishLoopBuilder::with_checks`]. Default: all checks except
     /// those of the schema run and deny nothing. The log and the group's page have their findings.
     ///
-    /// To deny each error, pass [`Checks::strict()`](crate::consistency::Checks::strict). To run no checks, use
-    /// [`PublishLoopBuilder::without_checks`].
+    /// To deny each error between resources, pass [`Checks::strict()`](crate::consistency::Checks::strict). With the feature
+    /// `schema`, `with_all_checks` also validates their fields. To run no checks, use [`PublishLoopBuilder::without_checks`].
     #[cfg(feature = "consistency")]
     pub fn with_checks(self, checks: crate::consistency::Checks) -> Self {
         let external = self.sources.external_types();
         self.with_publish_loop(move |publish_loop| {
             publish_loop.with_checks(external.declare(checks))
         })
+    }
+
+    /// Turns on all checks, which a new program should do. A snapshot is then denied if it
+    /// - has an [error](crate::consistency::Checks::strict) between its resources, such as a route to a missing cluster,
+    /// - has a field that [Envoy would reject](crate::consistency::schema), or a regular expression above `regex_limit`, or
+    /// - deletes most resources, [virtual hosts or filter chains](crate::translator::MassDeletionGuard::with_hosts_and_chains).
+    ///
+    /// The call replaces earlier checks and an earlier guard, and later calls replace its own. If resources refer to clusters
+    /// of your bootstrap, declare these with [`with_checks`](Self::with_checks) afterwards:
+    ///
+    /// ```
+    /// use portolan::consistency::Checks;
+    /// use portolan::consistency::schema::RegexLimit;
+    /// use portolan::prelude::*;
+    ///
+    /// # fn translate(_: &(), _: &String, _: &mut SnapshotBuilder) -> Result<(), ResourceError> { Ok(()) }
+    /// let builder = ControlPlane::builder(NodeId::default(), translate).with_all_checks(RegexLimit::RAISED);
+    ///
+    /// let checks = Checks::all(RegexLimit::RAISED).with_external(well_known::CLUSTER, ["collector"]);
+    /// let builder = builder.with_checks(checks);
+    /// ```
+    #[cfg(feature = "schema")]
+    pub fn with_all_checks(self, regex_limit: crate::consistency::schema::RegexLimit) -> Self {
+        let guard = portolan_translator::MassDeletionGuard::default().with_hosts_and_chains();
+        self.with_checks(crate::consistency::Checks::all(regex_limit))
+            .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard))
     }
 
     /// Serves these types from `source` instead of the translator, for example endpoints from a

@@ -1,0 +1,211 @@
+//! Counts the virtual hosts and filter chains that a snapshot deletes from resources that may remain.
+
+use std::collections::BTreeMap;
+
+use portolan_core::internal::protobuf::repeated;
+use portolan_core::well_known::{FILTER_CHAIN, LISTENER, ROUTE, VIRTUAL_HOST};
+use portolan_core::{Name, Resource, TypeUrl};
+use portolan_references::pieces::Piece;
+
+use crate::Proposal;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MemberKind {
+    Host,
+    Chain,
+}
+
+/// `Listener.filter_chains` and `default_filter_chain`.
+const CHAINS: [u32; 2] = [3, 25];
+/// `FilterChain.filters`.
+const FILTERS: u32 = 3;
+/// `Filter.typed_config` and `HttpConnectionManager.route_config`.
+const CONFIG: u32 = 4;
+/// `Any.type_url` and `VirtualHost.name`.
+const NAME: u32 = 1;
+/// `Any.value` and `RouteConfiguration.virtual_hosts`.
+const CONTENT: u32 = 2;
+
+impl MemberKind {
+    pub(crate) const ALL: [Self; 2] = [Self::Host, Self::Chain];
+
+    pub(crate) fn type_url(self) -> TypeUrl {
+        match self {
+            Self::Host => VIRTUAL_HOST,
+            Self::Chain => FILTER_CHAIN,
+        }
+    }
+
+    /// The deleted names in order, at the cost of the changed resources. A member that moves to another resource is not deleted.
+    pub(crate) fn lost<G>(self, proposal: &Proposal<'_, G>) -> Vec<Name> {
+        let mut balance = BTreeMap::<Name, isize>::new();
+        for difference in proposal
+            .differences()
+            .iter()
+            .filter(|it| self.is_in(&it.type_url))
+        {
+            for name in difference.upserts().flat_map(|it| self.names(it)) {
+                *balance.entry(name).or_default() -= 1;
+            }
+            let Some((before, _)) = &difference.before else {
+                continue;
+            };
+            let replaced = difference
+                .upserts()
+                .map(Resource::name)
+                .chain(difference.lost());
+            let replaced = replaced.filter_map(|name| before.get(name));
+            for name in replaced.flat_map(|it| self.names(it)) {
+                *balance.entry(name).or_default() += 1;
+            }
+        }
+        let lost = balance.into_iter();
+        lost.flat_map(|(name, count)| (0..count).map(move |_| name.clone()))
+            .collect()
+    }
+
+    /// The number of members in each published resource.
+    pub(crate) fn published<G>(self, proposal: &Proposal<'_, G>) -> impl Iterator<Item = usize> {
+        let sets = proposal.previous().into_iter().flat_map(|it| it.sets());
+        let sets = sets.filter(move |(url, _)| self.is_in(url));
+        sets.flat_map(|(_, set)| set.iter())
+            .map(move |it| self.names(it).len())
+    }
+
+    fn is_in(self, url: &TypeUrl) -> bool {
+        *url == LISTENER || matches!(self, Self::Host) && *url == ROUTE
+    }
+
+    fn names(self, resource: &Resource) -> Vec<Name> {
+        if matches!(self, Self::Host) && *resource.type_url() == LISTENER {
+            return inline_hosts(&resource.body());
+        }
+        let members = Piece::members(resource).into_iter();
+        members.filter_map(|piece| piece.member).collect()
+    }
+}
+
+/// The virtual hosts of the route configurations inside a listener, which are usual in a converted static configuration.
+fn inline_hosts(listener: &[u8]) -> Vec<Name> {
+    let chains = CHAINS
+        .into_iter()
+        .flat_map(|field| repeated(listener, field));
+    let filters = chains.flat_map(|chain| repeated(chain, FILTERS));
+    let configs = filters.flat_map(|filter| repeated(filter, CONFIG));
+    let managers = configs
+        .filter(|any| repeated(any, NAME).any(|url| url.ends_with(b".HttpConnectionManager")))
+        .flat_map(|any| repeated(any, CONTENT));
+    let tables = managers.flat_map(|manager| repeated(manager, CONFIG));
+    let hosts = tables.flat_map(|table| repeated(table, CONTENT));
+    let names = hosts.filter_map(|host| repeated(host, NAME).last());
+    names
+        .map(|name| Name::from(&*String::from_utf8_lossy(name)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use portolan_core::Snapshot;
+
+    use super::*;
+    use crate::{Gate as _, MassDeletionGuard};
+
+    fn field(number: u8, content: &[u8]) -> Vec<u8> {
+        let len = content.len();
+        [
+            &[number << 3 | 2, len as u8 | 0x80, (len >> 7) as u8],
+            content,
+        ]
+        .concat()
+    }
+
+    /// A list of messages that have only a name.
+    fn named(list: u8, name: u8, numbers: Range<u8>) -> Vec<u8> {
+        let one = |number| field(list, &field(name, format!("m{number:02}").as_bytes()));
+        numbers.flat_map(one).collect()
+    }
+
+    fn table(name: &'static str, hosts: Range<u8>) -> (TypeUrl, &'static str, Vec<u8>) {
+        (ROUTE, name, named(2, 1, hosts))
+    }
+
+    fn inline(hosts: Range<u8>) -> (TypeUrl, &'static str, Vec<u8>) {
+        let any = [
+            field(1, b"a/b.HttpConnectionManager"),
+            field(2, &field(4, &named(2, 1, hosts))),
+        ];
+        (LISTENER, "l", field(3, &field(3, &field(4, &any.concat()))))
+    }
+
+    fn denial<const A: usize, const B: usize>(
+        old: [(TypeUrl, &str, Vec<u8>); A],
+        new: [(TypeUrl, &str, Vec<u8>); B],
+    ) -> Option<String> {
+        let snapshot = |resources: &[(TypeUrl, &str, Vec<u8>)]| {
+            let mut builder = Snapshot::builder();
+            for (url, name, body) in resources {
+                builder
+                    .insert(Resource::builder(url, *name, body.clone()))
+                    .unwrap();
+            }
+            builder.build()
+        };
+        let (old, new) = (snapshot(&old), snapshot(&new));
+        let proposal = Proposal::new(&"edge", Some(&old), &new);
+        assert!(MassDeletionGuard::default().check(&proposal).is_ok());
+        let guard = MassDeletionGuard::default().with_hosts_and_chains();
+        guard
+            .check(&proposal)
+            .err()
+            .map(|error| error.reason().to_string())
+    }
+
+    #[test]
+    fn deleting_most_virtual_hosts_is_denied() {
+        let text = denial([table("a", 0..40)], [table("a", 0..0)]).unwrap();
+        assert!(
+            text.contains("40 of 40 envoy.config.route.v3.VirtualHost (m00, "),
+            "{text}"
+        );
+        assert!(denial([inline(0..10)], [inline(0..4)]).is_some());
+        assert!(
+            denial(
+                [table("a", 0..10), table("b", 10..11)],
+                [table("b", 10..11)]
+            )
+            .is_some()
+        );
+    }
+
+    #[test]
+    fn half_of_the_hosts_of_a_group_may_leave() {
+        assert_eq!(denial([table("a", 0..40)], [table("a", 0..20)]), None);
+        assert_eq!(denial([table("a", 0..9)], [table("a", 0..0)]), None);
+        let other = || table("b", 50..70);
+        assert_eq!(
+            denial([table("a", 0..20), other()], [table("a", 0..0), other()]),
+            None
+        );
+    }
+
+    #[test]
+    fn a_host_that_moves_to_another_resource_is_not_deleted() {
+        assert_eq!(denial([table("a", 0..40)], [table("b", 0..40)]), None);
+        assert_eq!(
+            denial([inline(0..40)], [inline(0..0), table("a", 0..40)]),
+            None
+        );
+    }
+
+    #[test]
+    fn deleting_most_filter_chains_is_denied() {
+        let listener = |chains| [(LISTENER, "l", named(3, 7, chains))];
+        let text = denial(listener(0..12), listener(0..1)).unwrap();
+        assert!(
+            text.contains("11 of 12 envoy.config.listener.v3.FilterChain"),
+            "{text}"
+        );
+    }
+}
