@@ -7,8 +7,9 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::workspace::Workspace;
 use crate::{
     adapters, alerts, api, attack, codegen, conformance, day, dependencies, docs, features,
-    first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, msrv, package, page,
-    prose, quick, scripts, settings, sizes, status, test, traffic, validate_diff, words, workflows,
+    first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, mistakes, msrv,
+    package, page, prose, quick, scripts, settings, sizes, status, test, traffic, validate_diff,
+    words, workflows,
 };
 
 /// A check of the repository. To add one, create a module with a [`Run`] and add it to [`CI`] or [`NIGHTLY`].
@@ -57,6 +58,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("page", "the fleet page works in a browser", page::run),
     gate("status", "JSON, CSDS and metrics agree with 20 Envoys and gRPC clients", status::run),
     gate("schema", "schema validation agrees with the reference implementation", validate_diff::gate),
+    gate("mistakes", "the checks find the everyday mistakes that Envoy rejects", mistakes::run),
     gate("codegen", "generated code is up to date", codegen::check),
     gate("adapters", "the tests of adapters/, with a real etcd", adapters::run),
     gate("kubernetes", "the tests of adapters/ with a real kube-apiserver and Envoy", adapters::kubernetes),

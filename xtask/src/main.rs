@@ -24,6 +24,7 @@ mod lint;
 mod load;
 mod metadata;
 mod minimal;
+mod mistakes;
 mod msrv;
 mod package;
 mod page;
