@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use portolan_core::well_known::LISTENER;
+use portolan_core::well_known::{LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, ResourceError, ResourceTypes, TypeUrl};
 use portolan_resources::{bound_addresses, inner_name};
 use portolan_types::Any;
+use portolan_types::envoy::config::route::v3::VirtualHost;
 use portolan_types::envoy::service::discovery::v3::Resource as Wrapper;
 use prost::{Message as _, Name as _};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
@@ -87,6 +88,8 @@ pub(crate) struct Finder<'a> {
     pub(crate) default_type: Option<&'a MessageDescriptor>,
     pub(crate) types: ResourceTypes,
     pub(crate) found: Vec<(Position, Resource)>,
+    /// The encoded sections of a bootstrap, except `static_resources`. `None` if the file is no bootstrap.
+    pub(crate) sections: Option<Vec<u8>>,
     /// The resources from dumps.
     dumped: BTreeSet<(TypeUrl, Name)>,
 }
@@ -98,8 +101,13 @@ impl<'a> Finder<'a> {
             default_type,
             types: ResourceTypes::well_known(),
             found: Vec::new(),
+            sections: None,
             dumped: BTreeSet::new(),
         }
+    }
+
+    pub(crate) fn has_dumped_resources(&self) -> bool {
+        !self.dumped.is_empty()
     }
 
     pub(crate) fn documents(&mut self, documents: &[Node<'_>]) {
@@ -180,6 +188,9 @@ impl<'a> Finder<'a> {
         self.encoder.is_dump |=
             ["envoy.admin.v3", "envoy.service.status.v3"].contains(&message.package_name());
         self.encoder.expect_object(message.name(), node);
+        if message.full_name() == BOOTSTRAP && !self.encoder.is_dump {
+            self.sections.get_or_insert_default();
+        }
         for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
             let field = self.encoder.field_of(message, entry);
             let field = field.filter(|field| !PASSED_OVER.contains(&field.full_name()));
@@ -201,18 +212,26 @@ impl<'a> Finder<'a> {
     fn section(&mut self, field: &FieldDescriptor, entry: &Entry<'_>) {
         if !self.encoder.is_dump {
             let name = field.name();
-            let reason =
-                format!("{name} is not served; it has an effect only in Envoy's own bootstrap");
-            self.encoder.problems.warning(entry.at, reason);
-            self.unserved(field, &entry.node);
+            // Each bootstrap has these two, and they describe one proxy.
+            if !["admin", "node"].contains(&name) {
+                let reason = format!(
+                    "{name} is not served; it has an effect only in Envoy's own bootstrap, \
+                    which `portolan bootstrap --from` writes"
+                );
+                self.encoder.problems.warning(entry.at, reason);
+            }
+            let encoded = self.unserved(field, &entry.node);
+            self.sections.get_or_insert_default().extend(encoded);
         }
     }
 
-    /// Finds the problems of a field that is not a resource.
-    fn unserved(&mut self, field: &FieldDescriptor, node: &Node<'_>) {
+    /// Encodes a field that is not a resource, and so finds its problems.
+    fn unserved(&mut self, field: &FieldDescriptor, node: &Node<'_>) -> Vec<u8> {
+        let mut encoded = Vec::new();
         self.encoder.is_served = false;
-        self.encoder.field(field, node, &mut Vec::new());
+        self.encoder.field(field, node, &mut encoded);
         self.encoder.is_served = true;
+        encoded
     }
 
     fn contained(&mut self, field: &FieldDescriptor, message: &MessageDescriptor, node: &Node<'_>) {
@@ -272,6 +291,10 @@ impl<'a> Finder<'a> {
                     self.found.push((node.at, resource));
                 }
             }
+            Ok(None) if body.type_url == VIRTUAL_HOST.as_str() => {
+                let reason = "the name of a virtual host must start with that of its route configuration and a slash, as in routes/shop; or set its name in an envoy.service.discovery.v3.Resource around it";
+                self.encoder.problems.error(node.at, reason.to_owned());
+            }
             Ok(None) => {
                 let (url, wrapper) = (&body.type_url, Wrapper::type_url());
                 let reason = format!(
@@ -300,6 +323,18 @@ fn resource(wrapper: &Wrapper, body: &Any) -> Result<Option<Resource>, ResourceE
     };
     if !wrapper.name.is_empty() {
         return build(&wrapper.name, body.value.clone()).map(Some);
+    }
+    if url == VIRTUAL_HOST.as_str() && *wrapper == Wrapper::default() {
+        // Without a wrapper it has no aliases for requests on demand, so Envoy gets it with its route configuration.
+        let name = VirtualHost::decode(body.value.clone())
+            .unwrap_or_default()
+            .name;
+        let host = || {
+            Resource::builder(VIRTUAL_HOST, &*name, body.value.clone())
+                .on_demand(false)
+                .build()
+        };
+        return name.contains('/').then(host).transpose();
     }
     let unnamed = build("unnamed", body.value.clone())?;
     match inner_name(&unnamed).filter(|name| !name.is_empty()) {

@@ -41,6 +41,7 @@ mod locate;
 mod merge;
 mod parse;
 mod place;
+mod placeholders;
 mod printer;
 mod problem;
 mod reader;

@@ -12,7 +12,7 @@ use crate::tree::Node;
 /// The maximum number of different references of one file.
 const MAX_REFERENCES: usize = 1_000;
 
-/// A secret without `sds_config`, or a `ConfigSource` with a path.
+/// A secret without `sds_config`, a `ConfigSource` with a path, or the cluster of a `ConfigSource` with a server of its own.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -55,6 +55,21 @@ impl LocalReferences {
                     let name = discovery.and_then(|discovery| text(parent, discovery.name_field?));
                     let target = discovery.map(|discovery| discovery.target.clone());
                     self.add(node.at, target, name, path);
+                }
+                let server = node.field("api_config_source").map(|it| &it.node);
+                let mut cluster = |node: &Node<'_>| {
+                    let target = Some(portolan_core::well_known::CLUSTER);
+                    self.add(node.at, target, node.text().map(str::to_owned), None);
+                };
+                if let Some(names) = server.and_then(|it| it.field("cluster_names")) {
+                    names.node.for_each_element(&mut cluster);
+                }
+                if let Some(services) = server.and_then(|it| it.field("grpc_services")) {
+                    services.node.for_each_element(&mut |service| {
+                        let target = service.field("envoy_grpc");
+                        let name = target.and_then(|it| it.node.field("cluster_name"));
+                        name.into_iter().for_each(|name| cluster(&name.node));
+                    });
                 }
             }
             _ => {}

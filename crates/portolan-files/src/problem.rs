@@ -9,7 +9,7 @@ use crate::Place;
 use crate::place::Position;
 
 /// The maximum number of problems of one file.
-const MAX_PROBLEMS: usize = 50;
+pub(crate) const MAX_PROBLEMS: usize = 50;
 
 /// The maximum length of a text, in characters.
 const MAX_TEXT: usize = 400;

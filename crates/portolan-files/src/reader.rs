@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::{fmt, thread};
 
 use portolan_core::Resource;
+use portolan_core::well_known::{CLUSTER, LISTENER, SECRET};
+use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
+use prost::Message;
 use prost_reflect::{DescriptorError, MessageDescriptor};
 
 use crate::Place;
@@ -14,7 +17,7 @@ use crate::local_references::LocalReference;
 use crate::locate::locate;
 use crate::parse::{Parsed, parse};
 use crate::place::Position;
-use crate::problem::{Problem, Problems};
+use crate::problem::{MAX_PROBLEMS, Problem, Problems};
 use crate::schema::Schema;
 
 /// The stack for reading a file. It suffices for the deepest file also without optimization, whatever stack the caller has.
@@ -43,6 +46,9 @@ pub struct Content {
     resources: Vec<(Place, Resource)>,
     warnings: Vec<Problem>,
     local: Vec<(Place, LocalReference)>,
+    placeholders: Vec<Problem>,
+    sections: Option<Vec<u8>>,
+    is_dump: bool,
     is_blank: bool,
     file: Arc<Path>,
     /// The positions of all fields would take more memory than the text, which is parsed again for a finding.
@@ -191,14 +197,28 @@ impl Reader {
         let encoder = Encoder::new(&self.schema, &mut problems);
         let mut finder = Finder::new(encoder, self.default_type.as_ref());
         finder.documents(&documents);
-        let (found, local) = (finder.found, finder.encoder.local.0);
+        let is_dump = finder.has_dumped_resources();
+        let (found, sections) = (finder.found, finder.sections);
+        let (local, placeholders) = (finder.encoder.local.0, finder.encoder.placeholders.found);
         if !problems.errors.is_empty() {
             return Err(ReadError::Invalid(problems.errors));
         }
         let place = |at| Place::new(&problems.file, at);
         let resources = found.into_iter().map(|(at, it)| (place(at), it));
         let local = local.into_iter().map(|(it, at)| (place(at), it));
+        let placeholders = placeholders
+            .into_iter()
+            .take(MAX_PROBLEMS)
+            .map(|(at, field)| {
+                let reason = format!(
+                    "{field} is [redacted], the placeholder of a config dump; put the secret back"
+                );
+                Problem::new(place(at), reason)
+            });
         Ok(Content {
+            placeholders: placeholders.collect(),
+            sections,
+            is_dump,
             resources: resources.collect(),
             local: local.collect(),
             warnings: problems.warnings,
@@ -227,6 +247,39 @@ impl Content {
     #[must_use]
     pub fn is_blank(&self) -> bool {
         self.is_blank
+    }
+
+    /// The sensitive fields that have the text `[redacted]`, as in a config dump. There are at most 50.
+    ///
+    /// Do not serve the resources of such a file: Envoy would take the text for the secret, and accept it as an API key.
+    #[must_use]
+    pub fn placeholders(&self) -> &[Problem] {
+        &self.placeholders
+    }
+
+    /// Whether the resources are from a config dump or a client status response.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_dump(&self) -> bool {
+        self.is_dump
+    }
+
+    /// The file as a bootstrap with all its sections. `None` if it is another kind of file, or too deep for protobuf.
+    #[must_use]
+    pub fn bootstrap(&self) -> Option<Bootstrap> {
+        let mut bootstrap = Bootstrap::decode(self.sections.as_deref()?).ok()?;
+        let all = bootstrap.static_resources.get_or_insert_default();
+        for (_, resource) in &self.resources {
+            let (url, body) = (resource.type_url(), resource.body());
+            if *url == LISTENER {
+                all.listeners.push(Message::decode(body).ok()?);
+            } else if *url == CLUSTER {
+                all.clusters.push(Message::decode(body).ok()?);
+            } else if *url == SECRET {
+                all.secrets.push(Message::decode(body).ok()?);
+            }
+        }
+        Some(bootstrap)
     }
 
     /// The references that Envoy does not resolve through its control plane.

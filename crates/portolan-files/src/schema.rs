@@ -15,7 +15,11 @@ pub(crate) struct Schema {
 
 static XDS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let pool = DescriptorPool::decode(portolan_types::FILE_DESCRIPTOR_SET);
-    pool.expect("the committed schema decodes")
+    let mut pool = pool.expect("the committed schema decodes");
+    // Types of Envoy 1.40 for which `portolan-types` has no messages.
+    let added = pool.decode_file_descriptor_set(&include_bytes!("generated/descriptors.bin")[..]);
+    added.expect("the further types import only the committed schema");
+    pool
 });
 
 impl Schema {

@@ -1,5 +1,5 @@
-//! Generates `portolan-types` from the pinned schema, the validation rules of `portolan-consistency`, and the stubs of
-//! the testbed's service. Run it with `cargo xtask codegen [--check]`.
+//! Generates `portolan-types` from the pinned schema, the validation rules of `portolan-consistency`, the further types of
+//! `portolan-files`, and the stubs of the testbed's service. Run it with `cargo xtask codegen [--check]`.
 
 mod documentation;
 mod families;
@@ -26,6 +26,7 @@ use crate::schema::Schema;
 
 const TYPES: &str = "crates/portolan-types/src/generated";
 const PLAN: &str = "crates/portolan-consistency/src/schema/generated";
+const READER: &str = "crates/portolan-files/src/generated";
 const TESTBED: &str = "crates/portolan-testkit/src/testbed/generated";
 
 /// The path of `google.protobuf.Any` in generated code, inside and outside of `portolan-types`.
@@ -56,10 +57,12 @@ fn run() -> Result<()> {
         .nth(2)
         .context("xtask/codegen lies two levels below the workspace root")?;
 
-    let schema = Schema::compile(&sources::load(root)?)?;
+    let pinned = sources::load(root)?;
+    let schema = Schema::compile(&pinned)?;
     for (directory, files) in [
         (TYPES, types(&schema)?),
         (PLAN, plan::generate(schema.pool())?),
+        (READER, reader(root, pinned)?),
         (TESTBED, testbed(root)?),
     ] {
         let target = root.join(directory);
@@ -81,6 +84,19 @@ fn types(schema: &Schema) -> Result<Files> {
     let mut files = rust::generate(&schema.files(), &gates, OWN_ANY)?;
     files.insert("descriptors.bin".to_owned(), schema.encode());
     Ok(files)
+}
+
+/// The descriptors of the types that only files can contain. They import the pinned schema.
+fn reader(root: &Path, mut all: sources::ProtoFiles) -> Result<Files> {
+    let own = sources::reader(root)?;
+    for (name, text) in &own {
+        if all.insert(name.clone(), text.clone()).is_some() {
+            bail!("proto/reader/{name} is in the pinned schema as well: delete ours");
+        }
+    }
+    let schema = Schema::compile(&all)?;
+    let set = schema.encode_only(|name| own.contains_key(name));
+    Ok(Files::from([("descriptors.bin".to_owned(), set)]))
 }
 
 /// The service that test harnesses use to control the testbed. It is not part of the xDS APIs.

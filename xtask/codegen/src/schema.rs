@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
 use prost_reflect::DescriptorPool;
+use prost_reflect::prost::Message as _;
 use prost_types::FileDescriptorProto;
 
 use crate::names;
@@ -49,6 +50,16 @@ impl Schema {
     /// The encoded `google.protobuf.FileDescriptorSet`, including validation rules and other extension options.
     pub(crate) fn encode(&self) -> Vec<u8> {
         self.pool.encode_to_vec()
+    }
+
+    /// The encoded set of some files, without their imports.
+    pub(crate) fn encode_only(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<u8> {
+        let files = self
+            .files()
+            .into_iter()
+            .filter(|file| is_wanted(file.name()));
+        let file = files.cloned().collect();
+        prost_types::FileDescriptorSet { file }.encode_to_vec()
     }
 }
 

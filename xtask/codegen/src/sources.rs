@@ -52,6 +52,11 @@ pub(crate) fn load(root: &Path) -> Result<ProtoFiles> {
     Ok(files)
 }
 
+/// Reads the types that only files can contain, `proto/reader`.
+pub(crate) fn reader(root: &Path) -> Result<ProtoFiles> {
+    read_directory(&root.join("proto/reader"))
+}
+
 /// Reads the schema of the testbed's own service, `proto/testbed`.
 pub(crate) fn testbed(root: &Path) -> Result<ProtoFiles> {
     read_directory(&root.join("proto/testbed"))

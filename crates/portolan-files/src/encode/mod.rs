@@ -14,10 +14,13 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use self::scalar::{scalar, wire_type};
 pub(crate) use self::well_known::typed_struct;
 use crate::local_references::LocalReferences;
+use crate::placeholders::Placeholders;
 use crate::problem::{Problems, Severity};
 use crate::schema::Schema;
 use crate::tree::{Entry, MERGE_KEY, Node, Value};
 use crate::unknown_names::{self, UnknownTypes};
+
+const LOCALITY_WEIGHT: &str = "envoy.config.endpoint.v3.LocalityLbEndpoints.load_balancing_weight";
 
 pub(crate) struct Encoder<'a> {
     pub(crate) schema: &'a Schema,
@@ -28,6 +31,7 @@ pub(crate) struct Encoder<'a> {
     /// Whether the messages are parts of a resource.
     pub(crate) is_served: bool,
     pub(crate) local: LocalReferences,
+    pub(crate) placeholders: Placeholders,
     unknown: UnknownTypes,
 }
 
@@ -39,6 +43,7 @@ impl<'a> Encoder<'a> {
             is_dump: false,
             is_served: true,
             local: LocalReferences::default(),
+            placeholders: Placeholders::default(),
             unknown: UnknownTypes::default(),
         }
     }
@@ -84,8 +89,16 @@ impl<'a> Encoder<'a> {
             if self.is_served && !self.is_dump {
                 self.local.notice(&field, node, &entry.node);
             }
-            let before = out.len();
+            let (before, mark) = (out.len(), self.placeholders.mark());
             self.field(&field, &entry.node, out);
+            if self.is_served {
+                self.placeholders.notice(mark, &field, &entry.node);
+            }
+            // Envoy dumps a locality without a weight with the weight 0, which it would reject.
+            if self.is_dump && field.full_name() == LOCALITY_WEIGHT && out[before..].ends_with(&[0])
+            {
+                out.truncate(before);
+            }
             encoded.push((field, before - start..out.len() - start));
         }
         // The fields are read in the order of the file, so that its first errors are among those that are shown.

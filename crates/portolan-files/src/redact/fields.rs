@@ -45,6 +45,11 @@ static SENSITIVE: LazyLock<HashSet<String>> = LazyLock::new(|| {
         .collect()
 });
 
+/// Whether the values of a field are secrets, at any depth.
+pub(crate) fn is_sensitive(field: &FieldDescriptor) -> bool {
+    SENSITIVE.contains(field.full_name())
+}
+
 /// The class of a value according to the schema.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sensitivity {
@@ -60,7 +65,7 @@ impl Sensitivity {
     /// The sensitivity of a field in a message that has this one.
     pub(super) fn of(self, field: &FieldDescriptor) -> Self {
         match self {
-            Self::Public if SENSITIVE.contains(field.full_name()) => Self::Secret,
+            Self::Public if is_sensitive(field) => Self::Secret,
             Self::Secret if LOCATIONS.contains(&field.name()) => Self::Location,
             inherited => inherited,
         }

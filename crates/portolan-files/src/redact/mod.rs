@@ -16,6 +16,7 @@ use prost_reflect::{DynamicMessage, MapKey, MessageDescriptor, ReflectMessage as
 
 use self::content::{has_key, is_web_key, may_have_key, without_keys};
 use self::fields::Sensitivity;
+pub(crate) use self::fields::is_sensitive;
 use crate::encode::typed_struct;
 use crate::schema::Schema;
 

@@ -262,3 +262,14 @@ metadata:
         assert_eq!(content.locate(&[((1, 1), path)])[0].0, line, "{path}");
     }
 }
+
+#[test]
+fn a_virtual_host_without_a_wrapper_is_not_on_demand() {
+    let text = "{'@type': type.googleapis.com/envoy.config.route.v3.VirtualHost, name: routes/shop, domains: a}";
+    let content = read(text);
+    let (_, host) = &content.resources()[0];
+    assert_eq!(
+        (host.name().as_str(), host.on_demand()),
+        ("routes/shop", false)
+    );
+}
