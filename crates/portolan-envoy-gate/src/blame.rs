@@ -67,6 +67,7 @@ mod tests {
     use portolan_resources::{AddTyped, build};
 
     use super::*;
+    use crate::proxies::Proxies;
 
     /// Runs the search with an Envoy that rejects certain parts, each with its own message.
     fn first_of(parts: usize, bad: &[usize]) -> Option<(String, usize)> {
@@ -76,7 +77,7 @@ mod tests {
             snapshot.add(&cluster).unwrap();
         }
         let snapshot = snapshot.build();
-        let parts = Fold::new(&snapshot, &[]).parts().unwrap();
+        let parts = Fold::new(&snapshot, &Proxies::default()).parts().unwrap();
         first(&parts, |parts| {
             Ok(match bad.iter().find(|bad| **bad < parts.len()) {
                 Some(bad) => Run::Rejected(format!("{bad} is bad")),
@@ -100,7 +101,9 @@ mod tests {
     fn no_part_is_invalid_if_envoy_rejects_the_empty_bootstrap() {
         assert_eq!(first_of(0, &[]), None);
         assert_eq!(first_of(3, &[]), None);
-        let parts = Fold::new(&Snapshot::empty(), &[]).parts().unwrap();
+        let parts = Fold::new(&Snapshot::empty(), &Proxies::default())
+            .parts()
+            .unwrap();
         assert_eq!(first(&parts, |_| Ok(Run::Rejected(String::new()))), None);
     }
 }

@@ -10,7 +10,6 @@ use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan_types::envoy::config::bootstrap::v3::bootstrap::{DynamicResources, StaticResources};
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::cluster::v3::cluster::{ClusterDiscoveryType, DiscoveryType};
-use portolan_types::envoy::config::core::v3::Node;
 use portolan_types::envoy::config::core::v3::config_source::ConfigSourceSpecifier;
 use portolan_types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan_types::envoy::config::endpoint::v3::locality_lb_endpoints::LbConfig;
@@ -21,6 +20,7 @@ use prost::Message;
 
 use super::EnvoyGateError;
 use super::inline::Inliner;
+use super::proxies::Proxies;
 
 /// Type and name of a resource.
 pub(super) type Key = (TypeUrl, Name);
@@ -50,7 +50,7 @@ enum Body {
 #[derive(Clone, Debug)]
 pub(super) struct Fold<'a> {
     snapshot: &'a Snapshot,
-    clusters: &'a [String],
+    proxies: &'a Proxies,
     left_out: Option<Key>,
     pieces: Vec<Key>,
 }
@@ -66,10 +66,10 @@ impl Part {
 }
 
 impl<'a> Fold<'a> {
-    pub(super) fn new(snapshot: &'a Snapshot, clusters: &'a [String]) -> Self {
+    pub(super) fn new(snapshot: &'a Snapshot, proxies: &'a Proxies) -> Self {
         Self {
             snapshot,
-            clusters,
+            proxies,
             left_out: None,
             pieces: Vec::new(),
         }
@@ -115,25 +115,17 @@ impl<'a> Fold<'a> {
                 Body::Listener(listener) => all.listeners.push((**listener).clone()),
             }
         }
-        let elsewhere = self.clusters.iter().map(String::as_str).chain([ADS]);
-        all.clusters
-            .extend(elsewhere.map(|name| build::static_cluster(name, [])));
+        all.clusters.push(build::static_cluster(ADS, []));
         let ads_config = match build::delta_service(ADS).config_source_specifier {
             Some(ConfigSourceSpecifier::ApiConfigSource(source)) => Some(source),
             _ => None,
         };
         Ok(Bootstrap {
-            node: Some(Node {
-                id: "gate".to_owned(),
-                cluster: "gate".to_owned(),
-                ..Node::default()
-            }),
             dynamic_resources: Some(DynamicResources {
                 ads_config,
                 ..DynamicResources::default()
             }),
-            static_resources: Some(all),
-            ..Bootstrap::default()
+            ..self.proxies.with(all)
         })
     }
 

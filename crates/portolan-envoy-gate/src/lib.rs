@@ -40,24 +40,27 @@ mod fold;
 mod gate;
 mod inline;
 mod process;
+mod proxies;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use portolan_core::{Name, Snapshot, TypeUrl};
+use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use prost::Message as _;
 
 pub use self::error::EnvoyGateError;
 use self::fold::{Fold, Key, Part};
 use self::gate::Accepted;
 use self::process::Run;
+use self::proxies::Proxies;
 
 /// A gate that validates snapshots with Envoy.
 #[derive(Clone, Debug)]
 pub struct EnvoyGate {
     binary: PathBuf,
     deadline: Duration,
-    clusters: Vec<String>,
+    proxies: Proxies,
     accepted: Accepted,
 }
 
@@ -84,7 +87,7 @@ impl EnvoyGate {
         Self {
             binary: binary.into(),
             deadline: Duration::from_secs(30),
-            clusters: Vec::new(),
+            proxies: Proxies::default(),
             accepted: Accepted::default(),
         }
     }
@@ -114,8 +117,20 @@ impl EnvoyGate {
     /// Adds a cluster that clients have from elsewhere, such as their bootstrap, so that routes may refer to it.
     #[must_use]
     pub fn with_cluster(mut self, name: impl Into<String>) -> Self {
-        self.clusters.push(name.into());
+        self.proxies.clusters.insert(name.into());
         // Clones without this cluster must not share its verdicts.
+        self.accepted = Accepted::default();
+        self
+    }
+
+    /// Validates as an Envoy with this bootstrap would. Default: the limits of an Envoy without settings.
+    ///
+    /// The gate takes what decides about a verdict: the static layers of the runtime, which have the limit for regular
+    /// expressions, the engine for these, the node, the bootstrap extensions, the static secrets, and the names of the static
+    /// clusters. It leaves out the rest, so the certificates for the control plane need not exist on this machine.
+    #[must_use]
+    pub fn with_bootstrap(mut self, bootstrap: &Bootstrap) -> Self {
+        self.proxies.take_from(bootstrap);
         self.accepted = Accepted::default();
         self
     }
@@ -133,7 +148,7 @@ impl EnvoyGate {
     /// body is not a valid message of its type.
     pub fn validate(&self, snapshot: &Snapshot) -> Result<Verdict, EnvoyGateError> {
         let until = Instant::now() + self.deadline;
-        let fold = Fold::new(snapshot, &self.clusters);
+        let fold = Fold::new(snapshot, &self.proxies);
         let parts = fold.parts()?;
         match self.run(&fold, &parts, until)? {
             Run::Accepted => Ok(Verdict::Accepted),
