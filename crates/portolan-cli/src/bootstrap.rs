@@ -16,9 +16,9 @@ use portolan_replicas::{Replica, bootstrap_cluster, rank};
 
 use crate::export::file_format;
 use crate::print::say;
+use crate::proxies::SERVER;
+use crate::static_config::StaticConfig;
 
-/// The name of the control plane's cluster in Envoy.
-const SERVER: &str = "control_plane";
 const DEFAULT_HOST: &str = "127.0.0.1";
 /// Envoy does not start without a cluster for its node.
 const DEFAULT_CLUSTER: &str = "default";
@@ -70,6 +70,10 @@ pub(crate) struct Args {
     /// Use the SotW variant of the protocol instead of delta.
     #[arg(long)]
     sotw: bool,
+    /// Keep what cannot be served of this static configuration: its other sections, its secrets, and the clusters that Envoy
+    /// needs at its start. Its node supplies the default of --cluster.
+    #[arg(long, value_name = "FILE", value_parser = StaticConfig::read, conflicts_with = "grpc")]
+    from: Option<StaticConfig>,
     /// For an Envoy that follows the files of `portolan export` in this directory, instead of a control plane.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["host", "port", "replica", "ca", "grpc", "sotw"])]
     files: Option<PathBuf>,
@@ -99,9 +103,19 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
     if args.id.is_empty() {
         return Err("--id is empty, and Envoy does not start without an id".into());
     }
-    let group = match &*args.cluster {
-        "" => DEFAULT_CLUSTER,
-        group => group,
+    let groups = [
+        &*args.cluster,
+        args.from.as_ref().map_or("", StaticConfig::group),
+    ];
+    let group = groups
+        .into_iter()
+        .find(|it| !it.is_empty())
+        .unwrap_or(DEFAULT_CLUSTER);
+    let print = |bootstrap| -> Result<String, Box<dyn Error>> {
+        Ok(to_yaml(&match &args.from {
+            Some(file) => file.under(bootstrap)?,
+            None => bootstrap,
+        })?)
     };
     if let Some(directory) = &args.files {
         let files = SubscriptionFiles::new(directory)?.with_format(file_format(args.binary));
@@ -109,7 +123,7 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
         if let Some(address) = args.admin {
             bootstrap = bootstrap.with_admin(address);
         }
-        return Ok(to_yaml(&bootstrap)?);
+        return print(bootstrap);
     }
     let replicas = rank(&args.replica, group);
     let owner = replicas.first();
@@ -148,7 +162,7 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
     if let Some(address) = args.admin {
         bootstrap = bootstrap.with_admin(address);
     }
-    Ok(to_yaml(&bootstrap)?)
+    print(bootstrap)
 }
 
 /// Gives each replica after the first its own TLS settings. `server` has a locality for each of `replicas`, in their order.

@@ -1,12 +1,15 @@
 //! The options for reading files.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use glob::{Pattern, PatternError};
 use portolan::core::{ResourceTypes, TypeUrl};
+use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan_files::Reader;
 
 use crate::print::short;
+use crate::proxies::{Proxies, read_bootstrap};
 
 /// A resource that clients get from elsewhere. Without a name: all resources of the type.
 pub(crate) type External = (TypeUrl, Option<String>);
@@ -24,7 +27,11 @@ pub(crate) struct FileOptions {
     /// A resource that clients get from elsewhere, for instance from their bootstrap: Cluster=control_plane. Without a
     /// name: all resources of this type.
     #[arg(long, value_name = "TYPE[=NAME]", value_parser = external)]
-    pub(crate) external: Vec<External>,
+    external: Vec<External>,
+    /// The bootstrap of the proxies. The checks and --envoy take its static clusters and secrets, and its limit for regular
+    /// expressions.
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| read_bootstrap(path).map(|(_, it)| Arc::new(it)))]
+    bootstrap: Option<Arc<Bootstrap>>,
     /// Ignore the files and folders whose name, or whose path in the directory, matches this glob: 'kustomization.yaml',
     /// 'drafts', 'edge/*.old.yaml'.
     #[arg(long, value_name = "GLOB", value_parser = pattern)]
@@ -32,6 +39,10 @@ pub(crate) struct FileOptions {
 }
 
 impl FileOptions {
+    pub(crate) fn proxies(&self) -> Proxies {
+        Proxies::new(self.external.clone(), self.bootstrap.clone())
+    }
+
     pub(crate) fn reader(&self) -> Result<Reader, String> {
         let mut reader = Reader::new();
         for file in &self.descriptors {

@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 
-use portolan::consistency::schema::Validator;
-use portolan::consistency::{Checks, Finding, FindingKind, Severity};
+use portolan::consistency::{Finding, FindingKind, Severity};
+use portolan::core::well_known::CLUSTER;
 use portolan::core::{Snapshot, TypeUrl};
-use portolan::resources::EnvoyReferences;
 use portolan_files::{Content, LocalReference, Place, ReadError};
 
-use crate::files::External;
 use crate::print::short;
+use crate::proxies::Proxies;
 use crate::terminal::escape;
 
 /// The maximum number of names in a hint.
@@ -122,19 +121,6 @@ impl Display for Found {
     }
 }
 
-/// The checks that `check`, `serve` and `export` share.
-pub(crate) fn checks(external: &[External]) -> Checks {
-    let checks = Checks::new(EnvoyReferences::default())
-        .with_schema(Validator::new())
-        .with_most_shown(usize::MAX);
-    external
-        .iter()
-        .fold(checks, |checks, (url, name)| match name {
-            Some(name) => checks.with_external(url.clone(), [name.as_str()]),
-            None => checks.with_external_type(url.clone()),
-        })
-}
-
 pub(crate) fn of_unreadable(error: &ReadError) -> Vec<Found> {
     match error {
         ReadError::Invalid(problems) => {
@@ -149,7 +135,7 @@ pub(crate) fn of_unreadable(error: &ReadError) -> Vec<Found> {
 }
 
 /// The warnings that a file has by itself.
-pub(crate) fn of_file(content: &Content, external: &[External]) -> Vec<Found> {
+pub(crate) fn of_file(content: &Content, proxies: &Proxies) -> Vec<Found> {
     let kind = if content.is_blank() {
         "blank"
     } else {
@@ -158,14 +144,37 @@ pub(crate) fn of_file(content: &Content, external: &[External]) -> Vec<Found> {
     let warnings = content.warnings().iter();
     let warnings = warnings.map(|it| Found::new(Severity::Warning, kind, it.text()).at(it.place()));
     let is_external = |reference: &LocalReference| {
-        external.iter().any(|(url, name)| {
-            reference.target.as_ref() == Some(url) && (name.is_none() || *name == reference.name)
+        let name = reference.name.as_deref();
+        reference.target.as_ref().is_some_and(|url| {
+            proxies.have(url, name)
+                || *url == CLUSTER && name.is_some_and(|it| proxies.have_static_cluster(it))
         })
     };
     let local = content.local_references().iter();
     let local = local.filter(|(_, reference)| !is_external(reference));
     let local = local.map(|(place, reference)| of_local(reference).at(place));
-    warnings.chain(local).collect()
+    // A dump has the static clusters too.
+    let resources = content.resources().iter().filter(|_| !content.is_dump());
+    let ignored = resources
+        .filter(|(_, it)| *it.type_url() == CLUSTER && proxies.have_static_cluster(it.name()));
+    let ignored = ignored.map(|(place, cluster)| {
+        let name = cluster.name();
+        let message = format!(
+            "Envoy ignores Cluster {name:?}, because its bootstrap has a cluster of this name"
+        );
+        let hint = "rename it, or remove it if the bootstrap has the same cluster".to_owned();
+        Found::new(Severity::Warning, "static", message)
+            .at(place)
+            .with_hint(hint)
+    });
+    let placeholders = content.placeholders().iter();
+    let placeholders =
+        placeholders.map(|it| Found::new(Severity::Warning, "redacted", it.text()).at(it.place()));
+    warnings
+        .chain(local)
+        .chain(ignored)
+        .chain(placeholders)
+        .collect()
 }
 
 fn of_local(reference: &LocalReference) -> Found {
@@ -181,12 +190,21 @@ fn of_local(reference: &LocalReference) -> Found {
             ),
             "replace path_config_source by `ads: {}`",
         ),
+        None if reference.target == Some(CLUSTER) => (
+            format!(
+                "as the server of a ConfigSource, Envoy looks for {subject} only in its own bootstrap"
+            ),
+            "replace api_config_source by `ads: {}`",
+        ),
         None => (
             format!("without sds_config, Envoy looks for {subject} only in its own bootstrap"),
             "add `sds_config: {ads: {}}`",
         ),
     };
     let hint = match reference.target {
+        Some(ref url) if *url == CLUSTER => {
+            format!("{remedy}, or keep the cluster in the bootstrap and name that with --bootstrap")
+        }
         Some(_) => format!("to serve it, {remedy}; if Envoy has it, use --external {option}"),
         None => format!("to serve it, {remedy}"),
     };

@@ -10,9 +10,11 @@ mod findings;
 mod folders;
 mod operate;
 mod print;
+mod proxies;
 mod reference;
 mod remote;
 mod serve;
+mod static_config;
 mod terminal;
 
 use std::process::ExitCode;

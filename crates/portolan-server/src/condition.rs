@@ -3,6 +3,8 @@
 pub(crate) enum Condition {
     NotReady,
     Ready,
+    /// The server accepts streams, but its health service sends clients to other replicas.
+    Empty,
     /// The server is shutting down permanently.
     Draining,
 }

@@ -26,7 +26,7 @@ fn is_known(service: &str) -> bool {
 fn status_of(condition: Condition) -> ServingStatus {
     match condition {
         Condition::Ready => ServingStatus::Serving,
-        Condition::NotReady | Condition::Draining => ServingStatus::NotServing,
+        Condition::NotReady | Condition::Empty | Condition::Draining => ServingStatus::NotServing,
     }
 }
 

@@ -265,10 +265,20 @@ impl XdsServer {
     /// You do not need this for groups without a snapshot, because their clients wait for the first publication. Use it
     /// if clients should not connect before your sources have loaded.
     pub fn set_ready(&self, on: bool) {
+        self.set_condition(Condition::of(on));
+    }
+
+    /// Accepts streams, but reports `NOT_SERVING` until [`set_ready`](Self::set_ready).
+    #[doc(hidden)]
+    pub fn set_empty(&self) {
+        self.set_condition(Condition::Empty);
+    }
+
+    fn set_condition(&self, next: Condition) {
         self.0.condition.send_if_modified(|condition| {
             let goes_on = *condition != Condition::Draining;
             if goes_on {
-                *condition = Condition::of(on);
+                *condition = next;
             }
             goes_on
         });

@@ -84,7 +84,7 @@ impl Shared {
     /// Counts a new stream, unless the server denies it.
     pub(crate) fn take_place(&self) -> Result<Place, Rejection> {
         match *self.condition.borrow() {
-            Condition::Ready => {}
+            Condition::Ready | Condition::Empty => {}
             Condition::NotReady => return Err(Rejection::NotReady),
             Condition::Draining => return Err(Rejection::Draining),
         }

@@ -4,26 +4,22 @@ use std::error::Error;
 use std::path::Path;
 
 use portolan::consistency::Severity;
-use portolan::core::well_known::CLUSTER;
 use portolan::core::{Name, Snapshot, TypeUrl};
-use portolan::envoy_gate::{EnvoyGate, Verdict};
+use portolan::envoy_gate::Verdict;
 use portolan_files::Place;
 
-use crate::files::External;
 use crate::findings::Found;
 use crate::print::short;
+use crate::proxies::Proxies;
 
 /// The error of Envoy, or the reason why it gives no verdict.
 pub(super) fn validate<'p>(
     binary: &Path,
     snapshot: &Snapshot,
-    external: &[External],
+    proxies: &Proxies,
     place: impl Fn(&TypeUrl, &Name) -> Option<&'p Place>,
 ) -> Option<Found> {
-    let clusters = external.iter().filter(|(url, _)| *url == CLUSTER);
-    let names = clusters.filter_map(|(_, name)| name.as_ref());
-    let gate = names.fold(EnvoyGate::new(binary), |gate, name| gate.with_cluster(name));
-    let rejection = match gate.validate(snapshot) {
+    let rejection = match proxies.gate(binary).validate(snapshot) {
         Ok(Verdict::Rejected(rejection)) => rejection,
         Ok(_) => return None,
         Err(error) => return Some(Found::unreadable(with_causes(&error))),

@@ -78,8 +78,8 @@ fn of_directory(path: &Path, args: &Args) -> Result<Report, Vec<Found>> {
         let mut obstacle = group.verdict().obstacle();
         if let Some(envoy) = binary.filter(|_| group.verdict() == Verdict::Served) {
             let place = |url: &_, name: &_| folders.place(group, url, name);
-            let external = &args.options.external;
-            if let Some(mut found) = envoy::validate(envoy, group.snapshot(), external, place) {
+            let proxies = &args.options.proxies();
+            if let Some(mut found) = envoy::validate(envoy, group.snapshot(), proxies, place) {
                 match found.is_unreadable() {
                     true => binary = None,
                     false => {
@@ -124,10 +124,10 @@ fn read_files(args: &Args) -> Result<Vec<Content>, Vec<Found>> {
 }
 
 fn of_files(contents: &[Content], args: &Args) -> Report {
-    let external = &args.options.external;
+    let proxies = &args.options.proxies().or_sections_of(contents);
     let merged = merge(contents);
     let warnings = contents.iter();
-    let warnings = warnings.flat_map(|content| findings::of_file(content, external));
+    let warnings = warnings.flat_map(|content| findings::of_file(content, proxies));
     let conflicts = merged.conflicts().iter();
     let conflicts =
         conflicts.map(|it| Found::new(Severity::Error, "duplicate", it.text()).at(it.place()));
@@ -136,7 +136,7 @@ fn of_files(contents: &[Content], args: &Args) -> Report {
     // A part of a configuration can be checked by itself.
     let absent = merged.absent_types();
     let elsewhere = absent.keys().cloned();
-    let checks = elsewhere.fold(findings::checks(external), Checks::with_external_type);
+    let checks = elsewhere.fold(proxies.checks(), Checks::with_external_type);
     let (snapshot, local) = (merged.snapshot(), Local::of(contents.iter()));
     for finding in checks.check(snapshot).findings() {
         if !local.explains(finding) {
@@ -149,7 +149,7 @@ fn of_files(contents: &[Content], args: &Args) -> Report {
     findings::locate(&mut found, |file| by_file.get(file).copied());
     if let Some(binary) = &args.envoy {
         let place = |url: &_, name: &_| merged.place(url, name);
-        found.extend(envoy::validate(binary, snapshot, external, place));
+        found.extend(envoy::validate(binary, snapshot, proxies, place));
     }
     let unchecked = absent.iter().map(|(url, n)| (short(url).to_owned(), *n));
     Report {

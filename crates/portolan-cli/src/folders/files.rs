@@ -10,8 +10,8 @@ use portolan_files::{Content, Place, ReadError};
 
 use super::layer::Layer;
 use super::listing::{Entries, Entry};
-use crate::files::External;
 use crate::findings::{self, Found};
+use crate::proxies::Proxies;
 
 /// The files that were read anew.
 pub(crate) type Reads = BTreeMap<PathBuf, Result<Content, ReadError>>;
@@ -57,7 +57,7 @@ impl Files {
         &mut self,
         entries: &Entries,
         reads: &mut Reads,
-        external: &[External],
+        proxies: &Proxies,
     ) -> bool {
         let mut has_changed = false;
         self.files.retain(|path, file| {
@@ -77,9 +77,15 @@ impl Files {
             let is_transient = matches!(read, Some(Err(ReadError::Io { .. })));
             file.entry = (!is_transient).then(|| entry.clone());
             let problems = match (read, entry) {
+                (Some(Ok(content)), _) if !content.placeholders().is_empty() => {
+                    let placeholders = content.placeholders().iter();
+                    placeholders
+                        .map(|it| Found::unreadable(it.text()).at(it.place()))
+                        .collect()
+                }
                 (Some(Ok(content)), _) => {
                     has_changed = true;
-                    file.take(content, &mut self.layer, external)
+                    file.take(content, &mut self.layer, proxies)
                 }
                 (Some(Err(error)), _) => findings::of_unreadable(&error),
                 (None, Entry::Unreadable(reason)) => vec![Found::unreadable(reason).in_file(path)],
@@ -129,8 +135,8 @@ impl Files {
 
 impl File {
     /// Replaces the content, unless the new one is blank. Returns the warnings.
-    fn take(&mut self, content: Content, layer: &mut Layer, external: &[External]) -> Vec<Found> {
-        let mut warnings = findings::of_file(&content, external);
+    fn take(&mut self, content: Content, layer: &mut Layer, proxies: &Proxies) -> Vec<Found> {
+        let mut warnings = findings::of_file(&content, proxies);
         if content.is_blank() {
             // A shell empties the file for as long as `generate > file` runs.
             if self.content.is_some() {

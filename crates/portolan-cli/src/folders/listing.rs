@@ -113,10 +113,10 @@ impl Directory {
     }
 }
 
-/// Whether a path in the directory is hidden or excluded.
+/// Whether a path in the directory is hidden or excluded, or is the folder that each ext4 volume has.
 pub(crate) fn is_ignored(patterns: &[Pattern], path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default();
-    name.as_encoded_bytes().starts_with(b".") || is_excluded(patterns, path)
+    name.as_encoded_bytes().starts_with(b".") || name == "lost+found" || is_excluded(patterns, path)
 }
 
 /// Whether a pattern matches the whole path, or its last name.

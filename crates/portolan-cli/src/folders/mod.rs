@@ -21,8 +21,9 @@ use self::files::{Files, Reads};
 use self::listing::{Directory, Entry};
 pub(crate) use self::listing::{Listing, Scope, is_excluded, is_ignored};
 pub(crate) use self::settling::Settling;
-use crate::files::{External, FileOptions};
+use crate::files::FileOptions;
 use crate::findings::{self, Found, Local};
+use crate::proxies::Proxies;
 
 /// A folder with more resources keeps a checker, so that an edit costs only its difference. Smaller ones share
 /// one checker, so that the shared resources are not checked for each of them.
@@ -32,7 +33,7 @@ const MAX_FOR_COMMON_CHECKER: usize = 1_000;
 pub(crate) struct Folders {
     directory: Directory,
     reader: Reader,
-    external: Vec<External>,
+    proxies: Proxies,
     checks: Arc<Checks>,
     common_checker: Checker,
     /// The nodes without a folder. Their files are the shared ones.
@@ -65,7 +66,8 @@ pub(crate) enum Verdict {
 impl Folders {
     /// `infos` decides whether there are findings without an effect.
     pub(crate) fn new(path: &Path, options: &FileOptions, infos: Policy) -> Result<Self, String> {
-        let checks = findings::checks(&options.external);
+        let proxies = options.proxies();
+        let checks = proxies.checks();
         let checks = Arc::new(checks.with_policy(FindingKind::Unreferenced, infos));
         Ok(Self {
             directory: Directory {
@@ -73,7 +75,7 @@ impl Folders {
                 exclude: options.exclude.clone(),
             },
             reader: options.reader()?,
-            external: options.external.clone(),
+            proxies,
             common_checker: Checker::new(Arc::clone(&checks)),
             checks,
             shared: Group::new(),
@@ -137,7 +139,7 @@ impl Folders {
                 Some(name) => self.folders.entry(name.clone()).or_insert_with(Group::new),
                 None => &mut self.shared,
             };
-            if group.files.update(entries, &mut reads, &self.external) || changed.contains(&None) {
+            if group.files.update(entries, &mut reads, &self.proxies) || changed.contains(&None) {
                 changed.insert(scope.clone());
             }
         }
@@ -346,6 +348,16 @@ impl Group {
     /// The number of resources in the group's own files.
     pub(crate) fn own_len(&self) -> usize {
         self.files.layer.snapshot().len()
+    }
+
+    /// The resources in the group's own files.
+    pub(crate) fn own(&self) -> &Snapshot {
+        self.files.layer.snapshot()
+    }
+
+    /// Whether a file has had no value since it was first read, so that its previous resources are unknown.
+    pub(crate) fn has_unread_file(&self) -> bool {
+        self.files.blank().any(|(_, is_kept)| !is_kept)
     }
 
     pub(crate) fn has_blank_file(&self) -> bool {

@@ -8,20 +8,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use portolan::consistency::Policy;
+use portolan::ControlPlane;
+use portolan::consistency::{Policy, Severity};
 use portolan::core::internal::lock;
 use portolan::core::internal::text::cut_chars;
-use portolan::core::well_known::CLUSTER;
 use portolan::core::{Snapshot, SnapshotBuilder};
+use portolan::server::XdsServer;
 use portolan::translator::{
-    BoxError, Change, Feed, Follower, ModelSource, PartlyInvalid, Publisher, Withheld,
+    BoxError, Change, Feed, Follower, MassDeletionGuard, ModelSource, PartlyInvalid, Publisher, Withheld,
 };
 use tokio::task::spawn_blocking;
 
+use super::monitoring::Readiness;
+use super::protection::{Protected, Translated};
 use crate::files::FileOptions;
 use crate::findings::{Found, some_of};
 use crate::folders::{Folders, Group, Listing, Scope, Settling, Verdict};
 use crate::print::{complain, say};
+use crate::proxies::Proxies;
 use crate::terminal::escape;
 
 /// The time between two listings. Files are read when none has changed for this time.
@@ -36,7 +40,8 @@ pub(super) struct DirectoryArgs {
     /// The directory.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Also publish changes that delete the last listener or cluster, or most resources of a type.
+    /// Also publish changes that delete the last listener or cluster, a folder, or most resources, virtual hosts or filter
+    /// chains.
     #[arg(long)]
     allow_mass_deletion: bool,
     #[command(flatten)]
@@ -48,10 +53,14 @@ impl DirectoryArgs {
         &self.directory
     }
 
-    pub(super) fn external_clusters(&self) -> Vec<String> {
-        let external = self.options.external.iter();
-        let clusters = external.filter(|(url, _)| *url == CLUSTER);
-        clusters.filter_map(|(_, name)| name.clone()).collect()
+    pub(super) fn proxies(&self) -> Proxies {
+        self.options.proxies()
+    }
+
+    pub(super) fn guard(&self, translated: &Arc<Translated>) -> Option<MassDeletionGuard> {
+        let guard = MassDeletionGuard::default().with_hosts_and_chains();
+        (!self.allow_mass_deletion)
+            .then(|| guard.with_protection(Arc::<Translated>::clone(translated)))
     }
 }
 
@@ -86,16 +95,20 @@ impl Following {
 /// Publishes the directory and each valid change. Fails only for invalid options.
 pub(super) async fn follow(
     args: DirectoryArgs,
-    publisher: &Publisher<Resources, String>,
+    plane: &ControlPlane<Resources, String>,
+    has_store: bool,
+    readiness: Readiness,
 ) -> Result<Following, String> {
+    let publisher = plane.publisher();
     let flags = Arc::<Flags>::default();
     let poller = Poller {
         folders: Folders::new(&args.directory, &args.options, Policy::Ignore)?,
         publisher: publisher.clone(),
-        change: match args.allow_mass_deletion {
-            true => Change::config().allow_mass_deletion(),
-            false => Change::config(),
-        },
+        xds: plane.xds().clone(),
+        readiness,
+        has_store,
+        is_guarded: !args.allow_mass_deletion,
+        protected: Arc::default(),
         flags: Arc::clone(&flags),
         settling: Settling::default(),
         result: None,
@@ -117,6 +130,7 @@ pub(super) struct Resources {
     groups: BTreeMap<String, Offer>,
     /// The folders that were served and then deleted, while there are no shared files.
     deleted: BTreeSet<String>,
+    protected: Arc<Protected>,
     has_secrets: bool,
     /// The groups that were reported to have no folder.
     unmatched: Arc<Mutex<BTreeSet<String>>>,
@@ -131,7 +145,9 @@ impl Resources {
         &self,
         group: &String,
         out: &mut SnapshotBuilder,
+        translated: &Translated,
     ) -> Result<(), BoxError> {
+        translated.select(&self.protected, group);
         let offer = match self.groups.get(group) {
             Some(offer) => offer,
             None if self.deleted.contains(group) => return Ok(()),
@@ -165,6 +181,7 @@ impl Resources {
         let name = cut_chars(group, 100).to_owned();
         let mut reported = lock(&self.unmatched);
         if self.groups.is_empty()
+            || self.protected.has_vanished(group)
             || reported.len() >= MAX_UNMATCHED
             || !reported.insert(name.clone())
         {
@@ -190,6 +207,7 @@ impl Resources {
         let mut offers = self.groups.values().zip(other.groups.values());
         is_same(&self.common, &other.common)
             && self.groups.keys().eq(other.groups.keys())
+            && self.protected.is_like(&other.protected)
             && offers.all(|(one, other)| is_same(one, other))
     }
 }
@@ -223,7 +241,11 @@ impl ModelSource for PolledDirectory {
 struct Poller {
     folders: Folders,
     publisher: Publisher<Resources, String>,
-    change: Change<String>,
+    xds: XdsServer,
+    readiness: Readiness,
+    has_store: bool,
+    is_guarded: bool,
+    protected: Arc<Protected>,
     flags: Arc<Flags>,
     settling: Settling,
     /// The result that the status of the model source has. `None` before the first read.
@@ -264,6 +286,7 @@ impl Poller {
             }
             let changed = self.folders.update(&listing, reads);
             self.print(&changed, must_reload);
+            self.protect();
             self.publish(must_reload).map_err(io::Error::other)?;
         }
         let result = self.withheld().map_or(Ok(()), Err);
@@ -295,7 +318,7 @@ impl Poller {
         if let Some(file) = groups.flat_map(|(_, group)| group.emptied()).next() {
             let file = file.display();
             reasons.push(format!(
-                "{file} has no value, so its resources are kept until a restart"
+                "{file} has no value, so its resources are kept until a restart without --store"
             ));
         }
         if let Some(scope) = self.settling.busy().next() {
@@ -356,6 +379,23 @@ impl Poller {
         }
     }
 
+    fn protect(&mut self) {
+        if !self.is_guarded {
+            return;
+        }
+        let next = self.protected.next(&self.folders, self.has_store);
+        for name in next
+            .vanished()
+            .filter(|name| !self.protected.has_vanished(name))
+        {
+            let message = "the folder has vanished, and its nodes keep its resources";
+            let hint = "restore the folder, or let `portolan confirm` delete them".to_owned();
+            let found = Found::new(Severity::Warning, "vanished", message).with_hint(hint);
+            complain(found.in_file(&self.folders.path().join(name)));
+        }
+        self.protected = Arc::new(next);
+    }
+
     /// Publishes the groups if one has changed. At the start, errors without any valid group publish nothing.
     fn publish(&mut self, always: bool) -> Result<(), String> {
         let resources = self.resources();
@@ -371,8 +411,17 @@ impl Poller {
             let flag = &self.flags.has_secrets;
             flag.store(resources.has_secrets, Ordering::Relaxed);
             let resources = Arc::new(resources);
-            let change = self.change.clone();
-            let update = self.publisher.update_with(Arc::clone(&resources), change);
+            let mut offers = resources
+                .groups
+                .values()
+                .chain([&resources.common])
+                .flatten();
+            if offers.any(|snapshot| !snapshot.is_empty()) {
+                self.readiness.fill(&self.xds);
+            }
+            let update = self
+                .publisher
+                .update_with(Arc::clone(&resources), Change::config());
             update.map_err(|error| error.to_string())?;
             self.published = Some(resources);
         }
@@ -400,6 +449,7 @@ impl Poller {
             common: offer(shared),
             groups,
             deleted,
+            protected: Arc::clone(&self.protected),
             has_secrets: self.folders.groups().any(|(_, group)| group.has_secrets()),
             unmatched: unmatched.unwrap_or_default(),
         }

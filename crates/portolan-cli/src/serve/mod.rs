@@ -5,11 +5,12 @@ mod directory;
 mod log;
 mod monitoring;
 mod page;
+mod protection;
 mod steering;
 
 use std::error::Error;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -23,6 +24,7 @@ use self::binding::{Binding, GroupBy, Pattern};
 use self::directory::{DirectoryArgs, Following, Resources};
 use self::monitoring::Readiness;
 use self::page::PageArgs;
+use self::protection::Translated;
 use self::steering::SteeringArgs;
 use crate::print::say;
 
@@ -126,7 +128,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let (tls, page) = (args.tls.load()?, args.page.load()?);
     let gate = args
         .envoy
-        .map(|binary| envoy_gate(binary, &args.directory))
+        .map(|binary| envoy_gate(&binary, &args.directory))
         .transpose()?;
     let readiness = Readiness::default();
     if let Some(address) = args.metrics {
@@ -139,11 +141,14 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     };
     let warning = SecretsWarning((binding.patterns.is_empty()).then(|| Arc::new(Once::new())));
     let later = warning.clone();
+    let translated = Arc::<Translated>::default();
+    let guard = args.directory.guard(&translated);
     let translate = move |resources: &Resources, group: &String, out: &mut SnapshotBuilder| {
         later.give_if(|| resources.has_secrets());
-        resources.translate(group, out)
+        resources.translate(group, out, &translated)
     };
-    let mut builder = ControlPlane::builder(binding.clone(), translate);
+    let mut builder = ControlPlane::builder(binding.clone(), translate)
+        .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard));
     if !binding.patterns.is_empty() {
         builder = builder.with_admission(binding);
     }
@@ -156,7 +161,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
             .with_publish_loop(|publish_loop| publish_loop.with_deadline(DEADLINE_WITH_ENVOY));
     }
     let plane = builder.start();
-    let following = load(args.directory, &plane, has_store).await?;
+    let following = load(args.directory, &plane, has_store, &readiness).await?;
     warning.give_if(|| following.has_secrets());
 
     let incoming = Incoming::bind(args.listen)
@@ -188,9 +193,16 @@ async fn load(
     args: DirectoryArgs,
     plane: &ControlPlane<Resources, String>,
     has_store: bool,
+    readiness: &Readiness,
 ) -> Result<Following, String> {
     let path = args.path().display().to_string();
-    let following = directory::follow(args, plane.publisher()).await?;
+    let stored = plane.steering().filter(|_| has_store);
+    let stored = stored.map(|steering| steering.statuses().count());
+    plane.xds().set_empty();
+    if stored.is_some_and(|groups| groups > 0) {
+        readiness.fill(plane.xds());
+    }
+    let following = directory::follow(args, plane, has_store, readiness.clone()).await?;
     let first = following
         .follower()
         .wait_for(|status| *status.state() != SourceState::Loading)
@@ -198,11 +210,7 @@ async fn load(
     if first.has_model() {
         return Ok(following);
     }
-    match plane
-        .steering()
-        .filter(|_| has_store)
-        .map(|steering| steering.statuses().count())
-    {
+    match stored {
         None => Err(format!("cannot serve {path}")),
         Some(0) => Err(format!("cannot serve {path}, and --store has no snapshots")),
         Some(groups) => {
@@ -216,9 +224,8 @@ async fn load(
 }
 
 /// A wrong path would deny each snapshot, so the binary runs once before the start.
-fn envoy_gate(binary: PathBuf, directory: &DirectoryArgs) -> Result<EnvoyGate, String> {
-    let clusters = directory.external_clusters().into_iter();
-    let gate = clusters.fold(EnvoyGate::new(binary), EnvoyGate::with_cluster);
+fn envoy_gate(binary: &Path, directory: &DirectoryArgs) -> Result<EnvoyGate, String> {
+    let gate = directory.proxies().gate(binary);
     match gate.validate(&Snapshot::empty()) {
         Ok(Verdict::Rejected(rejection)) => Err(format!("--envoy: {rejection}")),
         Ok(_) => Ok(gate),

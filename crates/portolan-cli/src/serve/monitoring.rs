@@ -9,6 +9,7 @@ use axum::Router;
 use axum::routing::get;
 use http::{StatusCode, header};
 use metrics_exporter_prometheus::PrometheusBuilder;
+use portolan::server::XdsServer;
 
 use super::page::bind;
 use crate::print::say;
@@ -19,19 +20,33 @@ const UPKEEP: Duration = Duration::from_secs(5);
 
 /// Whether the process has resources, accepts xDS clients, and is not shutting down.
 ///
-/// Invalid files do not end the readiness. All replicas read the same files, so none would be left for the proxies.
+/// A replica that has never had a resource is not ready, so that proxies use another one. Invalid files do not end the readiness. All replicas read the same files, so none would be left for the proxies.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Readiness(Arc<AtomicBool>);
+pub(super) struct Readiness {
+    is_listening: Arc<AtomicBool>,
+    has_resources: Arc<AtomicBool>,
+}
 
 impl Readiness {
-    pub(super) fn set(&self, is_ready: bool) {
-        self.0.store(is_ready, Ordering::Relaxed);
+    pub(super) fn set(&self, is_listening: bool) {
+        self.is_listening.store(is_listening, Ordering::Relaxed);
+    }
+
+    /// Records the first resource, also for the gRPC health service.
+    pub(super) fn fill(&self, xds: &XdsServer) {
+        if !self.has_resources.swap(true, Ordering::Relaxed) {
+            xds.set_ready(true);
+        }
     }
 
     fn answer(&self) -> (StatusCode, &'static str) {
-        match self.0.load(Ordering::Relaxed) {
-            true => (StatusCode::OK, "ready\n"),
-            false => (
+        match [&self.is_listening, &self.has_resources].map(|it| it.load(Ordering::Relaxed)) {
+            [true, true] => (StatusCode::OK, "ready\n"),
+            [true, false] => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "no file has had a resource yet\n",
+            ),
+            [false, _] => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "starting or shutting down\n",
             ),

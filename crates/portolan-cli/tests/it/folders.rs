@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::check::{CLUSTERS, LISTENER, PORTOLAN, TABLE};
 use crate::serve::{Server, write};
 
-fn directory(files: &[(&str, &str)]) -> TempDir {
+pub(crate) fn directory(files: &[(&str, &str)]) -> TempDir {
     let directory = TempDir::new().unwrap();
     for (name, text) in files {
         let path = directory.path().join(name);
@@ -22,7 +22,7 @@ fn directory(files: &[(&str, &str)]) -> TempDir {
 }
 
 /// Runs the command in the directory. Returns the exit code, and both outputs.
-fn run(directory: &TempDir, line: &str, input: &str) -> (i32, String) {
+pub(crate) fn run(directory: &TempDir, line: &str, input: &str) -> (i32, String) {
     let mut process = Command::new(PORTOLAN)
         .current_dir(directory.path())
         .args(line.split(' '))

@@ -261,3 +261,17 @@ async fn a_step_selects_nodes_whose_metadata_is_a_boolean() {
     assert_eq!(client.accept_names().await, ["api"]);
     eventually(&url, &["status"], "1 ACKed");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_is_ready_from_its_first_resource_on_and_accepts_streams_before() {
+    let directory = TempDir::new().unwrap();
+    let mut server = Server::start_with(directory.path(), &["--metrics", "0"]);
+    let line = server.program.find("metrics and probes are at ");
+    let url = &line[line.find("http://").unwrap()..];
+    let mut client = server.client("edge").await;
+    assert!(get(url, "/readyz").contains("no file has had a resource yet"));
+
+    write(directory.path(), "all.yaml", &["web"]);
+    assert_eq!(client.accept_names().await, ["web"]);
+    assert!(get(url, "/readyz").ends_with("ready\n"));
+}

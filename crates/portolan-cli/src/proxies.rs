@@ -1,0 +1,145 @@
+//! What the proxies have beside the served resources: `--external` and `--bootstrap`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use portolan::consistency::Checks;
+use portolan::consistency::schema::{RegexLimit, Validator};
+use portolan::core::TypeUrl;
+use portolan::core::well_known::{CLUSTER, SECRET};
+use portolan::envoy_gate::EnvoyGate;
+use portolan::resources::EnvoyReferences;
+use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
+use portolan::types::envoy::config::bootstrap::v3::runtime_layer::LayerSpecifier;
+use portolan::types::prost_types::Struct;
+use portolan::types::prost_types::value::Kind;
+use portolan_files::{Content, Reader};
+
+use crate::files::External;
+use crate::terminal::escape;
+
+/// The name of the control plane's cluster in the output of `portolan bootstrap`.
+pub(crate) const SERVER: &str = "control_plane";
+
+const REGEX_LIMIT: &str = "re2.max_program_size.error_level";
+
+#[derive(Clone, Debug)]
+pub(crate) struct Proxies {
+    external: Vec<External>,
+    /// The bootstrap that `--bootstrap` names.
+    bootstrap: Option<Arc<Bootstrap>>,
+    /// The sections of a checked file. Its static resources are the served ones.
+    sections: Option<Bootstrap>,
+}
+
+impl Proxies {
+    pub(crate) fn new(mut external: Vec<External>, bootstrap: Option<Arc<Bootstrap>>) -> Self {
+        for own in bootstrap.iter().flat_map(|it| &it.static_resources) {
+            let clusters = own.clusters.iter().map(|it| (CLUSTER, &it.name));
+            let secrets = own.secrets.iter().map(|it| (SECRET, &it.name));
+            external.extend(
+                clusters
+                    .chain(secrets)
+                    .map(|(url, name)| (url, Some(name.clone()))),
+            );
+        }
+        Self {
+            external,
+            bootstrap,
+            sections: None,
+        }
+    }
+
+    /// Without `--bootstrap`, takes the settings of the first file that is a bootstrap.
+    pub(crate) fn or_sections_of(mut self, contents: &[Content]) -> Self {
+        if self.bootstrap.is_none() {
+            self.sections = contents.iter().find_map(Content::bootstrap);
+            self.sections
+                .iter_mut()
+                .for_each(|it| it.static_resources = None);
+        }
+        self
+    }
+
+    /// Whether the proxies get this resource from elsewhere. Without a name: all resources of the type.
+    pub(crate) fn have(&self, url: &TypeUrl, name: Option<&str>) -> bool {
+        let mut external = self.external.iter();
+        external.any(|(own, only)| own == url && (only.is_none() || only.as_deref() == name))
+    }
+
+    /// Whether the bootstrap has a cluster of this name, so that Envoy ignores a served one.
+    pub(crate) fn have_static_cluster(&self, name: &str) -> bool {
+        let Some(bootstrap) = &self.bootstrap else {
+            return name == SERVER;
+        };
+        let mut clusters = bootstrap
+            .static_resources
+            .iter()
+            .flat_map(|it| &it.clusters);
+        clusters.any(|cluster| cluster.name == name)
+    }
+
+    /// The checks that `check`, `serve` and `export` share.
+    pub(crate) fn checks(&self) -> Checks {
+        // A served file is not the bootstrap of its proxies, so Envoy's default does not follow from it.
+        let limit = match &self.bootstrap {
+            Some(bootstrap) => regex_limit(bootstrap, Some(RegexLimit::ENVOY_DEFAULT)),
+            None => self.sections.as_ref().and_then(|it| regex_limit(it, None)),
+        };
+        let checks = Checks::new(EnvoyReferences::default())
+            .with_schema(
+                limit
+                    .into_iter()
+                    .fold(Validator::new(), Validator::with_regex_limit),
+            )
+            .with_most_shown(usize::MAX);
+        self.external
+            .iter()
+            .fold(checks, |checks, (url, name)| match name {
+                Some(name) => checks.with_external(url.clone(), [name.as_str()]),
+                None => checks.with_external_type(url.clone()),
+            })
+    }
+
+    pub(crate) fn gate(&self, binary: &Path) -> EnvoyGate {
+        let clusters = self.external.iter().filter(|(url, _)| *url == CLUSTER);
+        let clusters = clusters.filter_map(|(_, name)| name.clone());
+        let gate = clusters.fold(EnvoyGate::new(binary), EnvoyGate::with_cluster);
+        let bootstrap = self.bootstrap.as_deref().or(self.sections.as_ref());
+        bootstrap.into_iter().fold(gate, EnvoyGate::with_bootstrap)
+    }
+}
+
+/// Reads a file that must be a bootstrap.
+pub(crate) fn read_bootstrap(path: &str) -> Result<(Content, Bootstrap), String> {
+    let content = Reader::new().read_file(path);
+    let content = content.map_err(|error| escape(&error.to_string()))?;
+    let bootstrap = content
+        .bootstrap()
+        .ok_or("the file is not a bootstrap of Envoy")?;
+    Ok((content, bootstrap))
+}
+
+/// The limit in the last layer that has one. `None` if a later layer, which is not in the bootstrap, can have another.
+fn regex_limit(bootstrap: &Bootstrap, default: Option<RegexLimit>) -> Option<RegexLimit> {
+    let layers = bootstrap.layered_runtime.iter().flat_map(|it| &it.layers);
+    layers.fold(default, |limit, layer| match &layer.layer_specifier {
+        Some(LayerSpecifier::StaticLayer(values)) => {
+            number(values, REGEX_LIMIT).map(RegexLimit::new).or(limit)
+        }
+        Some(LayerSpecifier::AdminLayer(_)) | None => limit,
+        Some(_) => None,
+    })
+}
+
+/// A runtime value. Each dot of its key can also be a level of nesting.
+fn number(values: &Struct, key: &str) -> Option<u32> {
+    values.fields.iter().find_map(|(name, value)| {
+        match (key.strip_prefix(name.as_str())?, value.kind.as_ref()?) {
+            ("", Kind::NumberValue(number)) => Some(*number as u32),
+            ("", Kind::StringValue(text)) => text.parse::<f64>().ok().map(|it| it as u32),
+            (rest, Kind::StructValue(inner)) => number(inner, rest.strip_prefix('.')?),
+            _ => None,
+        }
+    })
+}

@@ -1,0 +1,138 @@
+//! The resources that nodes lose only after `portolan confirm`, however few they are.
+//!
+//! A folder vanishes through a wrong mount or a rename, and a file is blank while a program writes it. Neither shows that an
+//! operator wants to delete anything.
+
+use std::any::Any;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex};
+
+use portolan::core::internal::lock;
+use portolan::core::{Name, Resource, Snapshot, TypeUrl, Version};
+use portolan::translator::Protection;
+
+use crate::folders::{Folders, Scope, Verdict};
+
+/// The protected resources for one state of the directory.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Protected {
+    by_scope: BTreeMap<Scope, Option<Arc<Kept>>>,
+    /// The own resources of each folder when it was last served, also of those that have vanished.
+    served: BTreeMap<String, Snapshot>,
+}
+
+#[derive(Debug)]
+enum Kept {
+    /// The own resources of a folder that has vanished.
+    Folder(Snapshot),
+    /// A file has had no value since the start, so only the store knows its resources.
+    Stored {
+        /// The first version of each resource that the other files have had.
+        known: HashMap<(TypeUrl, Name), Version>,
+        /// If the file is in a folder: the other resources of this folder. The file may have replaced any shared one.
+        own: Option<Snapshot>,
+    },
+}
+
+impl Protected {
+    /// The protection after a change of the directory.
+    pub(super) fn next(&self, folders: &Folders, has_store: bool) -> Self {
+        let mut next = Self {
+            by_scope: BTreeMap::new(),
+            served: self.served.clone(),
+        };
+        for (folder, group) in folders.groups() {
+            let scope = folder.map(str::to_owned);
+            if let Some(name) = scope.clone().filter(|_| group.verdict() == Verdict::Served) {
+                next.served.insert(name, group.own().clone());
+            }
+            let is_unread =
+                has_store && (group.has_unread_file() || folders.shared().has_unread_file());
+            let kept = is_unread.then(|| {
+                let mut known = match self.by_scope.get(&scope).and_then(Option::as_deref) {
+                    Some(Kept::Stored { known, .. }) => known.clone(),
+                    _ => HashMap::new(),
+                };
+                for resource in group.snapshot().sets().flat_map(|(_, set)| set.iter()) {
+                    known
+                        .entry(key(resource))
+                        .or_insert_with(|| resource.version().clone());
+                }
+                let own =
+                    (folder.is_some() && group.has_unread_file()).then(|| group.own().clone());
+                Arc::new(Kept::Stored { known, own })
+            });
+            next.by_scope.insert(scope, kept);
+        }
+        for (name, own) in &next.served {
+            let kept = || Some(Arc::new(Kept::Folder(own.clone())));
+            next.by_scope.entry(Some(name.clone())).or_insert_with(kept);
+        }
+        next
+    }
+
+    pub(super) fn has_vanished(&self, folder: &str) -> bool {
+        let kept = self.by_scope.get(&Some(folder.to_owned()));
+        matches!(kept.and_then(Option::as_deref), Some(Kept::Folder(_)))
+    }
+
+    pub(super) fn vanished(&self) -> impl Iterator<Item = &String> {
+        self.served.keys().filter(|name| self.has_vanished(name))
+    }
+
+    /// Whether both protect the same groups.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        let (one, other) = (self.by_scope.values(), other.by_scope.values());
+        one.map(Option::is_some).eq(other.map(Option::is_some))
+    }
+}
+
+/// The protection of each group in the model that was last translated for it. The guard runs right after the translation, when
+/// the directory can already have a newer state.
+#[derive(Debug, Default)]
+pub(super) struct Translated(Mutex<BTreeMap<Scope, Option<Arc<Kept>>>>);
+
+impl Translated {
+    pub(super) fn select(&self, protected: &Protected, group: &str) {
+        let scope = Some(group.to_owned());
+        let mut selected = lock(&self.0);
+        // Clients choose the names of groups without a folder, so these share an entry.
+        let scope = match protected.by_scope.contains_key(&scope) {
+            true => scope,
+            false => selected.remove(&scope).and(None),
+        };
+        let kept = protected.by_scope.get(&scope).cloned().flatten();
+        selected.insert(scope, kept);
+    }
+}
+
+impl Protection for Translated {
+    fn forbids(&self, group: &dyn Any, published: &Resource, next: Option<&Resource>) -> bool {
+        let selected = lock(&self.0);
+        let kept = selected.get(&group.downcast_ref::<String>().cloned());
+        let kept = kept
+            .or_else(|| selected.get(&None))
+            .and_then(Option::as_deref);
+        let version_in = |snapshot: &Snapshot| {
+            let found = snapshot.set(published.type_url())?.get(published.name())?;
+            Some(found.version().clone())
+        };
+        match (kept, next) {
+            (None, _) => false,
+            (Some(Kept::Folder(own)), None) => version_in(own).is_some(),
+            // After the confirmation, the nodes have the shared resource of this name, which may change.
+            (Some(Kept::Folder(own)), Some(_)) => {
+                version_in(own).as_ref() == Some(published.version())
+            }
+            (Some(Kept::Stored { known, .. }), None) => !known.contains_key(&key(published)),
+            (Some(Kept::Stored { known, own }), Some(next)) => {
+                own.as_ref().is_some_and(|own| version_in(own).is_none())
+                    && known.get(&key(next)) == Some(next.version())
+            }
+        }
+    }
+}
+
+fn key(resource: &Resource) -> (TypeUrl, Name) {
+    (resource.type_url().clone(), resource.name().clone())
+}

@@ -1,0 +1,115 @@
+//! The losses for which `portolan serve` needs a confirmation, and the placeholders that it never serves.
+
+use std::fs;
+use std::path::Path;
+
+use tempfile::TempDir;
+
+use crate::operate::{eventually, portolan, serve};
+use crate::serve::write;
+
+fn with_folder() -> TempDir {
+    let directory = TempDir::new().unwrap();
+    fs::create_dir(directory.path().join("edge")).unwrap();
+    write(directory.path(), "all.yaml", &["shared"]);
+    write(directory.path(), "edge/own.yaml", &["own"]);
+    directory
+}
+
+/// Waits for a denial with this text, and runs the command that the status offers for it.
+fn confirm(url: &str, denial: &str) {
+    let (code, status) = eventually(url, &["status"], denial);
+    assert_eq!(code, 1);
+    let (_, offered) = status.split_once("portolan confirm").expect(&status);
+    let offered = offered.lines().next().unwrap().split_whitespace();
+    let args: Vec<_> = ["confirm"]
+        .into_iter()
+        .chain(offered)
+        .chain(["--yes"])
+        .collect();
+    let (code, text) = portolan(url, &args, "");
+    assert_eq!(code, 0, "{text}");
+}
+
+fn write_hosts(directory: &Path, count: usize) {
+    let host = |at| format!("{{name: h{at}, domains: h{at}}}");
+    let hosts = (0..count).map(host).collect::<Vec<_>>().join(", ");
+    let url = portolan::core::well_known::ROUTE;
+    let text = format!("{{'@type': {url}, name: r, virtual_hosts: [{hosts}]}}");
+    fs::write(directory.join("routes.yaml"), text).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_vanished_folder_needs_one_confirmation() {
+    let directory = with_folder();
+    let (server, url) = serve(directory.path(), &[]);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["own", "shared"]);
+
+    fs::rename(directory.path().join("edge"), directory.path().join("egde")).unwrap();
+    confirm(&url, "1 of 2 envoy.config.cluster.v3.Cluster (own)");
+    assert_eq!(client.accept().await.unwrap().removed_resources, ["own"]);
+    write(directory.path(), "all.yaml", &["shared", "more"]);
+    assert_eq!(client.accept_names().await, ["more"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_vanished_folder_that_only_replaced_a_shared_resource_needs_a_confirmation() {
+    let directory = with_folder();
+    let url = portolan::core::well_known::CLUSTER;
+    let own = format!("{{'@type': {url}, name: shared, connect_timeout: 1s}}");
+    fs::write(directory.path().join("edge/own.yaml"), own).unwrap();
+    let (server, url) = serve(directory.path(), &[]);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["shared"]);
+
+    fs::remove_dir_all(directory.path().join("edge")).unwrap();
+    confirm(&url, "1 of 1 envoy.config.cluster.v3.Cluster (shared)");
+    assert_eq!(client.accept_names().await, ["shared"]);
+}
+
+#[tokio::test]
+async fn allow_mass_deletion_lets_a_folder_vanish() {
+    let directory = with_folder();
+    let (server, _) = serve(directory.path(), &["--allow-mass-deletion"]);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["own", "shared"]);
+    fs::remove_dir_all(directory.path().join("edge")).unwrap();
+    assert_eq!(client.accept().await.unwrap().removed_resources, ["own"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_loss_of_most_virtual_hosts_needs_a_confirmation() {
+    let directory = with_folder();
+    write_hosts(directory.path(), 40);
+    let (server, url) = serve(directory.path(), &[]);
+    let mut client = server.client("edge").await;
+    client.accept_names().await;
+    write_hosts(directory.path(), 1);
+    confirm(&url, "39 of 40 envoy.config.route.v3.VirtualHost");
+    eventually(&url, &["status"], "OK");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_with_a_store_keeps_the_resources_of_a_blank_file() {
+    let (directory, state) = (with_folder(), TempDir::new().unwrap());
+    let store = state.path().join("state.db");
+    let options = ["--store", store.to_str().unwrap()];
+    let (server, url) = serve(directory.path(), &options);
+    server.client("edge").await.accept_names().await;
+    eventually(&url, &["history", "edge"], "served");
+    drop(server);
+
+    write(directory.path(), "edge/own.yaml", &[]);
+    let (server, url) = serve(directory.path(), &options);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["own", "shared"]);
+    confirm(&url, "1 of 2 envoy.config.cluster.v3.Cluster (own)");
+    assert_eq!(client.accept().await.unwrap().removed_resources, ["own"]);
+
+    // The file stays blank, and hides none of the resources that the other files have had.
+    write(directory.path(), "all.yaml", &["shared", "more"]);
+    assert_eq!(client.accept_names().await, ["more"]);
+    write(directory.path(), "all.yaml", &["shared"]);
+    assert_eq!(client.accept().await.unwrap().removed_resources, ["more"]);
+}
