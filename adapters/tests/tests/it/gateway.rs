@@ -42,9 +42,14 @@ async fn one_bad_route_among_200_is_marked_and_the_others_serve() -> TestResult 
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
     tokio::spawn(gateway.plane.serve(incoming).until(pending::<()>()));
+    let limited = |bootstrap| Bootstrap {
+        regex_limit: Some(100),
+        ..bootstrap
+    };
+    let (delta, sotw) = (limited(Bootstrap::DELTA), limited(Bootstrap::SOTW));
     let envoys = [
-        Envoy::start(&program, Bootstrap::DELTA, "delta", "edge", address).await?,
-        Envoy::start(&program, Bootstrap::SOTW, "sotw", "edge", address).await?,
+        Envoy::start(&program, delta, "delta", "edge", address).await?,
+        Envoy::start(&program, sotw, "sotw", "edge", address).await?,
     ];
     for number in (0..ROUTES).filter(|number| *number != BAD) {
         respond(&envoys, number, 200, "first").await?;
@@ -73,7 +78,7 @@ async fn one_bad_route_among_200_is_marked_and_the_others_serve() -> TestResult 
     })
     .await?;
 
-    // Only Envoy limits the size of a compiled regular expression.
+    // The gateway does not know the limit that its Envoys have for regular expressions.
     let put = |regex| server.put_route("route-77", json!({"regex": regex, "service": "web"}));
     put("/77/a{500}").await?;
     println!(

@@ -144,9 +144,11 @@ fn passes_checks(release: &Release) -> Result<(), TestError> {
     translate(release, &String::new(), &mut snapshot)?;
     let report = Checks::new(EnvoyReferences::default())
         .with_schema(Validator::default())
+        .with_errors_denied()
         .check(&snapshot.build());
-    match report.is_clean() {
-        true => Ok(()),
-        false => Err(report.to_string().into()),
+    // The unknown command of the bad host gets only a warning.
+    match report.is_denied() {
+        false => Ok(()),
+        true => Err(report.to_string().into()),
     }
 }
