@@ -411,12 +411,8 @@ impl Poller {
             let flag = &self.flags.has_secrets;
             flag.store(resources.has_secrets, Ordering::Relaxed);
             let resources = Arc::new(resources);
-            let mut offers = resources
-                .groups
-                .values()
-                .chain([&resources.common])
-                .flatten();
-            if offers.any(|snapshot| !snapshot.is_empty()) {
+            let offers = resources.groups.values().chain([&resources.common]);
+            if offers.flatten().any(|snapshot| !snapshot.is_empty()) {
                 self.readiness.fill(&self.xds);
             }
             let update = self
