@@ -15,7 +15,8 @@ use portolan::core::internal::text::cut_chars;
 use portolan::core::{Snapshot, SnapshotBuilder};
 use portolan::server::XdsServer;
 use portolan::translator::{
-    BoxError, Change, Feed, Follower, MassDeletionGuard, ModelSource, PartlyInvalid, Publisher, Withheld,
+    BoxError, Change, Feed, Follower, MassDeletionGuard, ModelSource, PartlyInvalid, Publisher,
+    Withheld,
 };
 use tokio::task::spawn_blocking;
 

@@ -29,9 +29,9 @@ fn the_bootstrap_of_envoy_has_a_valid_cluster_for_the_control_plane() {
         std::fs::write(&file, text).unwrap();
         let checked = Command::new(PORTOLAN).arg("check").arg(&file).output();
         let found = String::from_utf8(checked.unwrap().stdout).unwrap();
-        // The warnings are for the sections `node` and `dynamic_resources`, which are not served.
+        // The warnings are for `dynamic_resources`, `layered_runtime` and the cluster, which cannot be served.
         assert!(
-            found.contains("\n1 resource: 0 errors, 2 warnings"),
+            found.contains("\n1 resource: 0 errors, 3 warnings"),
             "{found}"
         );
     }

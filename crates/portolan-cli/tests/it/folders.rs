@@ -139,7 +139,7 @@ async fn a_folder_replaces_a_shared_resource_only_for_its_group() {
     write(files.path(), "more.yaml", &["shop"]);
     assert_eq!(other.accept_names().await, ["shop"]);
     assert_eq!(edge.accept_names().await, ["shop"]);
-    fs::remove_file(own).unwrap();
+    fs::write(own, "[]").unwrap();
     assert_eq!(edge.accept_names().await, ["web"]);
 }
 

@@ -25,7 +25,7 @@ fn confirm(url: &str, denial: &str) {
     let args: Vec<_> = ["confirm"]
         .into_iter()
         .chain(offered)
-        .chain(["--yes"])
+        .chain(["--yes", "--wait", "0s"])
         .collect();
     let (code, text) = portolan(url, &args, "");
     assert_eq!(code, 0, "{text}");

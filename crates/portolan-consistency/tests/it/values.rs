@@ -98,6 +98,19 @@ fn a_large_regex_is_an_error_only_with_a_stated_limit() {
 }
 
 #[test]
+fn a_regex_that_only_some_versions_reject_gets_a_warning() {
+    for (regex, cause) in [
+        ("[^/]{1,20}", "older Envoys"),
+        (r"\\x{100}", "single bytes"),
+    ] {
+        let table = table(&LARGE.replace("[a-zA-Z0-9_-]{1,32}", regex), "");
+        assert_one(&warnings(&table), cause);
+        let validator = Validator::new().with_regex_limit(RegexLimit::ENVOY_DEFAULT);
+        assert_eq!(validator.validate(ROUTE.as_str(), &table.body()), []);
+    }
+}
+
+#[test]
 fn many_warnings_hide_no_error() {
     let routes = LARGE.repeat(30) + &LARGE.replace("/u/", "(");
     let checks = Checks::strict().with_schema(Validator::new());

@@ -15,6 +15,15 @@ pub(super) use self::parse::{Unparsed, parse};
 pub(super) use self::program::size;
 pub(super) use self::tree::Expr;
 
+/// How RE2 reads an expression and the text that it matches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Charset {
+    /// Each byte is a character. Envoy 1.40 does this, unless `envoy.reloadable_features.re2_use_latin1_mode` is off.
+    Latin1,
+    /// Older Envoys do this. Their programs are larger: a `.` needs nine instructions instead of two.
+    Utf8,
+}
+
 /// The largest regular expression that your Envoys accept, in instructions of RE2's program.
 ///
 /// It is the runtime value `re2.max_program_size.error_level`. A counted repetition multiplies the size: `/u/[a-z]+` needs 9

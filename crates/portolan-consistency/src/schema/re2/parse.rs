@@ -2,8 +2,8 @@
 
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
-use super::class;
 use super::tree::{Assertion, Bounds, Expr};
+use super::{Charset, class};
 
 /// RE2's limit for a counted repetition, and for the product of nested ones.
 const MAX_COPIES: u32 = 1_000;
@@ -23,10 +23,19 @@ pub(in crate::schema) enum Unparsed {
     TooComplex,
 }
 
-pub(in crate::schema) fn parse(pattern: &str) -> Result<Expr, Unparsed> {
+pub(in crate::schema) fn parse(pattern: &str, charset: Charset) -> Result<Expr, Unparsed> {
+    let bytes: String;
+    let pattern = match charset {
+        Charset::Latin1 if !pattern.is_ascii() => {
+            bytes = pattern.bytes().map(char::from).collect();
+            &bytes
+        }
+        _ => pattern,
+    };
     let mut parser = Parser {
         pattern,
         rest: pattern,
+        charset,
         flags: Flags::default(),
         class_work: 0,
     };
@@ -48,6 +57,7 @@ struct Flags {
 struct Parser<'a> {
     pattern: &'a str,
     rest: &'a str,
+    charset: Charset,
     flags: Flags,
     class_work: usize,
 }
@@ -149,7 +159,7 @@ impl<'a> Parser<'a> {
                     class.push(ClassUnicodeRange::new('\n', '\n'));
                 }
                 class.negate();
-                Expr::Class(class)
+                Expr::Class(self.limited(class))
             }
             Some('^') if is_multi_line => Expr::Assert(Assertion::BeginLine),
             Some('$') if is_multi_line => Expr::Assert(Assertion::EndLine),
@@ -173,8 +183,39 @@ impl<'a> Parser<'a> {
             return Expr::Literal { char, folds: false };
         }
         let mut class = ClassUnicode::new([ClassUnicodeRange::new(char, char)]);
-        class.case_fold_simple();
+        self.fold(&mut class);
         Expr::class(class, true)
+    }
+
+    /// Adds the other case of each letter. In Latin-1, only ASCII letters have one.
+    fn fold(&self, class: &mut ClassUnicode) {
+        if self.charset == Charset::Utf8 {
+            return class.case_fold_simple();
+        }
+        let letters = (b'A'..=b'Z').map(|upper| [upper, upper + 32].map(char::from));
+        let has = |char: &char| {
+            class
+                .iter()
+                .any(|it| (it.start()..=it.end()).contains(char))
+        };
+        let cases = letters.filter(|cases| cases.iter().any(has)).flatten();
+        let cases = ClassUnicode::new(cases.map(|it| ClassUnicodeRange::new(it, it)));
+        class.union(&cases);
+    }
+
+    fn last_character(&self) -> char {
+        match self.charset {
+            Charset::Latin1 => '\u{ff}',
+            Charset::Utf8 => char::MAX,
+        }
+    }
+
+    fn limited(&self, mut class: ClassUnicode) -> ClassUnicode {
+        let last = self.last_character();
+        if class.ranges().last().is_some_and(|it| it.end() > last) {
+            class.intersect(&ClassUnicode::new([ClassUnicodeRange::new('\0', last)]));
+        }
+        class
     }
 
     /// Parses a group after its `(`. Returns `None` for flags without a body, which apply to the rest of the enclosing group.
@@ -319,12 +360,13 @@ impl<'a> Parser<'a> {
     ) -> Result<ClassUnicode, Unparsed> {
         if self.flags.folds {
             self.charge(if class.is_ascii() { 0 } else { FOLDING_WORK })?;
-            class.case_fold_simple();
+            self.fold(&mut class);
         }
         if is_negated {
             class.negate();
         }
-        self.charge(class.ranges().len()).map(|()| class)
+        self.charge(class.ranges().len())
+            .map(|()| self.limited(class))
     }
 
     fn charge(&mut self, work: usize) -> Result<(), Unparsed> {
@@ -358,7 +400,9 @@ impl<'a> Parser<'a> {
                 .unwrap_or_default();
                 self.rest = rest;
                 let code = u32::from_str_radix(digits, 16).ok();
-                code.filter(|code| *code <= char::MAX.into() && !digits.starts_with('+'))
+                code.filter(|code| {
+                    *code <= self.last_character().into() && !digits.starts_with('+')
+                })
             }
             Some(char) if char.is_ascii() && !char.is_ascii_alphanumeric() => Some(char.into()),
             // These are the control characters 7 and 9 to 13.

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 use regex_syntax::utf8::{Utf8Range, Utf8Sequence, Utf8Sequences};
 
+use super::Charset;
 use super::tree::{Assertion, Bounds, Expr};
 
 /// RE2 compiles no program with this many instructions, whatever Envoy's limit is.
@@ -17,12 +18,15 @@ const MAX_INSTRUCTIONS: usize = 750_000;
 const MAX_FLATTENED: usize = 100_000;
 
 /// The size of the program. `None` if it is too large for RE2.
-pub(in crate::schema) fn size(expr: Expr) -> Option<usize> {
+pub(in crate::schema) fn size(expr: Expr, charset: Charset) -> Option<usize> {
     let mut expr = without_prefix(expr);
     expr.coalesce();
     let is_anchored = take_anchor(&mut expr, Assertion::BeginText, 0);
     take_anchor(&mut expr, Assertion::EndText, 0);
-    let mut program = Program(Vec::with_capacity(64));
+    let mut program = Program {
+        graph: Vec::with_capacity(64),
+        charset,
+    };
     let body = program.compile(&expr)?;
     let end = program.add(Op::Match);
     let start = program.then(body, Fragment::open(end, Vec::new())).start;
@@ -89,7 +93,10 @@ struct Instruction {
     next: [usize; 2],
 }
 
-struct Program(Vec<Instruction>);
+struct Program {
+    graph: Vec<Instruction>,
+    charset: Charset,
+}
 
 struct Fragment {
     start: usize,
@@ -118,7 +125,7 @@ impl Fragment {
 
 impl Program {
     fn compile(&mut self, expr: &Expr) -> Option<Fragment> {
-        if self.0.len() > MAX_INSTRUCTIONS {
+        if self.graph.len() > MAX_INSTRUCTIONS {
             return None;
         }
         Some(match expr {
@@ -126,6 +133,7 @@ impl Program {
                 let skip = self.add(Op::Skip);
                 Fragment::open(skip, vec![(skip, 0)]).or_empty()
             }
+            Expr::Literal { .. } if self.charset == Charset::Latin1 => self.step(),
             Expr::Literal { char, .. } => {
                 let first = self.step();
                 (1..char.len_utf8()).fold(first, |bytes, _| {
@@ -194,6 +202,11 @@ impl Program {
         let ranges = class.iter().filter(|it| !(folds && is_upper(it)));
         let mut sequences = Vec::new();
         for range in ranges {
+            if self.charset == Charset::Latin1 {
+                let (start, end) = (range.start() as u8, range.end() as u8);
+                sequences.push(Utf8Sequence::One(Utf8Range { start, end }));
+                continue;
+            }
             if range.start() > '\u{80}' || range.end() < char::MAX {
                 sequences.extend(Utf8Sequences::new(range.start(), range.end()));
                 continue;
@@ -233,7 +246,7 @@ impl Program {
             let mut add = || {
                 let step = self.add(Op::Step);
                 match next {
-                    Some(next) => self.0[step].next[0] = next,
+                    Some(next) => self.graph[step].next[0] = next,
                     None => holes.push((step, 0)),
                 }
                 step
@@ -251,8 +264,8 @@ impl Program {
     }
 
     fn add(&mut self, op: Op) -> usize {
-        self.0.push(Instruction { op, next: [0; 2] });
-        self.0.len() - 1
+        self.graph.push(Instruction { op, next: [0; 2] });
+        self.graph.len() - 1
     }
 
     fn step(&mut self) -> Fragment {
@@ -262,13 +275,13 @@ impl Program {
 
     fn branch(&mut self, one: usize, other: usize) -> usize {
         let branch = self.add(Op::Branch);
-        self.0[branch].next = [one, other];
+        self.graph[branch].next = [one, other];
         branch
     }
 
     fn patch(&mut self, holes: &[(usize, usize)], target: usize) {
         for (instruction, at) in holes {
-            self.0[*instruction].next[*at] = target;
+            self.graph[*instruction].next[*at] = target;
         }
     }
 
@@ -304,39 +317,41 @@ impl Program {
         if looped.matches_empty {
             return self.optional(looped);
         }
-        looped.start = self.0.len() - 1;
+        looped.start = self.graph.len() - 1;
         looped.or_empty()
     }
 
     /// The number of entries in all lists. A list starts at a root: an entry, the successor of a step, or an instruction that
     /// branches of several lists reach. It has the steps that its branches reach, and a link for each other root.
     fn flat_len(mut self, entries: &[usize]) -> usize {
-        if self.0.len() > MAX_FLATTENED {
-            return self.0.iter().filter(|it| it.op == Op::Step).count();
+        if self.graph.len() > MAX_FLATTENED {
+            return self.graph.iter().filter(|it| it.op == Op::Step).count();
         }
         let entries: Vec<_> = entries
             .iter()
             .map(|entry| self.past_skips(*entry))
             .collect();
-        let mut lists = Lists::new(self.0.len());
+        let mut lists = Lists::new(self.graph.len());
         entries
             .iter()
             .for_each(|entry| lists.is_root[*entry] = true);
         // From the end, so that most chains of skips are already short.
-        for at in (0..self.0.len()).rev() {
-            let next = self.0[at].next.map(|next| self.past_skips(next));
-            self.0[at].next = next;
-            match self.0[at].op {
+        for at in (0..self.graph.len()).rev() {
+            let next = self.graph[at].next.map(|next| self.past_skips(next));
+            self.graph[at].next = next;
+            match self.graph[at].op {
                 Op::Step => lists.is_root[next[0]] = true,
                 Op::Branch => next.iter().for_each(|it| lists.branches_to[*it] += 1),
                 Op::Skip | Op::Match => {}
             }
         }
         let roots = |lists: &Lists| -> Vec<_> {
-            (0..self.0.len()).filter(|at| lists.is_root[*at]).collect()
+            (0..self.graph.len())
+                .filter(|at| lists.is_root[*at])
+                .collect()
         };
         for root in roots(&lists).into_iter().rev() {
-            if !entries.contains(&root) && self.0[root].op == Op::Branch {
+            if !entries.contains(&root) && self.graph[root].op == Op::Branch {
                 lists.mark_shared(&self, root);
             }
         }
@@ -349,8 +364,8 @@ impl Program {
     }
 
     fn past_skips(&self, mut at: usize) -> usize {
-        while self.0[at].op == Op::Skip {
-            at = self.0[at].next[0];
+        while self.graph[at].op == Op::Skip {
+            at = self.graph[at].next[0];
         }
         at
     }
@@ -375,7 +390,7 @@ impl Lists {
     }
 
     fn is_expanded(&self, program: &Program, root: usize, at: usize) -> bool {
-        program.0[at].op == Op::Branch && (at == root || !self.is_root[at])
+        program.graph[at].op == Op::Branch && (at == root || !self.is_root[at])
     }
 
     /// Follows the branches from a root up to steps and other roots.
@@ -388,7 +403,7 @@ impl Lists {
         while let Some(&at) = self.reached.get(done) {
             done += 1;
             if self.is_expanded(program, root, at) {
-                for next in program.0[at].next {
+                for next in program.graph[at].next {
                     self.found_branches_to[next] += 1;
                     if self.found_branches_to[next] == 1 && next != root {
                         self.reached.push(next);
@@ -407,7 +422,7 @@ impl Lists {
             .iter()
             .filter(|at| **at != root && self.is_root[**at]);
         let ends = ends
-            .map(|at| &program.0[*at])
+            .map(|at| &program.graph[*at])
             .filter(|it| it.op == Op::Branch);
         for next in ends.flat_map(|it| it.next) {
             if self.found_branches_to[next] > 0 {

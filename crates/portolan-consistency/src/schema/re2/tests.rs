@@ -2,8 +2,15 @@ use proptest::prelude::*;
 
 use super::*;
 
+fn parse(pattern: &str) -> Result<Expr, Unparsed> {
+    super::parse(pattern, Charset::Utf8)
+}
+
 fn size_of(pattern: &str) -> Option<usize> {
-    size(parse(pattern).unwrap_or_else(|error| panic!("{pattern}: {error:?}")))
+    size(
+        parse(pattern).unwrap_or_else(|error| panic!("{pattern}: {error:?}")),
+        Charset::Utf8,
+    )
 }
 
 /// The sizes are those that RE2 reports. The gate `mistakes` compares generated patterns.
@@ -25,6 +32,22 @@ fn sizes_are_those_of_re2() {
         (r"\w+@\w+\.com", 17),
     ] {
         assert_eq!(size_of(pattern), Some(expected), "{pattern}");
+    }
+}
+
+/// The sizes are those in the messages of Envoy 1.40.
+#[test]
+fn latin1_has_a_step_for_each_range_of_bytes() {
+    for (pattern, expected) in [
+        ("^.{1,16}$", 49),
+        ("(?i)^/a/static", 4),
+        ("(?i)é$", 6),
+        (r"(?i)\w{8}", 28),
+        ("^[à-ÿ]api$", 6),
+        (r"^\S+/static", 14),
+    ] {
+        let expr = super::parse(pattern, Charset::Latin1).unwrap();
+        assert_eq!(size(expr, Charset::Latin1), Some(expected), "{pattern}");
     }
 }
 
@@ -111,8 +134,10 @@ fn huge_patterns_end_at_a_limit() {
 proptest! {
     #[test]
     fn no_pattern_panics(pattern in r"([ab01é()|*+?.^$\[\]{},:^\\-]|\\[dpQEx]|\(\?[i:]|\{2,3\}){0,16}") {
-        if let Ok(expr) = parse(&pattern) {
-            prop_assert!(size(expr).is_some_and(|size| size >= 2));
+        for charset in [Charset::Latin1, Charset::Utf8] {
+            if let Ok(expr) = super::parse(&pattern, charset) {
+                prop_assert!(size(expr, charset).is_some_and(|size| size >= 2));
+            }
         }
     }
 }

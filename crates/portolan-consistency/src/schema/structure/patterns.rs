@@ -1,12 +1,18 @@
 use super::body::{Body, Field};
 use super::reporter::Reporter;
 use crate::schema::RegexLimit;
-use crate::schema::re2::{self, Unparsed};
+use crate::schema::re2::{self, Charset, Unparsed};
 
 pub(super) const REGEX: Field = Field("regex", 2);
 pub(super) const PATH_TEMPLATE: Field = Field("path_template", 1);
 
-/// Checks the syntax, and the size that Envoy limits.
+/// UTF-8 makes a program at most this many times larger, unless it has a Unicode class.
+const MAX_GROWTH: usize = 8;
+
+const SHRINK: &str = "use + or * instead of a counted repetition such as {1,32}, or raise \
+                      re2.max_program_size.error_level in the bootstrap of the proxies";
+
+/// Checks the syntax, and the size that Envoy limits. An error needs both charsets to fail, since the version decides between them.
 pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
     let Some(expr) = parsed(matcher, reporter) else {
         return;
@@ -15,23 +21,37 @@ pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
     if limit.is_none() && !reporter.warns {
         return;
     }
-    let RegexLimit(most) = limit.unwrap_or(RegexLimit::ENVOY_DEFAULT);
-    let remedy = "use + or * instead of a counted repetition such as {1,32}, or raise \
-                  re2.max_program_size.error_level in the bootstrap of the proxies";
-    match re2::size(expr) {
+    let most = limit.unwrap_or(RegexLimit::ENVOY_DEFAULT).0 as usize;
+    let pattern = matcher.text(REGEX);
+    match re2::size(expr, Charset::Latin1) {
         None => reporter.envoy("regex", "is too large for RE2", "use fewer repetitions"),
-        Some(size) if size <= most as usize => {}
-        Some(size) if limit.is_some() => {
+        Some(size) if size > most && limit.is_some() => {
             let says = format!(
                 "is too large: its program has {size} instructions, and the limit is {most}"
             );
-            reporter.envoy("regex", says, remedy);
+            reporter.envoy("regex", says, SHRINK);
         }
-        Some(size) => {
+        Some(size) if size > most => {
             let says = format!(
                 "has a program of {size} instructions, and Envoy rejects more than {most} unless its bootstrap raises the limit"
             );
-            reporter.warn("regex", says, remedy);
+            reporter.warn("regex", says, SHRINK);
+        }
+        Some(_) if !reporter.warns => {}
+        Some(size)
+            if size * MAX_GROWTH <= most
+                && !pattern.contains(r"\p")
+                && !pattern.contains(r"\P") => {}
+        Some(_) => {
+            let older = re2::parse(pattern, Charset::Utf8).ok();
+            let size = older.and_then(|expr| re2::size(expr, Charset::Utf8));
+            if let Some(size) = size.filter(|size| *size > most) {
+                let says = format!(
+                    "fits Envoy 1.40, but older Envoys that match UTF-8 need {size} instructions, and reject more than {most} \
+                     unless their bootstrap raises the limit"
+                );
+                reporter.warn("regex", says, SHRINK);
+            }
         }
     }
 }
@@ -65,11 +85,21 @@ pub(super) fn template(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
     );
 }
 
+/// The expression as Envoy 1.40 reads it.
 fn parsed(matcher: Body<'_>, reporter: &mut Reporter<'_>) -> Option<re2::Expr> {
-    let parsed = re2::parse(matcher.text(REGEX));
-    if let Err(Unparsed::Invalid { says, column }) = parsed {
-        let says = format!("{says}, at character {column}");
-        reporter.envoy("regex", says, "use the syntax of RE2");
+    let pattern = matcher.text(REGEX);
+    let parsed = re2::parse(pattern, Charset::Latin1);
+    if let Err(Unparsed::Invalid { says, .. }) = parsed {
+        match re2::parse(pattern, Charset::Utf8) {
+            Err(Unparsed::Invalid { says, column }) => {
+                let says = format!("{says}, at character {column}");
+                reporter.envoy("regex", says, "use the syntax of RE2");
+            }
+            _ => {
+                let says = format!("{says}, for Envoy 1.40, which matches single bytes");
+                reporter.warn("regex", says, "write a character beyond ASCII as its bytes");
+            }
+        }
     }
     parsed.ok()
 }

@@ -26,7 +26,8 @@ pub(super) const TIMED_BUCKETS: [&str; 4] = [
 ];
 
 /// In nanoseconds.
-const MIN_FILL_INTERVAL: i128 = 50_000_000;
+const MILLISECOND: i128 = 1_000_000;
+const MIN_FILL_INTERVAL: i128 = 50 * MILLISECOND;
 
 /// The content of a `DataSource`, unless the proxy reads it from a file or a variable.
 pub(super) fn inline(source: Body<'_>) -> Option<&[u8]> {
@@ -65,14 +66,20 @@ pub(super) fn range(range: Body<'_>, reporter: &mut Reporter<'_>) {
 }
 
 pub(super) fn token_bucket(bucket: Body<'_>, reporter: &mut Reporter<'_>) {
-    let interval = bucket.duration(FILL_INTERVAL);
-    // The schema requires more than 0s, and a bucket without tokens has no timer.
-    if interval.is_some_and(|interval| (1..MIN_FILL_INTERVAL).contains(&interval))
-        && bucket.number(MAX_TOKENS) > 0
-        && TIMED_BUCKETS.contains(&reporter.parent)
-    {
-        let remedy =
-            "use a longer interval with more tokens, such as 100 per 1s instead of 1 per 10ms";
-        reporter.envoy(FILL_INTERVAL.0, "must be at least 50ms", remedy);
+    // A bucket without tokens has no timer.
+    if bucket.number(MAX_TOKENS) == 0 || !TIMED_BUCKETS.contains(&reporter.parent) {
+        return;
+    }
+    let remedy = "use a longer interval with more tokens, such as 100 per 1s instead of 1 per 10ms";
+    // The schema requires more than 0s.
+    match bucket.duration(FILL_INTERVAL) {
+        Some(1..MILLISECOND) => {
+            let says = "must be at least 50ms; Envoy reads less than 1ms as 0".to_owned();
+            reporter.warn(FILL_INTERVAL.0, says, remedy);
+        }
+        Some(MILLISECOND..MIN_FILL_INTERVAL) => {
+            reporter.envoy(FILL_INTERVAL.0, "must be at least 50ms", remedy)
+        }
+        _ => {}
     }
 }
