@@ -11,7 +11,6 @@ mod folders;
 mod load_reports;
 mod losses;
 mod on_call;
-mod on_call;
 mod operate;
 mod production;
 mod proxies;
