@@ -22,6 +22,7 @@ pub struct ClientFeatures {
     wrapper: bool,
     sotw_heartbeats: bool,
     legacy_wildcard: bool,
+    skips_repeats: bool,
 }
 
 impl Default for ClientFeatures {
@@ -31,6 +32,7 @@ impl Default for ClientFeatures {
             wrapper: false,
             sotw_heartbeats: false,
             legacy_wildcard: true,
+            skips_repeats: false,
         }
     }
 }
@@ -53,7 +55,13 @@ impl ClientFeatures {
             sotw_heartbeats: ttl && wrapper && !is_envoy,
             // A gRPC client that unsubscribed from all names reconnects with an empty list.
             legacy_wildcard: !node.user_agent_name().starts_with("gRPC"),
+            skips_repeats: is_envoy,
         }
+    }
+
+    /// Whether the client ACKs a secret or an extension configuration that it has just NACKed, if it is sent again.
+    pub(crate) const fn skips_repeats(self) -> bool {
+        self.skips_repeats
     }
 
     /// Sets whether the client supports TTLs (C-285). Default: `false`.

@@ -1,6 +1,7 @@
 //! The client of one stream, as far as the server knows it.
 
 mod delivered;
+mod doubts;
 mod early_replies;
 mod in_flight;
 mod nack_messages;
@@ -20,10 +21,11 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use portolan_core::well_known::CLUSTER;
+use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, SECRET};
 use portolan_core::{Resource, ResourceType, Snapshot, TypeUrl, Version};
 
 pub(crate) use self::delivered::Delivered;
+use self::doubts::Doubts;
 pub(crate) use self::early_replies::{EarlyNames, EarlyReplies};
 pub(crate) use self::in_flight::{InFlight, ResponseId, SentResponse};
 pub(crate) use self::nacked::{NackedBatches, NackedResources};
@@ -139,7 +141,11 @@ impl Client {
             let max = limits.types();
             return Err(ProtocolError::TooManyTypes { max });
         }
-        let state = TypeState::new(resource_type, self.stream.variant, limits.unacked());
+        let mut state = TypeState::new(resource_type, self.stream.variant, limits.unacked());
+        if self.stream.features.skips_repeats() && [SECRET, EXTENSION_CONFIG].contains(state.url())
+        {
+            state.nacked.doubts = Some(Doubts::new(limits.unacked()).into());
+        }
         // A state is large, and most streams have few types: spare capacity would be most of a stream's memory.
         self.types.reserve_exact(1);
         self.types.insert(at, state);

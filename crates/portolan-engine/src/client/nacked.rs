@@ -1,8 +1,10 @@
+use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use portolan_core::{Name, Version};
 
+use super::doubts::Doubts;
 use super::nack_messages::NackMessages;
 use super::nack_retry::NackRetry;
 use super::substitutes::Substitutes;
@@ -17,6 +19,8 @@ pub(crate) struct NackedResources {
     pub(crate) suspects: Suspects,
     /// For types whose SotW responses hold every subscribed resource.
     pub(crate) substitutes: Substitutes,
+    /// Only for a client and a type with false ACKs. They count in the status, and cause no response.
+    pub(crate) doubts: Option<Box<Doubts>>,
     pub(crate) retry: NackRetry,
     pub(crate) messages: NackMessages,
     /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this
@@ -35,6 +39,7 @@ impl NackedResources {
             batches: NackedBatches::new(max_batches),
             suspects: Suspects::default(),
             substitutes: Substitutes::default(),
+            doubts: None,
             retry: NackRetry::default(),
             messages: NackMessages::default(),
             unreplaced: NackedBatches::new(max_batches),
@@ -55,6 +60,11 @@ impl NackedResources {
     /// Whether the name was in a NACKed response and, as far as the server knows, was not ACKed since.
     pub(crate) fn is_suspect(&self, name: &Name) -> bool {
         self.batches.contains(name) || self.suspects.has(name)
+    }
+
+    /// The names that count as NACKed although the client may have ACKed them since.
+    pub(crate) fn doubted(&self) -> impl Iterator<Item = &Name> {
+        self.doubts.iter().flat_map(|doubts| doubts.names())
     }
 
     pub(crate) fn names(&self) -> BTreeSet<Name> {

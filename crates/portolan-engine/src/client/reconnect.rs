@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 
 use portolan_core::{Name, ResourceSet, TypeUrl, Version};
 
-use super::{ResponseNames, TypeState};
+use super::doubts::Doubt;
+use super::{Client, ResponseNames, TypeState};
 use crate::transition::{Claim, Clocks};
 
 /// Most names that are remembered one by one. If there are more, no version of the type is trusted.
@@ -24,6 +25,8 @@ pub struct UnackedResources {
     newest: Option<Version>,
     /// The real version of a SotW client, in place of the reported one, after it applied a part of a NACKed response.
     applied: Option<Claim>,
+    /// The resources that the client would ACK on its next stream although it has NACKed them.
+    doubts: Vec<Doubt>,
     /// The version of the route configurations that the client could request. A reconnected client needs those that it did
     /// not receive, even if newer ones are delayed.
     pub(crate) routes: Option<Version>,
@@ -36,20 +39,30 @@ impl UnackedResources {
         let nacked = &state.nacked;
         let responses = state.in_flight.awaited().chain(nacked.batches.responses());
         let names = responses.flat_map(ResponseNames::names);
-        let names: BTreeSet<_> = names.chain(nacked.suspects.nacked_names()).collect();
+        let names: BTreeSet<_> = names
+            .chain(nacked.suspects.nacked_names())
+            .chain(nacked.doubted())
+            .collect();
         if names.is_empty() {
             return None;
         }
         let newest = |name: &Name| {
             let newest = state.delivered.newest_version(name);
-            newest.filter(|_| !nacked.is_suspect(name)).cloned()
+            newest
+                .filter(|_| {
+                    !nacked.is_suspect(name)
+                        && !nacked.doubts.as_ref().is_some_and(|it| it.contains(name))
+                })
+                .cloned()
         };
         let is_few = names.len() <= MAX_NAMES;
         let newest_response = state.in_flight.newest_awaited();
         Some(Self {
             type_url: state.url().clone(),
             names: is_few.then(|| names.iter().map(|n| ((*n).clone(), newest(n))).collect()),
-            newest: newest_response.filter(|_| nacked.is_empty()).cloned(),
+            newest: newest_response
+                .filter(|_| nacked.is_empty() && nacked.doubted().next().is_none())
+                .cloned(),
             applied: nacked.applied.as_ref().map(|version| {
                 let rejected = Vec::from_iter(nacked.unreplaced.names());
                 // The client may also have applied a part of a response that it has not answered.
@@ -58,6 +71,7 @@ impl UnackedResources {
                     false => Claim::Unknown,
                 }
             }),
+            doubts: nacked.doubts.iter().flat_map(|it| it.all()).collect(),
             routes: None,
             clocks: None,
         })
@@ -70,6 +84,7 @@ impl UnackedResources {
             names: Some(BTreeMap::new()),
             newest: None,
             applied: None,
+            doubts: Vec::new(),
             routes: None,
             clocks: None,
         }
@@ -104,6 +119,9 @@ impl UnackedResources {
             let version = version.as_ref().map_or(0, |version| version.as_str().len());
             size_of::<(Name, Option<Version>)>() + name.len() + version
         };
+        let doubted = self.doubts.iter().flatten().map(|(name, (version, _))| {
+            size_of::<(Name, Version, bool)>() + name.len() + version.as_str().len()
+        });
         let clocks = self.clocks.as_deref().map_or(0, Clocks::size);
         let applied = match &self.applied {
             Some(Claim::Applied(version, rejected)) => {
@@ -114,6 +132,7 @@ impl UnackedResources {
         };
         size_of::<Self>()
             + clocks
+            + doubted.sum::<usize>()
             + applied
             + self.type_url.as_str().len()
             + names.map(len).sum::<usize>()
@@ -131,6 +150,7 @@ impl UnackedResources {
             names: Some(names),
             newest: None,
             applied: None,
+            doubts: Vec::new(),
             routes: None,
             clocks: None,
         })
@@ -139,6 +159,9 @@ impl UnackedResources {
     /// Adds the names of an earlier stream.
     pub(crate) fn add(&mut self, earlier: &Self) {
         self.newest = None;
+        if self.doubts.is_empty() {
+            self.doubts.clone_from(&earlier.doubts);
+        }
         self.applied = self.applied.take().or_else(|| earlier.applied.clone());
         self.names = match (self.names.take(), &earlier.names) {
             (Some(mut names), Some(more)) => {
@@ -172,6 +195,17 @@ impl UnackedResources {
     }
 }
 
+impl Client {
+    /// For the first request of a type from a client that has resources. A new process validates each resource anew.
+    pub(crate) fn restore_doubts(&mut self, at: usize) {
+        let state = &mut self.types[at];
+        let unacked = self.unacked.iter().find(|of| of.type_url == *state.url());
+        if let Some((doubts, unacked)) = state.nacked.doubts.as_mut().zip(unacked) {
+            doubts.restore(unacked.doubts.iter().cloned());
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -183,6 +217,7 @@ mod tests {
             names: Some([("abc".into(), Some("12345".into()))].into()),
             newest: None,
             applied: None,
+            doubts: Vec::new(),
             routes: None,
             clocks: None,
         };

@@ -49,14 +49,15 @@ impl Substitutes {
         self.unacked.clear();
     }
 
+    pub(crate) fn has_acked(&self, resource: &Resource) -> bool {
+        let acked = self.acked.as_ref().and_then(|it| it.get(resource.name()));
+        acked.is_some_and(|acked| acked.same_content(resource))
+    }
+
     /// The client, with this number of subscribed names, NACKed a response with these resources.
     pub(crate) fn nacked(&mut self, sent: &Selection, subscribed: usize) -> NackCause {
         let acked = |name: &Name| self.acked.as_ref().and_then(|acked| acked.get(name));
-        let is_acked = |resource: &Resource| {
-            let acked = acked(resource.name());
-            acked.is_some_and(|acked| acked.same_content(resource))
-        };
-        let fresh = sent.iter().filter(|resource| !is_acked(resource));
+        let fresh = sent.iter().filter(|resource| !self.has_acked(resource));
         let fresh: Vec<_> = fresh.map(|resource| resource.name().clone()).collect();
         if fresh.is_empty() {
             self.expected = self.expected.saturating_sub(1);

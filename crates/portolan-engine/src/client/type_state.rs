@@ -87,7 +87,18 @@ impl TypeState {
     pub(crate) fn has_nacked(&self, set: &ResourceSet) -> bool {
         let is_subscribed =
             |name: &Name| set.entry(name).is_some_and(|r| self.subscription.covers(r));
-        !self.nacked.is_empty() && self.nacked.names().iter().any(is_subscribed)
+        self.nacked.doubted().any(is_subscribed)
+            || (!self.nacked.is_empty() && self.nacked.names().iter().any(is_subscribed))
+    }
+
+    /// Ends the doubts about resources that the client no longer needs in their NACKed version.
+    pub(crate) fn review_doubts(&mut self, set: &ResourceSet) {
+        if let Some(doubts) = &mut self.nacked.doubts {
+            doubts.retain(|name, version| {
+                let current = set.entry(name).filter(|it| self.subscription.covers(it));
+                current.is_some_and(|it| it.version() == version)
+            });
+        }
     }
 
     /// The pending names of the set that need a reply as soon as their lookup ends (C-235).

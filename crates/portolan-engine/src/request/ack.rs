@@ -1,7 +1,7 @@
 //! Reads ACKs and NACKs. A request with an error is a NACK, whatever the error's code and the request's version are (C-099 to
 //! C-101).
 
-use portolan_core::Draining;
+use portolan_core::{Draining, Resource};
 
 use super::blame::Blame;
 use super::escape::escape;
@@ -10,6 +10,11 @@ use crate::{ErrorDetail, Event, Nonce, Variant};
 
 /// Longest part of a foreign nonce that an event repeats.
 const MAX_ECHO: usize = 64;
+/// The code of Envoy's NACKs.
+const INTERNAL: i32 = 13;
+const SKIPPED: &str = "Envoy NACKed this version before it reconnected, and does not load it again";
+/// The errors of Envoy's unified mux for a SotW response that lacks a secret or an extension configuration.
+const LACKING: [&str; 2] = ["Missing SDS resources", "Unexpected number of resources"];
 
 impl Client {
     /// Notes the answer to a response. An empty nonce answers none.
@@ -21,7 +26,14 @@ impl Client {
         let variant = self.stream.variant;
         let state = &mut self.types[at];
         let nonce = Nonce::parse(text);
-        if let Some(names) = nonce.and_then(|nonce| state.in_flight.names(nonce)) {
+        if let Some(nonce) = nonce {
+            state.note_doubt(nonce, error.as_ref());
+        }
+        let names = nonce.and_then(|nonce| state.in_flight.names(nonce));
+        let is_false_ack = |names: &&ResponseNames| {
+            error.is_none() && state.nacked.doubted().any(|name| names.contains(name))
+        };
+        if let Some(names) = names.filter(|names| !is_false_ack(names)) {
             let limit = self.stream.config.limits().nack_text();
             let message = error
                 .as_ref()
@@ -55,6 +67,9 @@ impl Client {
         } = id;
         self.read_progress.answered(nonce);
         let state = &mut self.types[at];
+        // A doubt from the previous stream has no NACK on this one, but the status needs an error.
+        let is_unreported = !state.nacked.is_reported && state.nacked.doubted().next().is_some();
+        let error = error.or_else(|| is_unreported.then(|| ErrorDetail::new(INTERNAL, SKIPPED)));
         state.nacked.is_reported |= error.is_some();
         let type_url = state.url().clone();
         self.events.push_back(match error {
@@ -78,6 +93,21 @@ impl Client {
 }
 
 impl TypeState {
+    /// Must run before the answer changes the resources that the client ACKed last.
+    fn note_doubt(&mut self, nonce: Nonce, error: Option<&ErrorDetail>) {
+        let is_complete = self.is_complete();
+        let Some(doubts) = &mut self.nacked.doubts else {
+            return;
+        };
+        let is_invalid =
+            error.is_some_and(|it| !LACKING.iter().any(|text| it.message.contains(text)));
+        let acked = &self.nacked.substitutes;
+        doubts.answered(nonce, |it: &Resource| is_invalid && !acked.has_acked(it));
+        if is_complete {
+            doubts.forget_before(nonce);
+        }
+    }
+
     /// A SotW client ACKed a response, and thereby all before it.
     fn acked_sotw(&mut self, nonce: Nonce) -> Option<ResponseId> {
         let response = self.in_flight.settle_through(nonce)?;

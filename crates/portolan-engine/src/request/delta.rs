@@ -46,6 +46,9 @@ pub(super) fn handle(
     state.update_delivered(&change, had_wildcard);
     if is_first {
         let early = client.early_replies(at);
+        if !versions.is_empty() {
+            client.restore_doubts(at);
+        }
         let unacked = client.unacked_of(at).cloned();
         let state = &mut client.types[at];
         state.start_delta(versions, early, unacked.as_ref())?;

@@ -29,6 +29,9 @@ pub(super) fn handle(
         client.check_sotw_names(at, names)?;
     }
 
+    if is_first && !request.version.is_empty() {
+        client.restore_doubts(at);
+    }
     let is_trusted = client
         .unacked_of(at)
         .is_none_or(|unacked| unacked.trusts_response(&request.version));

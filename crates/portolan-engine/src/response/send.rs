@@ -142,6 +142,9 @@ impl TypeState {
 
     /// Notes the names that a NACK would concern. Returns the oldest response if there are too many.
     fn note_names(&mut self, payload: &mut Payload, id: ResponseId) -> Option<ResponseId> {
+        if let Some(doubts) = &mut self.nacked.doubts {
+            doubts.sent(id.nonce, &payload.resources);
+        }
         self.nacked.batches.sent_again(&payload.names);
         let unreplaced = &mut self.nacked.unreplaced;
         if self.subscription.is_wildcard() {

@@ -2,7 +2,7 @@ use alloc::collections::VecDeque;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use portolan_core::{Name, ResponseSplit, Selection};
+use portolan_core::{Name, Resource, ResponseSplit, Selection};
 
 use super::{Encoding, Payload};
 use crate::client::ResponseNames;
@@ -56,6 +56,27 @@ impl Payload {
             first.fresh = self.fresh;
         }
         parts
+    }
+
+    /// Spreads the resources over at most `max` parts. If re-sent resources prove nothing, only the first answer can tell which
+    /// one is invalid.
+    pub(super) fn spread(mut self, max: usize) -> VecDeque<Self> {
+        let resources: Vec<_> = self.resources.iter().cloned().collect();
+        let mut chunks = resources.chunks(resources.len().div_ceil(max.max(1)).max(1));
+        let select = |chunk: &[Resource]| Selection::of(chunk.to_vec());
+        let Some(first) = chunks.next() else {
+            return VecDeque::from([self]);
+        };
+        let names = first.iter().map(Resource::name).chain(&self.removed);
+        let mut names: Vec<_> = names.cloned().collect();
+        names.sort_unstable();
+        (self.resources, self.names) = (select(first), ResponseNames::Names(names));
+        let reason = self.reason;
+        let rest = chunks.map(|chunk| Self {
+            fresh: Selection::none(),
+            ..Self::new(reason, select(chunk))
+        });
+        [self].into_iter().chain(rest).collect()
     }
 }
 

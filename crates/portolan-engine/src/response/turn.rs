@@ -248,9 +248,11 @@ impl Turn {
     /// The permitted resources that the client NACKed.
     fn rejected(&self, client: &Client) -> Vec<(TypeUrl, Name, Option<Arc<str>>)> {
         let mut rejected = Vec::new();
-        for state in client.types.iter().filter(|state| !state.nacked.is_empty()) {
+        for state in &client.types {
             let set = self.snapshot.set(state.url());
-            let names = state.nacked.names().into_iter();
+            let mut names = state.nacked.names();
+            names.extend(state.nacked.doubted().cloned());
+            let names = names.into_iter();
             let names = names.filter(|name| set.is_some_and(|set| set.entry(name).is_some()));
             for name in names {
                 let message = state.nacked.messages.of(&name).cloned();
@@ -319,6 +321,7 @@ impl Turn {
             self.is_complete = false;
             return None;
         };
+        state.review_doubts(&set);
         if state.is_whole() && state.ttls.is_due(now) {
             let refreshes = state.needs_full_refresh(&set, now);
             state.replies.set_refresh(refreshes);
@@ -444,12 +447,18 @@ impl Turn {
         now: Duration,
     ) -> Option<Response> {
         let (encoding, max) = (client.stream.encoding(), client.max_payload(at));
+        // The parts must leave room among the responses in flight, or a NACK would arrive for a forgotten one.
+        let max_parts = client.stream.config.limits().unacked() / 4;
         let state = &mut client.types[at];
         state.in_flight.begin_parts();
-        if state.is_whole() || payload.encoded_len(encoding) <= max {
+        let is_spread = state.nacked.doubts.is_some() && payload.resources.len() > 1;
+        if state.is_whole() || (!is_spread && payload.encoded_len(encoding) <= max) {
             return Some(client.send(at, payload, self, now));
         }
         let mut parts = payload.split(encoding, state.resource_type.split(), max);
+        if is_spread && parts.len() == 1 && state.in_flight.awaited().count() <= 2 * max_parts {
+            parts = parts.pop_front()?.spread(max_parts);
+        }
         let first = parts.pop_front()?;
         let removed = parts.iter().flat_map(|part| &part.removed);
         let by_alias = removed.filter(|name| !state.subscription.covers_name(name));

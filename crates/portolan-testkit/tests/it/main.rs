@@ -4,6 +4,7 @@ mod aliases;
 mod deletion;
 mod endpoints_after_clusters;
 mod envoy_model;
+mod false_acks;
 mod faults;
 mod first_requests;
 mod grpc;
