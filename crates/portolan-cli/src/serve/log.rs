@@ -18,8 +18,14 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::remote::variable;
 use crate::terminal::escape;
 
-/// The library advises programmers. The users of the command need its flags and subcommands instead.
-const ADVICE: [(&str, &str); 2] = [
+/// The library addresses programmers. The users of the command know files, flags and subcommands instead.
+const ADVICE: [(&str, &str); 5] = [
+    ("denied by a gate: ", "the files are denied: "),
+    ("translator failed: ", ""),
+    (
+        "until the source provides a model",
+        "until the files are read",
+    ),
     (
         "call `Publisher::confirm_deletion`",
         "run `portolan confirm`",

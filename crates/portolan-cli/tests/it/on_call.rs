@@ -2,11 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
 
 use portolan::core::well_known::ENDPOINT;
+use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
 
 use crate::operate::{eventually, expect, keep_answering, serve};
+use crate::production::get;
 use crate::serve::write;
 
 /// Writes a cluster to the folder `edge`, and waits until the control plane has read it.
@@ -102,4 +105,35 @@ async fn the_history_and_a_rollback_name_the_endpoints_that_changed_later() {
         0,
         &format!("does not restore {changed}"),
     );
+}
+
+#[test]
+fn the_own_certificate_is_a_warning_and_a_metric_in_the_last_tenth_of_its_life() {
+    let (directory, state) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    write(directory.path(), "all.yaml", &["web"]);
+    let (now, day) = (SystemTime::now(), Duration::from_secs(86_400));
+    let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+    (params.not_before, params.not_after) = ((now - day * 95).into(), (now + day * 5).into());
+    let (key, file) = (KeyPair::generate().unwrap(), state.path().join("tls.pem"));
+    fs::write(
+        &file,
+        params.self_signed(&key).unwrap().pem() + &key.serialize_pem(),
+    )
+    .unwrap();
+    let file = file.to_str().unwrap();
+    let flags = ["--tls-cert", file, "--tls-key", file, "--metrics", "0"];
+    let (mut server, url) = serve(directory.path(), &flags);
+    let (code, text) = eventually(
+        &url,
+        &["status"],
+        "the certificate of the control plane expires",
+    );
+    assert!(code == 0 && text.contains("Warning: "), "{text}");
+
+    let line = server.program.find("metrics and probes are at ");
+    let (metrics, start) = (line.rsplit(' ').next().unwrap(), Instant::now());
+    while !get(metrics, "/metrics").contains("portolan_certificates{state=\"expiring\"} 1") {
+        assert!(start.elapsed() < Duration::from_secs(60), "no metric");
+        std::thread::sleep(Duration::from_millis(500));
+    }
 }

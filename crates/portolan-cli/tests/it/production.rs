@@ -24,7 +24,7 @@ fn directory() -> TempDir {
     directory
 }
 
-fn get(url: &str, path: &str) -> String {
+pub(crate) fn get(url: &str, path: &str) -> String {
     exchange(
         url.trim_start_matches("http://"),
         &format!("GET {path}"),

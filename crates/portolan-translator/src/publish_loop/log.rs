@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use portolan_core::LogLimit;
 
-use crate::{Outcome, PublishReport, consistency};
+use crate::{Outcome, PublishReport, StageTimes, consistency};
 
 /// Logs the reports. A change can affect thousands of groups, so the number of lines is limited.
 #[derive(Debug, Default)]
@@ -63,14 +63,20 @@ impl ReportLog {
                         group = group(),
                         revision,
                         ?extent,
-                        ?times,
+                        times = text_of(times),
                         suppressed,
                         "{outcome}"
                     );
                 }
             }
             Outcome::Unchanged { .. } => {
-                tracing::debug!(group = group(), revision, ?extent, ?times, "{outcome}");
+                tracing::debug!(
+                    group = group(),
+                    revision,
+                    ?extent,
+                    times = text_of(times),
+                    "{outcome}"
+                );
             }
             failed => {
                 let error = LogLimit::cut(failed);
@@ -80,7 +86,7 @@ impl ReportLog {
                         error,
                         revision,
                         ?extent,
-                        ?times,
+                        times = text_of(times),
                         suppressed,
                         "not published, the group keeps its last known good snapshot"
                     );
@@ -122,4 +128,14 @@ impl ReportLog {
             );
         }
     }
+}
+
+fn text_of(times: StageTimes) -> String {
+    let StageTimes {
+        wait,
+        translate,
+        gates,
+        publish,
+    } = times;
+    format!("wait {wait:.1?}, translate {translate:.1?}, gates {gates:.1?}, publish {publish:.1?}")
 }
