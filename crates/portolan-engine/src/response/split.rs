@@ -5,10 +5,23 @@ use alloc::vec::Vec;
 use portolan_core::{Name, Resource, ResponseSplit, Selection};
 
 use super::{Encoding, Payload};
-use crate::client::ResponseNames;
+use crate::client::{Client, ResponseNames};
 
 /// The length of a removed or missing name in a response, besides the name itself.
 const NAME_OVERHEAD: usize = 16;
+
+impl Client {
+    /// The number of parts over which a response is [spread](Payload::spread).
+    pub(super) fn spread(&self, at: usize, payload: &Payload) -> usize {
+        let state = &self.types[at];
+        // The parts must leave room among the responses in flight, or a NACK would arrive for a forgotten one.
+        let max = self.stream.config.limits().unacked() / 4;
+        match state.nacked.doubts.is_some() && state.in_flight.awaited().count() <= 2 * max {
+            true => payload.resources.len().min(max).max(1),
+            false => 1,
+        }
+    }
+}
 
 impl Payload {
     /// The approximate length in a message. It is never too low.
@@ -62,7 +75,7 @@ impl Payload {
     /// one is invalid.
     pub(super) fn spread(mut self, max: usize) -> VecDeque<Self> {
         let resources: Vec<_> = self.resources.iter().cloned().collect();
-        let mut chunks = resources.chunks(resources.len().div_ceil(max.max(1)).max(1));
+        let mut chunks = resources.chunks(resources.len().div_ceil(max).max(1));
         let select = |chunk: &[Resource]| Selection::of(chunk.to_vec());
         let Some(first) = chunks.next() else {
             return VecDeque::from([self]);

@@ -447,18 +447,16 @@ impl Turn {
         now: Duration,
     ) -> Option<Response> {
         let (encoding, max) = (client.stream.encoding(), client.max_payload(at));
-        // The parts must leave room among the responses in flight, or a NACK would arrive for a forgotten one.
-        let max_parts = client.stream.config.limits().unacked() / 4;
+        let spread = client.spread(at, &payload);
         let state = &mut client.types[at];
         state.in_flight.begin_parts();
-        let is_spread = state.nacked.doubts.is_some() && payload.resources.len() > 1;
-        if state.is_whole() || (!is_spread && payload.encoded_len(encoding) <= max) {
+        if state.is_whole() || (spread == 1 && payload.encoded_len(encoding) <= max) {
             return Some(client.send(at, payload, self, now));
         }
-        let mut parts = payload.split(encoding, state.resource_type.split(), max);
-        if is_spread && parts.len() == 1 && state.in_flight.awaited().count() <= 2 * max_parts {
-            parts = parts.pop_front()?.spread(max_parts);
-        }
+        let mut parts = match payload.encoded_len(encoding) <= max {
+            true => payload.spread(spread),
+            false => payload.split(encoding, state.resource_type.split(), max),
+        };
         let first = parts.pop_front()?;
         let removed = parts.iter().flat_map(|part| &part.removed);
         let by_alias = removed.filter(|name| !state.subscription.covers_name(name));
