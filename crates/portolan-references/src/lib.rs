@@ -11,6 +11,7 @@ mod addresses;
 #[doc(hidden)]
 pub mod pieces;
 mod schema;
+mod subsets;
 mod walk;
 mod wire;
 
@@ -18,6 +19,9 @@ use bytes::Bytes;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
+
+#[doc(hidden)]
+pub use self::subsets::loses_subset;
 
 /// Finds the references of Envoy's resources, and the conditions under which they are ready.
 ///

@@ -9,6 +9,7 @@ mod pieces;
 mod proxies;
 mod route;
 mod secrets;
+mod subsets;
 mod transitions;
 
 use std::sync::LazyLock;

@@ -1,0 +1,69 @@
+//! Reads the subsets into which a cluster's load balancer divides its endpoints.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::wire::{Malformed, at, get_bytes};
+
+/// The keys and encoded values that select a subset.
+type Labels<'a> = BTreeMap<&'a [u8], &'a [u8]>;
+
+/// Whether a subset of the cluster has endpoints in the load assignment `before` and none in `after`. Invalid bodies have no
+/// subsets.
+#[doc(hidden)]
+#[must_use]
+pub fn loses_subset(cluster: &[u8], before: &[u8], after: &[u8]) -> bool {
+    let loses = || -> Result<bool, Malformed> {
+        let selectors = selectors(cluster)?;
+        Ok(!selectors.is_empty()
+            && !subsets(&selectors, before)?.is_subset(&subsets(&selectors, after)?))
+    };
+    loses().unwrap_or(false)
+}
+
+/// The keys of each selector and of the default subset, in `lb_subset_config` or in the policy `Subset`. Both messages have the
+/// same field numbers.
+fn selectors(cluster: &[u8]) -> Result<Vec<Vec<&[u8]>>, Malformed> {
+    let mut configs = at(cluster, &[22])?;
+    // load_balancing_policy.policies.typed_extension_config.typed_config
+    for any in at(cluster, &[41, 1, 4, 2])? {
+        if get_bytes(any, 1)?.is_some_and(|url| url.ends_with(b".subset.v3.Subset")) {
+            configs.extend(get_bytes(any, 2)?);
+        }
+    }
+    let mut found = Vec::new();
+    for config in configs {
+        for selector in at(config, &[3])? {
+            found.push(at(selector, &[1])?);
+        }
+        // default_subset.fields.key
+        found.push(at(config, &[2, 1, 1])?);
+    }
+    found.retain(|keys| !keys.is_empty());
+    Ok(found)
+}
+
+fn subsets<'a>(
+    selectors: &[Vec<&[u8]>],
+    assignment: &'a [u8],
+) -> Result<BTreeSet<Labels<'a>>, Malformed> {
+    let mut found = BTreeSet::new();
+    // endpoints.lb_endpoints.metadata.filter_metadata
+    for entry in at(assignment, &[2, 2, 3, 1])? {
+        if get_bytes(entry, 1)? != Some(b"envoy.lb") {
+            continue;
+        }
+        let mut labels = Labels::new();
+        for field in at(entry, &[2, 1])? {
+            labels.extend(get_bytes(field, 1)?.zip(get_bytes(field, 2)?));
+        }
+        for keys in selectors {
+            let label = |key: &&[u8]| {
+                labels
+                    .get_key_value(*key)
+                    .map(|(key, value)| (*key, *value))
+            };
+            found.extend(keys.iter().map(label).collect::<Option<Labels<'a>>>());
+        }
+    }
+    Ok(found)
+}
