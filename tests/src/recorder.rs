@@ -229,6 +229,7 @@ impl Callbacks for Recorder {
             },
             Event::UpdateDelayed { .. }
             | Event::UpdateDelayEnded { .. }
+            | Event::SteppedAside { .. }
             | Event::RemovalDelayed { .. }
             | Event::RemovalDelayEnded { .. }
             | Event::EmptyClusters { .. } => Recorded::Transition {

@@ -1,6 +1,7 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt;
 use core::time::Duration;
 
 use portolan_core::{Generation, Name, TypeUrl, Version};
@@ -178,8 +179,26 @@ pub enum Event {
         /// How long the resource was delayed.
         waited: Duration,
         /// Whether its clusters are active, or the client unsubscribed from them. Otherwise a
-        /// [time limit](crate::SafeTimes::with_max_update_delay) was reached, or the delay was overridden.
+        /// [time limit](crate::SafeTimes::with_max_update_delay) was reached, or the server
+        /// [stepped aside](Self::SteppedAside) for another reason.
         ready: bool,
+    },
+    /// The server sends a unit of changes before its new clusters are active, as
+    /// [`Transitions::Ordered`](crate::Transitions::Ordered) does. Requests for these clusters can fail until then. There is one
+    /// event per unit, whether or not the unit was delayed before.
+    #[non_exhaustive]
+    SteppedAside {
+        /// The type of `name`.
+        type_url: TypeUrl,
+        /// The first changed resource of the unit. It is `*`, with the cluster type, if the server does not know the resources
+        /// of a reconnecting client.
+        name: Name,
+        /// A cluster that is not active, if one is known.
+        awaits: Option<Name>,
+        /// Why the unit does not wait.
+        reason: StepAsideReason,
+        /// The resource that is responsible, if there is one.
+        cause: Option<Name>,
     },
     /// The removal of resources is delayed, because the client may still use them.
     RemovalDelayed {
@@ -223,6 +242,87 @@ pub enum Event {
         /// The cause.
         reason: EmptyClusterReason,
     },
+}
+
+/// Why the server sends a unit of changes before its new clusters are active.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StepAsideReason {
+    /// A cluster of the old version changed, appeared, was removed or got entirely new endpoints, and the new version treats its
+    /// requests differently.
+    ClusterReplaced,
+    /// A cluster or subset that the change moves away from has no endpoints left.
+    BackendLeft,
+    /// A resource of the unit reaches the client over another stream, which does not wait.
+    OtherStream,
+    /// The client NACKed one resource of the unit, and may have applied the change of another.
+    Nacked,
+    /// The client reconnected, and the server does not know one configuration that it has.
+    Reconnect,
+    /// The unit has waited 2 s for the cluster of another change, or for an ACK that such a cluster prevents.
+    OtherChange,
+    /// A request has waited 2 s for an on-demand resource of the unit.
+    RequestWaits,
+    /// The unit has waited for the [maximum delay](crate::SafeTimes::with_max_update_delay).
+    TimeLimit,
+    /// The publication is urgent, or [`end_delays`](crate::Session::end_delays) was called.
+    Overridden,
+    /// The old and new resources together exceed the size limit of a response.
+    Oversized,
+}
+
+impl StepAsideReason {
+    /// All variants, in the order of their declaration.
+    #[doc(hidden)]
+    pub const ALL: &[Self] = &[
+        Self::ClusterReplaced,
+        Self::BackendLeft,
+        Self::OtherStream,
+        Self::Nacked,
+        Self::Reconnect,
+        Self::OtherChange,
+        Self::RequestWaits,
+        Self::TimeLimit,
+        Self::Overridden,
+        Self::Oversized,
+    ];
+
+    /// The name of the variant in snake case, as in the log and in metrics.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        self.texts().0
+    }
+
+    const fn texts(self) -> (&'static str, &'static str) {
+        match self {
+            Self::ClusterReplaced => (
+                "cluster_replaced",
+                "a cluster of the old version was replaced",
+            ),
+            Self::BackendLeft => ("backend_left", "the old backend has no endpoints left"),
+            Self::OtherStream => ("other_stream", "a part of the change uses another stream"),
+            Self::Nacked => ("nacked", "the client NACKed a part of an earlier change"),
+            Self::Reconnect => (
+                "reconnect",
+                "the client reconnected with an unknown configuration",
+            ),
+            Self::OtherChange => ("other_change", "another change may cost at most 2 s"),
+            Self::RequestWaits => ("request_waits", "a request waits for an on-demand resource"),
+            Self::TimeLimit => ("time_limit", "the time limit was reached"),
+            Self::Overridden => (
+                "overridden",
+                "an operator or an urgent publication ended the delays",
+            ),
+            Self::Oversized => ("oversized", "old and new resources exceed the size limit"),
+        }
+    }
+}
+
+/// Writes the reason as a clause for operators.
+impl fmt::Display for StepAsideReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.texts().1)
+    }
 }
 
 /// The change after which a client has clusters without endpoints.

@@ -33,7 +33,7 @@ mod transition;
 pub use client::UnackedResources;
 pub use config::{Limits, Scope, SessionConfig, Variant};
 pub use error::ProtocolError;
-pub use event::{EmptyClusterReason, Event, RemovalDelay, RemovalDelayEnd};
+pub use event::{EmptyClusterReason, Event, RemovalDelay, RemovalDelayEnd, StepAsideReason};
 pub use features::{ClientFeatures, TtlPolicy};
 #[doc(hidden)]
 pub use fetch::Fetch;

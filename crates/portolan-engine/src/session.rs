@@ -200,6 +200,20 @@ impl Session {
         self.client.needs_turn = true;
     }
 
+    /// Whether the session left resources unsent because the client named their versions from an earlier stream.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_resumed_types(&self) -> bool {
+        self.client.has_resumed_types()
+    }
+
+    /// Re-sends the resources of [resumed types](Self::has_resumed_types), except for types with a response in flight. Returns the
+    /// approximate number of bytes. Call it if the client may have NACKed a response on a stream that this server does not know.
+    #[doc(hidden)]
+    pub fn resend_resumed(&mut self) -> usize {
+        self.client.resend_resumed()
+    }
+
     fn resend_nacked_of(&mut self, mut is_due: impl FnMut(&mut TypeState) -> bool) {
         for state in &mut self.client.types {
             let names = match is_due(state) {

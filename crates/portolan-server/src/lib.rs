@@ -134,8 +134,8 @@ mod wire;
 pub use compat::BoxFuture;
 pub use portolan_engine::{
     ClientFeatures, EmptyClusterReason, Event, HeldResource, HoldingState, Holdings, Limits,
-    ProtocolError, Reason, RemovalDelay, RemovalDelayEnd, SafeTimes, SessionConfig, Transitions,
-    TtlPolicy, Variant,
+    ProtocolError, Reason, RemovalDelay, RemovalDelayEnd, SafeTimes, SessionConfig,
+    StepAsideReason, Transitions, TtlPolicy, Variant,
 };
 /// The versions of `http` and `tonic` whose types are in the API of this crate.
 #[doc(no_inline)]
@@ -153,7 +153,8 @@ pub use crate::load_reports::{Load, LoadReport, LoadReportReceiver, LoadReports,
 pub use crate::observe::NodeSummaries;
 pub use crate::observe::{
     DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, RejectionStatus, ResponseStatus,
-    StartStatus, StatusRegistry, StreamStatus, TransitionStatus, TurnInfo, TurnOutcome, TypeStatus,
+    StartStatus, StatusRegistry, StepAside, StreamStatus, TransitionStatus, TurnInfo, TurnOutcome,
+    TypeStatus,
 };
 #[cfg(feature = "reflection")]
 pub use crate::reflection::reflection;

@@ -64,12 +64,15 @@ impl ClientLog {
             Event::EmptyClusters {
                 type_url, names, ..
             } => (6, type_url, names.first().map(|name| &**name)),
-            Event::UpdateDelayEnded {
+            Event::SteppedAside {
                 type_url,
                 name,
-                ready: false,
+                reason,
                 ..
-            } => (7, type_url, Some(name)),
+            } => {
+                let cause = (node, type_url.as_str(), name, reason.as_str());
+                return self.events[7].write(cause, line);
+            }
             Event::RemovalDelayEnded {
                 type_url,
                 names,

@@ -16,7 +16,7 @@ use crate::limits::stream_count::{Place, StreamCount};
 use crate::log::ClientLog;
 use crate::observe::Observatory;
 use crate::shutdown::Drain;
-use crate::stream::{IgnoredFetches, OpenStreams, UnackedAtDisconnect};
+use crate::stream::{IgnoredFetches, OpenStreams, RecentStreams, UnackedAtDisconnect};
 use crate::transport::Lenders;
 
 /// The state that all streams of a server share.
@@ -28,6 +28,7 @@ pub(crate) struct Shared {
     pub(crate) drain: Drain,
     pub(crate) ignored_fetches: IgnoredFetches,
     pub(crate) unacked: UnackedAtDisconnect,
+    pub(crate) recent_streams: RecentStreams,
     /// The start of the clock of all sessions, so that their time limits continue after a reconnect.
     pub(crate) epoch: tokio::time::Instant,
     pub(crate) request_memory: Arc<RequestMemory>,
@@ -72,6 +73,7 @@ impl Shared {
             drain: Drain::new(),
             ignored_fetches: IgnoredFetches::default(),
             unacked: UnackedAtDisconnect::default(),
+            recent_streams: RecentStreams::default(),
             epoch: tokio::time::Instant::now(),
             large_work: LargeWork::default(),
             announcer: Announcer::default(),

@@ -44,6 +44,9 @@ pub(crate) enum ReplyReason {
     NackRetry,
     /// A resource that refers to it was sent (C-260). There is no reply if it does not exist.
     Resend,
+    /// The name is the prefix of the virtual hosts of a route configuration that was sent. The reply has these hosts, or else
+    /// reports the prefix as removed.
+    NewPrefix,
 }
 
 impl PendingReplies {

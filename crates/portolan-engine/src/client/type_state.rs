@@ -3,7 +3,8 @@ use alloc::vec::Vec;
 use portolan_core::{Name, OnInvalid, ResourceSet, ResourceType, SotwMode, TypeUrl};
 
 use super::{
-    Delivered, InFlight, NackedBatches, NackedResources, PendingReplies, ReplyReason, ttl::Ttls,
+    Delivered, InFlight, NackedBatches, NackedResources, PendingReplies, ReplyReason,
+    ResponseNames, ttl::Ttls,
 };
 use crate::subscription::Subscription;
 use crate::transition::{ClientState, Status};
@@ -19,6 +20,8 @@ pub(crate) struct TypeState {
     pub(crate) in_flight: InFlight,
     pub(crate) nacked: NackedResources,
     pub(crate) ttls: Ttls,
+    /// Whether resources were left unsent because the client named their versions from an earlier stream.
+    pub(crate) is_resumed: bool,
 }
 
 impl TypeState {
@@ -31,6 +34,7 @@ impl TypeState {
             in_flight: InFlight::new(max_unacked),
             nacked: NackedResources::new(max_unacked),
             ttls: Ttls::default(),
+            is_resumed: false,
         }
     }
 
@@ -159,6 +163,11 @@ impl ClientState for TypeState {
 
     fn awaits(&self, name: &Name) -> bool {
         self.in_flight.awaits_name(name, None)
+    }
+
+    fn awaited(&self) -> Vec<&Name> {
+        let responses = self.in_flight.awaited();
+        responses.flat_map(ResponseNames::names).collect()
     }
 
     fn is_unlisted(&self, name: &Name) -> bool {

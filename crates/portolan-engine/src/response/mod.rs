@@ -8,6 +8,8 @@ mod partial;
 mod refresh;
 mod resend_endpoints;
 mod resend_for_config_source;
+mod resend_hosts;
+mod resend_resumed;
 mod resource_errors;
 mod send;
 mod sotw_secrets;

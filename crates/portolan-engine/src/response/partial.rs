@@ -167,6 +167,7 @@ impl<'a> Draft<'a> {
                         .filter(|entry| subscription.covers(entry))
                         .for_each(|r| self.add(r));
                 }
+                ReplyReason::NewPrefix => self.add_prefixed(name),
                 ReplyReason::Unsubscribed => {
                     let removed = self.add_other_identifiers(name);
                     self.removed.extend(removed.into_iter().cloned());
@@ -185,6 +186,15 @@ impl<'a> Draft<'a> {
             self.add_missing(name);
         } else if with_resources {
             found.for_each(|resource| self.add(resource));
+        }
+    }
+
+    fn add_prefixed(&mut self, prefix: &Name) {
+        let (subscription, all) = (&self.state.subscription, self.set.iter());
+        let hosts = all.filter(|of| of.name().starts_with(&**prefix) && subscription.covers(of));
+        match hosts.clone().next() {
+            Some(_) => hosts.for_each(|host| self.add(host)),
+            None => self.remove(prefix),
         }
     }
 
@@ -207,14 +217,17 @@ impl<'a> Draft<'a> {
 
     /// Reports that a subscribed name does not exist, if that is known.
     fn add_missing(&mut self, name: &Name) {
+        let rule = self.state.resource_type.missing_name();
+        // A request waits for the answer about a virtual host. It gets that of the old configuration while the host is delayed.
+        let is_delayed = || {
+            rule != MissingName::EmptyResource
+                && self.context.planner.delays(self.state.url(), name)
+        };
         // SotW cannot report it (C-275).
-        if !reports_removals(self.state)
-            || self.set.is_pending(name)
-            || self.context.planner.delays(self.state.url(), name)
-        {
+        if !reports_removals(self.state) || self.set.is_pending(name) || is_delayed() {
             return;
         }
-        match self.state.resource_type.missing_name() {
+        match rule {
             // An empty collection is no error (C-348).
             _ if name.is_glob() => self.removed.insert(name.clone()),
             MissingName::EmptyResource => self.missing.insert(name.clone()),

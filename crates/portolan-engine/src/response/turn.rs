@@ -353,6 +353,7 @@ impl Turn {
             {
                 client.events.push_back(event);
             }
+            client.resend_hosts(at, &sent.fresh);
             client.new_config_source_resends(at, sent, is_complete)
         });
         let state = &mut client.types[at];
@@ -557,12 +558,14 @@ impl Payload {
 impl TypeState {
     /// A client that reconnects with the version of the set has all its resources. Their TTLs must be sent in any case.
     fn trust_resumed_version(&mut self, set: &ResourceSet, timed: bool) {
+        self.is_resumed |= self.replies.resumes_versions();
         if let Some(InitialReply::ResumeVersion(version)) = self.replies.initial()
             && !(timed && set.is_timed())
             && version::proves_all(version, set)
         {
             self.delivered.replace(set);
             self.replies.skip_initial();
+            self.is_resumed = true;
         }
     }
 

@@ -9,12 +9,16 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use portolan_core::{Name, Resource, ResourceSet, Snapshot};
+use portolan_references::pieces::Pieces;
 
 use super::ClientState;
+use super::backends::{Affected, ReplacedBackends};
 use super::changes::Change;
 use super::context::{Context, is_cluster, may_refer};
+use super::ground::Obstacle;
 use super::plan::Key;
-use super::units::{Knowledge, Unit, divide, replaced};
+use super::units::{Knowledge, Unit, divide, is_subscribed, previous};
+use crate::StepAsideReason;
 
 /// How many resources can change repeatedly beside a NACK before the baseline is forgotten.
 const MAX_OVERTAKEN: usize = 64;
@@ -81,13 +85,8 @@ impl Baseline {
         }
     }
 
-    /// Marks the units with a NACKed resource as broken, unless the client has their baseline and that still works.
-    pub(super) fn mark_broken(
-        &self,
-        cx: &Context<'_>,
-        sent: Option<&Snapshot>,
-        units: &mut [Unit],
-    ) {
+    /// Marks the units with a NACKed resource, unless the client has their baseline and that still works.
+    pub(super) fn mark(&self, cx: &Context<'_>, sent: Option<&Snapshot>, units: &mut [Unit]) {
         if units.iter().all(|unit| unit.nacked.is_empty()) {
             return;
         }
@@ -96,12 +95,14 @@ impl Baseline {
             _ => BTreeSet::new(),
         };
         for unit in units {
-            unit.is_broken |= match unit.nacked.as_slice() {
-                [] => false,
-                [key] => !intact.contains(key),
-                // The client may have taken some resources of a NACKed response.
-                _ => true,
+            let cause = match unit.nacked.as_slice() {
+                [key] if intact.contains(key) => None,
+                // Of several resources in a NACKed response, the client may have taken some.
+                nacked => nacked.first(),
             };
+            if let Some((_, name)) = cause {
+                unit.obstacle = Some(Obstacle::by(StepAsideReason::Nacked, name));
+            }
         }
     }
 }
@@ -125,7 +126,12 @@ impl Earlier {
         let clusters = Change::of(cx, cx.clusters()?, Some(sent))?;
         let endpoints =
             had(cx.endpoint_type).and_then(|had| Change::new(cx, cx.endpoint_type, had));
-        let replaced = replaced(cx, &clusters, &had(cx.cluster_type.url())?, endpoints);
+        let replaced = ReplacedBackends::of(
+            cx,
+            &clusters,
+            &had(cx.cluster_type.url())?,
+            endpoints.as_ref(),
+        );
         // The units of the NACKed change, not those of its repair.
         let cx = &Context {
             target: sent,
@@ -135,16 +141,20 @@ impl Earlier {
         let since =
             |of: &dyn ClientState| Change::new(cx, of.url(), self.snapshot.set(of.url())?.clone());
         let changes: Vec<_> = cx.referrers().filter_map(since).collect();
-        let is_subscribed = |(url, name): &Key| {
-            let mut of_type = changes.iter().filter(|of| of.url() == url);
-            of_type.any(|of| of.is_subscribed(name) || of.was_subscribed(name))
-        };
-        let units = divide(cx, &changes, replaced, Knowledge::Complete);
-        let intact = units.into_iter().filter_map(|unit| {
-            let [key] = <[Key; 1]>::try_from(unit.nacked).ok()?;
-            let mut members = unit.members.iter().map(|(member, _)| member);
-            let is_alone = members.all(|member| *member == key || !is_subscribed(member));
-            (is_alone && !unit.is_broken && !self.overtaken.contains(&key)).then_some(key)
+        let old = previous(cx, &changes);
+        let pieces = Pieces::new(&old, sent, cx.config.references());
+        let mut units = divide(cx, &pieces, &changes, Knowledge::Complete, false);
+        // The repair is a third version, which this comparison does not see.
+        replaced.mark(cx, (&pieces, &changes), Affected::All, &mut units);
+        let intact = units.iter().filter_map(|unit| {
+            let [key] = unit.nacked.as_slice() else {
+                return None;
+            };
+            let is_alone = unit
+                .keys()
+                .all(|of| of == key || !is_subscribed(&changes, of));
+            let is_intact = is_alone && unit.obstacle.is_none() && !self.overtaken.contains(key);
+            is_intact.then(|| key.clone())
         });
         Some(intact.collect())
     }

@@ -1,3 +1,5 @@
+use alloc::vec::Vec;
+
 use portolan_core::{Name, ResourceSet, ResourceType, TypeUrl};
 
 use crate::Nonce;
@@ -17,6 +19,9 @@ pub(crate) trait ClientState {
 
     /// Whether the newest response with the resource or its removal has neither an ACK nor a NACK.
     fn awaits(&self, name: &Name) -> bool;
+
+    /// The names in the responses with neither an ACK nor a NACK.
+    fn awaited(&self) -> Vec<&Name>;
 
     /// Whether a delta client may have the resource from a NACKed response. It does not list such a one when it reconnects.
     fn is_unlisted(&self, _: &Name) -> bool {
@@ -65,11 +70,6 @@ impl dyn ClientState + '_ {
     /// Whether the client was sent exactly `set`, and has answered all responses.
     pub(super) fn has_answered(&self, set: &ResourceSet) -> bool {
         self.delivered().is_at(set) && self.oldest_in_flight().is_none()
-    }
-
-    /// Whether a response up to `through` has neither an ACK nor a NACK.
-    pub(super) fn is_in_flight(&self, through: Nonce) -> bool {
-        self.oldest_in_flight().is_some_and(|old| old <= through)
     }
 
     /// Whether the client still uses the previous version of a resource, because it NACKed the replacement.

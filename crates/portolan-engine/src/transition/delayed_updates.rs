@@ -1,20 +1,21 @@
 //! Delays units with new references to clusters until the clusters are active.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Draining, Name};
+use portolan_core::{Draining, Name, ReadyWhen};
 
 use super::changes::Change;
 use super::context::Context;
+use super::ground::Obstacle;
 use super::plan::{Key, Plan};
 use super::times::Limit;
-use super::units::Unit;
+use super::units::{Unit, is_subscribed};
 use super::waits::{Clocks, Due, Wait, Waits};
-use super::warming::Warming;
+use super::warming::{Need, Warming};
 use super::{ClientState, Status};
-use crate::Event;
+use crate::{Event, StepAsideReason};
 
 /// The delayed resources of all types, requested or not. The client keeps their previous versions, or has none.
 #[derive(Debug, Default)]
@@ -27,6 +28,8 @@ pub(super) struct DelayedUpdates {
     /// Whether a unit was sent before its clusters were active, or before all its parts were known. The types that a reconnecting
     /// client requests later must not wait then. The planner resets it at the end of the reconnect.
     pub(super) has_given_up: bool,
+    /// Whether units have waited without a pause since the client reconnected.
+    pub(super) spans_reconnect: bool,
 }
 
 #[derive(Debug)]
@@ -36,8 +39,12 @@ struct Report {
     shown: (Key, Name, Duration),
 }
 
-/// The status and time limit of clusters, by the resource that newly refers to them.
-type Needs = BTreeMap<Key, Vec<(Name, (Status, Limit))>>;
+/// The clusters to which resources newly refer.
+#[derive(Debug, Default)]
+struct Needs {
+    clusters: BTreeMap<Name, Need>,
+    by_referrer: BTreeMap<Key, Vec<Name>>,
+}
 
 impl DelayedUpdates {
     pub(super) fn any_subscribed(&self) -> bool {
@@ -53,58 +60,72 @@ impl DelayedUpdates {
         self.deadline
     }
 
-    /// Ends all delays, whether their clusters are active or not.
-    pub(super) fn clear(&mut self, cx: &Context<'_>, is_ready: bool, plan: &mut Plan) {
-        if !is_ready {
+    /// Ends all delays. Without a reason to step aside, their clusters are active.
+    pub(super) fn clear(
+        &mut self,
+        cx: &Context<'_>,
+        reason: Option<StepAsideReason>,
+        plan: &mut Plan,
+    ) {
+        if reason.is_some() {
             self.warming.begin(cx);
-            self.warming.assume([]);
+            self.warming.assume();
             self.has_given_up = true;
         }
-        (self.waits, self.deadline) = Default::default();
+        (self.waits, self.deadline, self.spans_reconnect) = Default::default();
+        let mut units = BTreeSet::new();
         for (key, report) in core::mem::take(&mut self.reported) {
-            plan.events.push(report.ended(key, cx.now, is_ready));
+            let (unit, cluster, _) = report.shown.clone();
+            let reason = reason.filter(|_| units.insert(unit));
+            let event = reason.map(|of| Obstacle::from(of).event(key.clone(), Some(cluster)));
+            plan.events.extend(event);
+            plan.events
+                .push(report.ended(key, cx.now, units.is_empty()));
         }
     }
 
     /// Decides which units are delayed. `resumes` is set while a client reconnects, and `restored` has the clocks of its
-    /// previous stream. `units` is only called if a cluster is not active.
+    /// previous stream. `units` is only called if a cluster is not active, and marks the inherited ones.
     pub(super) fn plan(
         &mut self,
         cx: &Context<'_>,
         changes: &[Change<'_>],
         (resumes, restored): (bool, &Clocks),
-        units: impl FnOnce() -> Vec<Unit>,
+        units: impl FnOnce(&mut BTreeMap<Name, Need>) -> Vec<Unit>,
         plan: &mut Plan,
     ) {
         let Some(mut needs) = self.needs(cx, changes, resumes, restored) else {
-            return self.clear(cx, true, plan);
+            return self.clear(cx, None, plan);
         };
         let (mut last, mut restored) = (core::mem::take(&mut self.waits), restored.waits.clone());
         last.note_changes(cx);
         restored.note_changes(cx);
         self.deadline = None;
-        for unit in units() {
-            let clusters = unit.members.iter().filter_map(|(key, _)| needs.remove(key));
-            let clusters = clusters.flatten().collect();
+        // One more than all units need is enough to find a cluster of another change for each.
+        let warming = match needs.clusters.values().any(|need| need.awaits_ack()) {
+            true => self
+                .warming
+                .unfinished(cx, resumes, needs.clusters.len() + 1),
+            false => BTreeSet::new(),
+        };
+        for unit in units(&mut needs.clusters) {
+            let names = unit.keys().filter_map(|key| needs.by_referrer.remove(key));
+            let need = |name: Name| Some((name.clone(), *needs.clusters.get(&name)?));
+            let clusters = names.flatten().filter_map(need).collect();
             let mut wait = Wait::of(cx, &unit, &last, &restored);
-            let dues = wait.update(cx, &unit, &clusters);
+            let dues = wait.update(cx, &unit, &clusters, &warming);
             // The unit waits for its slowest cluster. A unit that is not added to `waits` again is committed.
             match dues.iter().max_by_key(|due| due.at) {
                 None => {}
-                Some(due) if cx.now < due.at && !unit.is_broken => {
+                Some(due) if cx.now < due.at && unit.obstacle.is_none() => {
                     self.report(cx, changes, &unit, due, plan);
                     self.waits.add(cx, unit, wait);
                 }
                 Some(_) => {
-                    let expired = dues.iter().filter(|due| due.at <= cx.now);
-                    self.warming.assume(expired.map(|due| due.limit));
+                    plan.events
+                        .extend(stepped_aside(changes, &unit, &clusters, &dues));
                     let is_ready = dues.iter().all(|due| due.limit == Limit::Nack);
-                    self.has_given_up |= !is_ready;
-                    for (key, _) in unit.members {
-                        let report = self.reported.remove(&key);
-                        plan.events
-                            .extend(report.map(|of| of.ended(key, cx.now, is_ready)));
-                    }
+                    self.commit_early(cx, &unit, is_ready, plan);
                 }
             }
         }
@@ -114,6 +135,17 @@ impl DelayedUpdates {
                 .extend((!waits).then(|| report.ended(key.clone(), cx.now, true)));
             waits
         });
+    }
+
+    /// Ends the delay of a unit without the ACK of its clusters.
+    fn commit_early(&mut self, cx: &Context<'_>, unit: &Unit, is_ready: bool, plan: &mut Plan) {
+        self.warming.assume();
+        self.has_given_up |= !is_ready;
+        for key in unit.keys() {
+            let report = self.reported.remove(key);
+            plan.events
+                .extend(report.map(|of| of.ended(key.clone(), cx.now, is_ready)));
+        }
     }
 
     /// The clusters to which resources newly refer, or `None` if all of them are active.
@@ -127,36 +159,38 @@ impl DelayedUpdates {
         self.warming.begin(cx);
         let clusters = cx.target.set(cx.cluster_type.url());
         let clusters = clusters.filter(|_| !subscribes_by_name(cx))?;
-        let (mut needs, mut awaited) = (Needs::new(), BTreeMap::new());
+        let mut needs = Needs::default();
         for change in changes {
             change.new_references(cx, |reference| {
                 let (url, name) = (reference.target(), reference.name());
                 if url != cx.cluster_type.url() {
                     return;
                 }
-                let need = match clusters.get(name) {
-                    Some(cluster) => {
-                        let status = awaited.entry(name.clone());
-                        let status =
-                            *status.or_insert_with(|| self.warming.status(cx, cluster, resumes));
-                        (status, self.warming.limit(cx, cluster, status))
-                    }
-                    None if awaits_removal(cx, name, restored) => {
-                        awaited.insert(name.clone(), Status::Unsent);
-                        (Status::Unsent, Limit::Full)
-                    }
-                    // The cluster is in the client's bootstrap, or nowhere. No wait would change that.
-                    None => return,
-                };
-                let need = (name.clone(), need);
-                needs
-                    .entry(change.key(reference.referrer()))
-                    .or_default()
-                    .push(need);
+                if !needs.clusters.contains_key(name) {
+                    let (status, ready_when) = match clusters.get(name) {
+                        Some(cluster) => (
+                            self.warming.status(cx, cluster, resumes),
+                            cx.facts(cluster).ready_when(),
+                        ),
+                        None if awaits_removal(cx, name, restored) => {
+                            (Status::Unsent, ReadyWhen::Acked)
+                        }
+                        // The cluster is in the client's bootstrap, or nowhere. No wait would change that.
+                        None => return,
+                    };
+                    let need = Need {
+                        status,
+                        ready_when,
+                        is_inherited: false,
+                    };
+                    needs.clusters.insert(name.clone(), need);
+                }
+                let of_referrer = needs.by_referrer.entry(change.key(reference.referrer()));
+                of_referrer.or_default().push(name.clone());
             });
         }
-        let waits = awaited.values().any(|status| *status != Status::Acked);
-        self.warming.end(cx, awaited);
+        self.warming.end(cx, &needs.clusters);
+        let waits = needs.clusters.values().any(|of| of.status != Status::Acked);
         waits.then_some(needs)
     }
 
@@ -172,14 +206,11 @@ impl DelayedUpdates {
         let limit = Some(due.at).filter(|at| *at < Duration::MAX);
         self.deadline = self.deadline.into_iter().chain(limit).min();
         let shown = (unit.name.clone(), due.cluster.clone(), due.at);
-        for (key @ (url, name), _) in &unit.members {
-            let is_subscribed = |of: &Change<'_>| {
-                of.url() == url && (of.is_subscribed(name) || of.was_subscribed(name))
-            };
+        for key @ (url, name) in unit.keys() {
             let began = match self.reported.get(key) {
                 Some(report) if report.shown == shown => continue,
                 Some(report) => report.began,
-                None if !changes.iter().any(is_subscribed) => continue,
+                None if !is_subscribed(changes, key) => continue,
                 None => {
                     plan.events.push(Event::UpdateDelayed {
                         type_url: url.clone(),
@@ -212,6 +243,24 @@ impl Report {
             ready,
         }
     }
+}
+
+/// The event for a unit that is sent before its clusters are active, unless that cannot fail a request of this client.
+fn stepped_aside(
+    changes: &[Change<'_>],
+    unit: &Unit,
+    clusters: &BTreeMap<Name, Need>,
+    dues: &[Due],
+) -> Option<Event> {
+    let is_risky = |due: &&Due| clusters.get(&due.cluster).is_some_and(|of| of.is_risky());
+    let due = dues.iter().filter(is_risky).max_by_key(|due| due.at)?;
+    let why = match (&unit.obstacle, due.limit, &unit.pressure) {
+        (Some(why), ..) | (None, Limit::Brief, Some(why)) => why.clone(),
+        (None, Limit::Brief, None) => StepAsideReason::OtherChange.into(),
+        (None, ..) => StepAsideReason::TimeLimit.into(),
+    };
+    let first = unit.first_subscribed(changes)?.clone();
+    Some(why.event(first, Some(due.cluster.clone())))
 }
 
 /// Whether a reconnected client still has a removed cluster, and has not requested clusters. The server cannot remove the

@@ -8,6 +8,7 @@ use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use super::changes::Change;
 use super::context::Context;
+use super::ground::means;
 use super::plan::{Key, Plan};
 use super::waits::RemovalClock;
 use super::{ClientState, SafeTimes, Status};
@@ -52,6 +53,31 @@ impl Drains {
         for (url, routes) in core::mem::take(&mut self.routes) {
             plan.removal_ended(&url, routes.into_keys().collect(), why);
         }
+    }
+
+    /// The removed virtual hosts of the route configurations whose removal is delayed. They serve the old listener until the new
+    /// one is warm, and then its connections.
+    pub(super) fn hosts(
+        &self,
+        cx: &Context<'_>,
+        change: &Change<'_>,
+        permitted: &Snapshot,
+    ) -> Vec<Name> {
+        let kept = self.routes.iter().flat_map(|(url, routes)| {
+            routes
+                .keys()
+                .filter_map(move |name| permitted.set(url)?.get(name))
+        });
+        let references = kept.flat_map(|routes| cx.facts(routes).references());
+        let prefixes = Vec::from_iter(references.filter(|of| of.target() == change.url()));
+        let is_kept = |name: &&Name| prefixes.iter().any(|prefix| means(prefix, name));
+        change
+            .diff
+            .removals()
+            .iter()
+            .filter(is_kept)
+            .cloned()
+            .collect()
     }
 
     /// Returns the route configurations whose removal is delayed. A client stays subscribed to a route configuration without

@@ -3,7 +3,7 @@
 
 use alloc::collections::BTreeSet;
 
-use portolan_core::{Name, References, Selection, Snapshot, TypeUrl};
+use portolan_core::{Name, References, Resource, Selection, Snapshot, TypeUrl};
 
 use super::ClientState;
 use super::changes::Change;
@@ -32,23 +32,27 @@ pub(super) fn emptied(
 /// Reports clusters without endpoints to which resources newly refer, except for the delayed ones in `kept`.
 pub(super) fn referenced(cx: &Context<'_>, change: &Change<'_>, kept: &[Name]) -> Option<Event> {
     let url = cx.clusters()?.url();
-    let (clusters, assignments) = (cx.target.set(url)?, cx.target.set(cx.endpoint_type)?);
-    let is_empty = |cluster| {
-        let names = cx.facts(cluster).references_to(cx.endpoint_type);
-        let mut assignments = names.filter_map(|name| assignments.get(name));
-        assignments.any(|assignment| cx.facts(assignment).is_empty())
-    };
+    let clusters = cx.target.set(url)?;
     let mut names = BTreeSet::new();
     change.new_references(cx, |reference| {
         if reference.target() == url
             && kept.binary_search(reference.referrer()).is_err()
             && change.is_subscribed(reference.referrer())
-            && clusters.get(reference.name()).is_some_and(is_empty)
+            && clusters
+                .get(reference.name())
+                .is_some_and(|of| is_empty(cx, of))
         {
             names.insert(reference.name().clone());
         }
     });
     event(url, names, EmptyClusterReason::NewlyReferenced)
+}
+
+/// Whether the published load assignment of a cluster has no endpoints.
+pub(super) fn is_empty(cx: &Context<'_>, cluster: &Resource) -> bool {
+    let names = cx.facts(cluster).references_to(cx.endpoint_type);
+    let mut assignments = names.filter_map(|name| cx.target.set(cx.endpoint_type)?.get(name));
+    assignments.any(|assignment| cx.facts(assignment).is_empty())
 }
 
 fn event(url: &TypeUrl, names: BTreeSet<Name>, reason: EmptyClusterReason) -> Option<Event> {

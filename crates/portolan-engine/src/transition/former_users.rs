@@ -51,6 +51,7 @@ pub(super) struct Usage {
 impl FormerUsers {
     /// Notes the references that the client's resources lose from the last plan to `permitted`.
     pub(super) fn add(&mut self, cx: &Context<'_>, change: &Change<'_>, permitted: &ResourceSet) {
+        self.add_other_streams(cx, change, permitted);
         let Some(client) = change.client else { return };
         // A client that subscribes to both types by name, such as gRPC, has no connections of replaced listeners.
         let drains = change.resource_type.draining() == Draining::KeepsVersion
@@ -74,6 +75,41 @@ impl FormerUsers {
         for name in unknown.filter(|name| change.was_subscribed(name)) {
             self.insert(cx, None, change.key(name), drains);
         }
+    }
+
+    /// Notes the removed clusters of resources that another stream delivers. This stream does not see their ACK, so the grace
+    /// period starts now.
+    fn add_other_streams(
+        &mut self,
+        cx: &Context<'_>,
+        change: &Change<'_>,
+        permitted: &ResourceSet,
+    ) {
+        let url = cx.cluster_type.url();
+        let published = cx.target.set(url);
+        let Some(published) =
+            published.filter(|_| cx.clusters().is_some_and(|of| of.is_wildcard()))
+        else {
+            return;
+        };
+        permitted.for_each_dropped_reference(&change.from, cx.config.references(), |of| {
+            let parents = || cx.referrers_of(change.url(), of.referrer());
+            if of.target() == url
+                && !change.was_subscribed(of.referrer())
+                && !published.contains(of.name())
+                && parents().any(|parent| parent.reference().is_on_own_stream())
+            {
+                let user = User {
+                    stage: Stage::Acked,
+                    since: cx.now,
+                    drains: false,
+                };
+                let target = (url.clone(), of.name().clone());
+                self.users
+                    .insert((Some(target), change.key(of.referrer())), user);
+                self.review_at = Duration::ZERO;
+            }
+        });
     }
 
     /// Notes that the client's resources of a whole type are unknown, and are replaced.
@@ -106,14 +142,12 @@ impl FormerUsers {
         }
         let (mut review_at, mut has_ack) = (Duration::MAX, false);
         self.users.retain(|(_, (url, name)), user| {
-            let Some(client) = cx.requested(url) else {
-                return false;
-            };
-            let stage = match user.stage {
-                Stage::Acked => Stage::Acked,
-                _ if client.uses_previous(name) => Stage::Nacked,
-                Stage::Unsent if !is_sent => Stage::Unsent,
-                _ if client.awaits(name) => Stage::Sent,
+            let stage = match (user.stage, cx.requested(url)) {
+                (Stage::Acked, _) => Stage::Acked,
+                (_, None) => return false,
+                (_, Some(client)) if client.uses_previous(name) => Stage::Nacked,
+                (Stage::Unsent, _) if !is_sent => Stage::Unsent,
+                (_, Some(client)) if client.awaits(name) => Stage::Sent,
                 _ => Stage::Acked,
             };
             if stage != user.stage && (user.stage, stage) != (Stage::Unsent, Stage::Sent) {

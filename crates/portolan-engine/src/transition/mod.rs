@@ -9,9 +9,10 @@
 //! Three rules keep a transition from doing worse than sending everything in order:
 //!
 //! - Referrers that decide about a request together are a unit, and wait as a whole (`units`).
-//! - A unit waits only while the client's previous version of it works as it was published (`units`; after a NACK, `baseline`).
+//! - A unit waits only on a known ground, on which its previous version works as it was published (`ground`).
 //! - A removal waits only for the previous versions that referred to the removed resource (`former_users`).
 
+mod backends;
 mod baseline;
 mod changes;
 mod client_state;
@@ -21,6 +22,7 @@ mod delayed_updates;
 mod draining_routes;
 mod empty_clusters;
 mod former_users;
+mod ground;
 mod other_replica;
 mod plan;
 mod planner;

@@ -3,11 +3,8 @@ use core::time::Duration;
 /// How long a resource is delayed for a possible NACK of its cluster, if the client can use the cluster immediately.
 const NACK: Duration = Duration::from_millis(500);
 
-/// How long a resource is delayed if an earlier delay reached its limit and the client has not ACKed clusters since.
-const SHORT: Duration = Duration::from_secs(5);
-
-/// How long a unit still waits for the clusters of earlier publications after a later one has changed it again.
-pub(super) const INHERITED: Duration = Duration::from_secs(2);
+/// How long a unit waits because of another change: for its cluster, or for an ACK that its cluster prevents.
+pub(super) const BRIEF: Duration = Duration::from_secs(2);
 
 /// The order and timing in which the server sends the changes of a publication.
 ///
@@ -82,9 +79,8 @@ impl SafeTimes {
     /// `Duration::MAX` sets no limit. [`Event::UpdateDelayEnded`](crate::Event::UpdateDelayEnded) reports updates that
     /// reached it.
     ///
-    /// A client whose cluster never becomes active waits this long once. Further updates wait at most 5 s until the client
-    /// ACKs clusters again. If a later publication changes a delayed listener or its routes again, they wait at most 2 s more
-    /// for the clusters of earlier publications, whatever this limit is.
+    /// The cluster of another change costs a delayed update at most 2 s, whatever this limit is. That includes the clusters of
+    /// earlier publications, if a later one changes the delayed listener or its routes again.
     #[must_use]
     pub fn with_max_update_delay(mut self, time: Duration) -> Self {
         self.max_update_delay = time;
@@ -151,8 +147,7 @@ impl SafeTimes {
     pub(super) fn limit(&self, limit: Limit) -> Duration {
         match limit {
             Limit::Nack => self.max_update_delay.min(NACK),
-            Limit::Inherited => self.max_update_delay.min(INHERITED),
-            Limit::Short => self.max_update_delay.min(SHORT),
+            Limit::Brief => self.max_update_delay.min(BRIEF),
             Limit::Full => self.max_update_delay,
         }
     }
@@ -167,14 +162,12 @@ impl SafeTimes {
 }
 
 /// The kind of time limit of a delayed update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Limit {
     /// The cluster is active as soon as the client receives it. The delay leaves time for a NACK.
     Nack,
-    /// The cluster is not active, and a later publication has changed the unit again.
-    Inherited,
-    /// The cluster is not active, and an earlier delay already reached its limit.
-    Short,
+    /// The cluster is not active, and others would pay for a longer wait.
+    Brief,
     /// The cluster is not active.
     Full,
 }

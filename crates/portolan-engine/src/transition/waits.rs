@@ -9,8 +9,9 @@ use portolan_core::{Name, Resource, TypeUrl, Version};
 use super::Status;
 use super::context::Context;
 use super::plan::Key;
-use super::times::{INHERITED, Limit};
+use super::times::{BRIEF, Limit};
 use super::units::Unit;
+use super::warming::Need;
 
 /// The clocks of a stream's delays, for its next stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,9 +56,14 @@ pub(super) struct Wait {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Clock {
+    /// When the unit first needed the cluster. The clusters of one publication have the same time.
+    began: Duration,
+    /// The start of the time limit.
     since: Duration,
-    /// When a later publication first changed the unit again.
+    /// Since when the wait is at the cost of others, for example because a later publication changed the unit again.
     changed: Option<Duration>,
+    /// Since when the cluster of another change keeps the client from ACKing this one.
+    hidden: Option<Duration>,
     /// The client NACKed the cluster at the last plan, so the time limit starts with the next version.
     is_stopped: bool,
 }
@@ -192,52 +198,81 @@ impl Wait {
         wait
     }
 
-    /// Returns until when the unit waits for each of its new clusters that is not active.
+    /// Returns until when the unit waits for each of its new clusters that is not active. `warming` has clusters that may keep
+    /// the client from ACKing others.
     pub(super) fn update(
         &mut self,
         cx: &Context<'_>,
         unit: &Unit,
-        clusters: &BTreeMap<Name, (Status, Limit)>,
+        clusters: &BTreeMap<Name, Need>,
+        warming: &BTreeSet<Name>,
     ) -> Vec<Due> {
         self.clusters.retain(|name, _| clusters.contains_key(name));
-        for (name, (status, _)) in clusters {
+        for (name, need) in clusters {
             let clock = self.clusters.entry(name.clone()).or_insert(Clock {
+                began: cx.now,
                 since: cx.now,
-                changed: None,
+                changed: need.is_inherited.then_some(cx.now),
+                hidden: None,
                 is_stopped: false,
             });
+            if unit.pressure.is_some() {
+                clock.changed.get_or_insert(cx.now);
+            }
             // A repaired cluster gets the full time, unless a later change of the unit has already used up its own.
-            if clock.is_stopped && clock.changed.is_none_or(|at| !cx.has_passed(at, INHERITED)) {
+            if clock.is_stopped && clock.changed.is_none_or(|at| !cx.has_passed(at, BRIEF)) {
                 (clock.since, self.since) = (cx.now, cx.now);
             }
             // A guessed unit may contain changes that do not need the cluster.
-            clock.is_stopped = *status == Status::Nacked && !unit.is_guessed;
+            clock.is_stopped = need.status == Status::Nacked && !unit.is_guessed;
         }
+        if self.holds_finished_change(clusters) {
+            for clock in self.clusters.values_mut() {
+                clock.changed.get_or_insert(cx.now);
+            }
+        }
+        let is_foreign = |name| {
+            self.clusters
+                .get(name)
+                .is_none_or(|of: &Clock| of.changed.is_some())
+        };
+        let is_hidden = warming.iter().any(is_foreign);
         // The limit of the unit also bounds clusters that join later. Constant changes could otherwise delay it forever.
         let latest = self.since.saturating_add(cx.times.max_update_delay());
-        let all = clusters.iter().zip(self.clusters.values());
-        let inactive = all.filter(|((_, (status, _)), _)| *status != Status::Acked);
-        let due = |((name, &(_, limit)), clock): ((&Name, &(Status, Limit)), &Clock)| {
-            let own = match clock.is_stopped {
-                true => Duration::MAX,
-                false => clock
-                    .since
-                    .saturating_add(cx.times.limit(limit))
-                    .min(latest),
-            };
-            let inherited = clock
-                .changed
-                .map_or(Duration::MAX, |at| at.saturating_add(INHERITED));
-            Due {
-                at: own.min(inherited),
-                cluster: name.clone(),
-                limit: if inherited < own && limit != Limit::Nack {
-                    Limit::Inherited
-                } else {
-                    limit
-                },
+        let mut dues = Vec::new();
+        for ((name, need), clock) in clusters.iter().zip(self.clusters.values_mut()) {
+            clock.hidden = (is_hidden && need.awaits_ack()).then(|| clock.hidden.unwrap_or(cx.now));
+            if need.status != Status::Acked {
+                dues.push(clock.due(cx, name, need.limit(), latest));
             }
+        }
+        dues
+    }
+
+    /// Whether all clusters of an earlier publication are active, so that its changes only wait for those of a later one.
+    fn holds_finished_change(&self, clusters: &BTreeMap<Name, Need>) -> bool {
+        let all = || clusters.values().zip(self.clusters.values());
+        let inactive = all().filter(|(need, _)| need.status != Status::Acked);
+        let unfinished = BTreeSet::from_iter(inactive.map(|(_, clock)| clock.began));
+        all().any(|(_, clock)| clock.changed.is_some() && !unfinished.contains(&clock.began))
+    }
+}
+
+impl Clock {
+    fn due(&self, cx: &Context<'_>, cluster: &Name, limit: Limit, latest: Duration) -> Due {
+        let own = match self.is_stopped {
+            true => Duration::MAX,
+            false => self.since.saturating_add(cx.times.limit(limit)).min(latest),
         };
-        inactive.map(due).collect()
+        let since = [self.changed, self.hidden].into_iter().flatten().min();
+        let brief = since.map_or(Duration::MAX, |at| at.saturating_add(BRIEF));
+        Due {
+            at: own.min(brief),
+            cluster: cluster.clone(),
+            limit: match brief < own && limit != Limit::Nack {
+                true => Limit::Brief,
+                false => limit,
+            },
+        }
     }
 }

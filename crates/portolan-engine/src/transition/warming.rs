@@ -1,6 +1,6 @@
 //! Determines from the client's ACKs whether a cluster is warming or active.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::{Name, ReadyWhen, Reference, Resource};
 
@@ -17,9 +17,6 @@ pub(super) struct Warming {
     sent_by: BTreeMap<Name, Nonce>,
     /// The newest response with clusters at the last plan.
     planned: Option<Nonce>,
-    /// The newest response with clusters when a delay reached its limit. Until the client answers this response, other
-    /// delays are short.
-    timed_out: Option<Nonce>,
     /// The newest response with clusters when a delay ended without an ACK. The client may never receive it.
     assumed: Option<Nonce>,
     /// The last plan ended such a delay. Its turn may send clusters, so `assumed` is not final yet.
@@ -29,31 +26,26 @@ pub(super) struct Warming {
 impl Warming {
     /// Starts a plan.
     pub(super) fn begin(&mut self, cx: &Context<'_>) {
-        let clusters = cx.clusters();
-        self.planned = clusters.and_then(ClientState::newest_response);
+        self.planned = cx.clusters().and_then(ClientState::newest_response);
         if core::mem::take(&mut self.is_assuming) {
             self.assumed = self.planned;
         }
-        let is_in_flight = |sent: &Nonce| clusters.is_some_and(|of| of.is_in_flight(*sent));
-        self.timed_out = self.timed_out.filter(is_in_flight);
     }
 
     /// Ends a plan in which resources waited for these clusters.
-    pub(super) fn end(&mut self, cx: &Context<'_>, mut awaited: BTreeMap<Name, Status>) {
-        awaited.retain(|_, status| *status == Status::InFlight);
-        self.sent_by.retain(|name, _| awaited.contains_key(name));
+    pub(super) fn end(&mut self, cx: &Context<'_>, needs: &BTreeMap<Name, Need>) {
+        let is_in_flight = |need: &Need| need.status == Status::InFlight;
+        self.sent_by
+            .retain(|name, _| needs.get(name).is_some_and(is_in_flight));
         let newest = cx.newest_response();
-        for name in awaited.into_keys() {
-            self.sent_by.entry(name).or_insert(newest);
+        for (name, _) in needs.iter().filter(|(_, need)| is_in_flight(need)) {
+            self.sent_by.entry(name.clone()).or_insert(newest);
         }
     }
 
-    /// Notes that a unit is sent although a cluster may not be active. These time limits were reached.
-    pub(super) fn assume(&mut self, limits: impl IntoIterator<Item = Limit>) {
+    /// Notes that a unit is sent although a cluster may not be active.
+    pub(super) fn assume(&mut self) {
         self.is_assuming = true;
-        if limits.into_iter().any(|limit| limit >= Limit::Short) {
-            self.timed_out = self.planned;
-        }
     }
 
     /// Whether a client that has read the responses up to `read` has the clusters of all permitted resources.
@@ -124,12 +116,58 @@ impl Warming {
         }
     }
 
-    /// The time limit of a delay because of a cluster with this status.
-    pub(super) fn limit(&self, cx: &Context<'_>, cluster: &Resource, status: Status) -> Limit {
-        match (status, cx.facts(cluster).ready_when(), self.timed_out) {
-            (Status::InFlight, ReadyWhen::Sent, _) => Limit::Nack,
-            (.., Some(_)) => Limit::Short,
-            (.., None) => Limit::Full,
+    /// Up to `max` clusters that may be warming. Envoy ACKs no clusters while one of them is.
+    pub(super) fn unfinished(&self, cx: &Context<'_>, resumes: bool, max: usize) -> BTreeSet<Name> {
+        let mut found = BTreeSet::new();
+        let Some(client) = cx.clusters() else {
+            return found;
+        };
+        let sent = |name: &Name| client.delivered().base()?.get(name);
+        for cluster in client.awaited().into_iter().filter_map(sent) {
+            let may_warm = match cx.facts(cluster).ready_when() {
+                ReadyWhen::Sent => false,
+                // Endpoints that are in flight end the warming within a round trip.
+                ReadyWhen::ChildAcked => self.status(cx, cluster, resumes) == Status::Unsent,
+                _ => true,
+            };
+            found.extend(may_warm.then(|| cluster.name().clone()));
+            if found.len() >= max {
+                break;
+            }
+        }
+        found
+    }
+}
+
+/// A cluster to which a resource newly refers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Need {
+    pub(super) status: Status,
+    pub(super) ready_when: ReadyWhen,
+    /// An earlier publication brought the cluster for another resource.
+    pub(super) is_inherited: bool,
+}
+
+impl Need {
+    pub(super) fn limit(self) -> Limit {
+        match (self.status, self.ready_when) {
+            (Status::InFlight, ReadyWhen::Sent) => Limit::Nack,
+            _ => Limit::Full,
+        }
+    }
+
+    /// Whether the cluster may be active already, and only the ACK of clusters would show it.
+    pub(super) fn awaits_ack(self) -> bool {
+        self.status == Status::InFlight
+            && !matches!(self.ready_when, ReadyWhen::Sent | ReadyWhen::ChildAcked)
+    }
+
+    /// Whether requests can fail if a reference follows the cluster at once.
+    pub(super) fn is_risky(self) -> bool {
+        match self.status {
+            Status::Acked => false,
+            Status::Nacked => true,
+            _ => self.ready_when != ReadyWhen::Sent,
         }
     }
 }

@@ -26,7 +26,7 @@ pub(crate) use self::registry::Commands;
 use self::registry::Entry;
 pub use self::registry::{
     DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, NodeSummaries, RejectionStatus,
-    ResponseStatus, StatusRegistry, StreamStatus, TransitionStatus, TypeStatus,
+    ResponseStatus, StatusRegistry, StepAside, StreamStatus, TransitionStatus, TypeStatus,
 };
 pub use self::start_status::StartStatus;
 pub use self::turn::{TurnInfo, TurnOutcome};

@@ -26,6 +26,7 @@ use super::events::notify;
 use super::opening::{Opened, admit};
 use super::signal::Flag;
 use super::state::{Call, LINGER, OpenStream, reached};
+use super::unknown_past::Past;
 use super::watched_view::WatchedView;
 use crate::limits::large_work::{LargeWork, Size, Stage};
 use crate::limits::start_queue::Start;
@@ -57,6 +58,8 @@ pub(super) struct Driver<'a> {
     /// `None` after the transport has taken the first response.
     start: Option<Start>,
     ending: Option<Ending>,
+    /// `None` for other clients than Envoy.
+    past: Option<Box<Past>>,
     /// Whether the client was sent a response. Otherwise a shutdown ends the stream with `UNAVAILABLE` instead of `OK`.
     answered: bool,
     /// Whether the session has events that the last iteration did not report.
@@ -92,6 +95,7 @@ impl<'a> Driver<'a> {
         let view = WatchedView::new(opened.view, server.announcer.notices());
         let again = server.config.admission_per_request;
         let epoch = server.epoch;
+        let past = server.recent_streams.open(node, &scope, stream.info.id());
         Self {
             stream,
             requests,
@@ -105,6 +109,7 @@ impl<'a> Driver<'a> {
             epoch,
             start: opened.start,
             ending: None,
+            past,
             answered: false,
             events_left: false,
             largest_request: Size::default(),
@@ -122,6 +127,9 @@ impl<'a> Driver<'a> {
             server
                 .unacked
                 .remember(self.node.id(), self.session.unacked());
+            if let Some(past) = &self.past {
+                server.recent_streams.close(past, &self.session);
+            }
             // The session and the view free each name.
             drop(self);
         };
@@ -191,6 +199,9 @@ impl<'a> Driver<'a> {
         }
         if self.session.poll_timeout().is_some_and(|due| due <= now) {
             self.session.handle_timeout(now);
+        }
+        if let Some(past) = &mut self.past {
+            past.resend(&self.stream.server, &mut self.session);
         }
         // The source learns of new subscriptions before the load, so that it wakes the stream for later changes of these names.
         self.report_events();
@@ -399,7 +410,8 @@ impl<'a> Driver<'a> {
                 .min(),
         };
         let start = self.start.as_ref().map(|start| start.until);
-        let deadlines = [session, end, start, self.stream.stalls_at()];
+        let resend = self.past.as_ref().and_then(|of| of.deadline(&self.session));
+        let deadlines = [session, end, start, resend, self.stream.stalls_at()];
         deadlines.into_iter().flatten().min()
     }
 

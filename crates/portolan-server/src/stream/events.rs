@@ -124,18 +124,22 @@ fn log(event: &Event, suppressed: u64) {
 /// Logs transitions that can lose requests.
 fn log_transition(event: &Event, suppressed: u64) {
     match event {
-        Event::UpdateDelayEnded {
+        Event::SteppedAside {
             type_url,
             name,
-            waited,
-            ready: false,
+            awaits,
+            reason,
+            cause,
+            ..
         } => {
             tracing::warn!(
                 type_url = type_url.as_str(),
                 name = cut(name, MAX_LOGGED),
-                ?waited,
+                cluster = cut(awaits.as_deref().unwrap_or_default(), MAX_LOGGED),
+                reason = reason.as_str(),
+                cause = cut(cause.as_deref().unwrap_or_default(), MAX_LOGGED),
                 suppressed,
-                "delayed update sent before its cluster is active"
+                "update sent before its cluster is active"
             );
         }
         Event::RemovalDelayEnded {

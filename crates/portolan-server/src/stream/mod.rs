@@ -13,6 +13,7 @@
 //! | `watched_view` | the view with its turns |
 //! | `ignored_fetches` | counts the responses that a polling client did not apply |
 //! | `unacked_at_disconnect` | the resources that were in flight when a node disconnected |
+//! | `unknown_past` | the re-send to an Envoy whose previous stream the server does not know |
 
 mod body;
 mod driver;
@@ -25,6 +26,7 @@ mod opening;
 mod signal;
 mod state;
 mod unacked_at_disconnect;
+mod unknown_past;
 mod watched_view;
 
 use std::sync::Arc;
@@ -42,6 +44,7 @@ pub(crate) use self::signal::Signal;
 pub(crate) use self::state::Call;
 use self::state::OpenStream;
 pub(crate) use self::unacked_at_disconnect::UnackedAtDisconnect;
+pub(crate) use self::unknown_past::RecentStreams;
 use crate::Method;
 use crate::limits::stream_count::Place;
 use crate::shared::Shared;

@@ -8,8 +8,7 @@ use portolan_core::internal::lock;
 use portolan_engine::{Scope, UnackedResources};
 use tokio::time::Instant;
 
-/// The limits on what is remembered. The versions of a forgotten node are trusted, as those of all nodes are after a restart of
-/// the server.
+/// The limits on what is remembered. The versions of a forgotten node are trusted.
 const MAX_NODES: usize = 10_000;
 const MAX_BYTES: usize = 16 << 20;
 const MAX_AGE: Duration = Duration::from_secs(60 * 60);

@@ -217,6 +217,7 @@ async fn open_stream_with_transitions() {
 
 async fn live() {
     open_stream_with_transitions().await;
+    crate::unknown_past::cause_resend().await;
     let source = TestSource::with_clusters(&[("a", b"1")]);
     let xds = XdsServer::builder(Arc::new(source.clone()))
         .with_callbacks(Arc::new(Panics))

@@ -41,4 +41,5 @@ mod ttl;
 mod turns;
 #[cfg(unix)]
 mod unix_socket;
+mod unknown_past;
 mod wildcard;

@@ -160,6 +160,16 @@ impl<C: Client> Pair<C> {
         }
     }
 
+    /// Re-sends the resources that the client resumed, as a server does some seconds after a reconnect from a stream that it
+    /// does not know. Returns whether some of them have to wait for another call.
+    #[doc(hidden)]
+    pub fn resend_resumed(&mut self) -> bool {
+        self.stream.as_mut().is_some_and(|stream| {
+            stream.session.resend_resumed();
+            stream.session.has_resumed_types()
+        })
+    }
+
     /// The session's events since the last call.
     pub fn take_events(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.events)

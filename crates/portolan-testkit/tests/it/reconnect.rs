@@ -469,7 +469,11 @@ fn c001_c091_c194_the_nonce_and_version_of_another_stream_are_ignored() {
     pair.expect(["> CDS [] v=x n=n17", "< CDS v1 n1 [a]", "> ACK CDS n1"]);
     let mut events = pair.take_events();
     events.retain(|event| !matches!(event, Event::Settled { .. }));
-    assert_eq!(events.len(), 2, "the subscription and one ACK");
+    assert_eq!(
+        events.len(),
+        3,
+        "the subscription, the step aside for an unknown version, and one ACK"
+    );
 }
 
 #[test]

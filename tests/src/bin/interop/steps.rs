@@ -176,11 +176,13 @@ async fn rejection(s: &mut Scenario) -> Result<(), TestError> {
 }
 
 /// A restarted control plane has the same content, and so the same versions. A client that reconnects with them is sent
-/// nothing.
+/// nothing at first.
 async fn restart(s: &mut Scenario) -> Result<(), TestError> {
     tokio::time::sleep(QUIET).await;
     let mark = s.plane.recorder().mark();
     let world = s.world.clone();
+    // The server re-sends the resources once, at the earliest after this time.
+    let resend = tokio::time::Instant::now() + Duration::from_secs(3);
     s.plane
         .restart(Duration::from_millis(300), |out| world.fill(out))
         .await?;
@@ -198,15 +200,16 @@ async fn restart(s: &mut Scenario) -> Result<(), TestError> {
     s.answers("/", "two", SOON).await?;
     tokio::time::sleep(QUIET).await;
     let again = recorder.resources("CDS", mark) + recorder.resources("LDS", mark);
+    let all = recorder.resources("RDS", mark) + recorder.resources("EDS", mark);
+    let may_resend = resend <= tokio::time::Instant::now();
     ensure(
-        again == 0,
+        again == 0 || may_resend,
         format!("{again} unchanged resources were sent again"),
     )?;
     // On a stream of its own, the endpoints may belong to a cluster that warms, so they are re-sent.
     if s.variant.delta && !s.variant.per_type {
-        let all = recorder.resources("RDS", mark) + recorder.resources("EDS", mark);
         ensure(
-            all == 0,
+            all == 0 || may_resend,
             format!("{all} unchanged routes and assignments were sent again"),
         )?;
     }

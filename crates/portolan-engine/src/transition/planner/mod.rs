@@ -23,7 +23,7 @@ use super::plan::Plan;
 use super::resume::Resume;
 use super::routes_first::RoutesFirst;
 use super::{ClientState, Clocks, empty_clusters};
-use crate::{Event, RemovalDelayEnd, Scope, SessionConfig};
+use crate::{Event, RemovalDelayEnd, Scope, SessionConfig, StepAsideReason};
 
 /// The progress of one stream from one publication to the next.
 #[derive(Debug, Default)]
@@ -110,7 +110,7 @@ impl Planner {
         if self.is_overridden {
             (self.resume, self.routes_first) = Default::default();
             self.is_overridden = cx.clusters().is_none();
-            self.step_aside(cx, &mut plan);
+            self.plan_override(cx, &mut plan);
         } else {
             self.plan_transition(cx, view, &mut plan);
         }
@@ -250,8 +250,8 @@ impl Planner {
     }
 
     /// Ends all delays, and permits the whole publication as ordered transitions do.
-    fn step_aside(&mut self, cx: &Context<'_>, plan: &mut Plan) {
-        self.updates.clear(cx, false, plan);
+    fn step_aside(&mut self, cx: &Context<'_>, reason: StepAsideReason, plan: &mut Plan) {
+        self.updates.clear(cx, Some(reason), plan);
         self.clear_removals(cx, RemovalDelayEnd::Overridden, plan);
         plan.permitted = cx.target.clone();
         self.permitted = match cx.clusters() {

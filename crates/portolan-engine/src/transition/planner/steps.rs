@@ -1,19 +1,25 @@
 //! The steps of one plan: find the changes, delay units, and then delay removals.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use portolan_core::{Draining, Name, ResourceSet, TypeUrl, View};
+use portolan_references::pieces::{Piece, Pieces};
 
 use super::{Permitted, Planner};
 use crate::RemovalDelayEnd;
+use crate::StepAsideReason::{self, Overridden, Oversized, Reconnect};
+use crate::transition::backends::{Affected, ReplacedBackends};
 use crate::transition::changes::Change;
 use crate::transition::context::Context;
 use crate::transition::delayed_removals::Holders;
+use crate::transition::ground::{Ground, Obstacle};
 use crate::transition::plan::Plan;
 use crate::transition::resume::Delayable;
 use crate::transition::size::is_oversized;
-use crate::transition::units::{self, Knowledge, replaced};
-use crate::transition::{Clocks, empty_clusters, resumed_resources};
+use crate::transition::units::{self, Knowledge};
+use crate::transition::warming::Need;
+use crate::transition::{Clocks, Status, empty_clusters, resumed_resources};
 
 impl Planner {
     /// Plans updates before removals, because each delayed update keeps the clusters of its previous version.
@@ -24,28 +30,50 @@ impl Planner {
             false => Delayable::All,
         };
         if delayable == Delayable::Nothing {
-            return self.step_aside(cx, plan);
+            if !self.updates.any_subscribed() {
+                let all = (cx.cluster_type.url().clone(), "*".into());
+                plan.events.push(Obstacle::from(Reconnect).event(all, None));
+            }
+            return self.step_aside(cx, Reconnect, plan);
         }
         // Without the client's clusters, the planner knows neither which ones are new nor which ones to keep.
         let Some(clusters) = self.cluster_change(cx).filter(|_| !self.resume.is_paused()) else {
-            self.updates.clear(cx, true, plan);
+            self.updates.clear(cx, None, plan);
             self.clear_removals(cx, RemovalDelayEnd::Unsubscribed, plan);
             self.permitted = Permitted::Unknown;
             return;
         };
         let mut changes = self.referrer_changes(cx, has_new_type);
-        match delayable {
-            Delayable::All | Delayable::IntactUnits => {
-                self.plan_updates(cx, (&clusters, &changes), delayable, plan)
-            }
-            _ => self.updates.clear(cx, false, plan),
+        // The types of a reconnecting client arrive one by one, and each has to see all changes of clusters.
+        let had = self.resume.clusters();
+        let had = had.filter(|_| delayable == Delayable::IntactUnits);
+        let had = had.unwrap_or(&clusters.from).clone();
+        let veto = (delayable == Delayable::Removals).then_some(Reconnect);
+        self.plan_updates(cx, (&clusters, &changes), &had, veto, plan);
+        if veto.is_some() {
+            self.updates.clear(cx, veto, plan);
         }
         // An unknown type has no previous versions to keep. `FormerUsers` counts it as a user of all clusters instead.
         changes.retain(|change| !change.client.is_some_and(|of| self.resume.is_unknown(of)));
         self.plan_removals(cx, &clusters, &changes, plan);
         if is_oversized(cx, &plan.permitted) {
-            self.step_aside(cx, plan);
+            self.step_aside(cx, Oversized, plan);
         }
+    }
+
+    /// Permits the whole publication, and reports the units that would have waited.
+    pub(super) fn plan_override(&mut self, cx: &Context<'_>, plan: &mut Plan) {
+        if let Some(clusters) = self.cluster_change(cx) {
+            let changes = self.referrer_changes(cx, false);
+            self.plan_updates(
+                cx,
+                (&clusters, &changes),
+                &clusters.from,
+                Some(Overridden),
+                plan,
+            );
+        }
+        self.step_aside(cx, Overridden, plan);
     }
 
     /// The change of the client's clusters, if they are known. It is empty before a reconnecting client requests them.
@@ -101,37 +129,67 @@ impl Planner {
         changes
     }
 
-    /// Decides which units wait for their clusters.
+    /// Decides which units wait for their clusters. The client `had` these clusters. With a `veto`, no unit waits.
     fn plan_updates(
         &mut self,
         cx: &Context<'_>,
         (clusters, changes): (&Change<'_>, &[Change<'_>]),
-        delayable: Delayable,
+        had: &ResourceSet,
+        veto: Option<StepAsideReason>,
         plan: &mut Plan,
     ) {
-        let endpoints = self.endpoint_change(cx);
-        let (resume, nothing) = (&self.resume, Clocks::default());
-        let (baseline, sent) = (&self.baseline, self.permitted().cloned());
-        let units = || {
-            // The types of a reconnecting client arrive one by one, and each has to see all changes of clusters.
-            let had = resume
-                .clusters()
-                .filter(|_| delayable == Delayable::IntactUnits)
-                .unwrap_or(&clusters.from);
+        let (resume, baseline, sent) = (&self.resume, &self.baseline, self.permitted().cloned());
+        let reconnects = resume.is_running(cx.now) || clusters.client.is_none();
+        let spans_reconnect = reconnects || self.updates.spans_reconnect;
+        let units = |needs: &mut BTreeMap<Name, Need>| {
+            // Endpoints on another stream follow the publications too.
+            let endpoints = match cx.endpoints() {
+                Some(client) => Change::of(cx, client, sent.as_ref()),
+                None => (sent.as_ref().and_then(|sent| sent.set(cx.endpoint_type)))
+                    .and_then(|from| Change::new(cx, cx.endpoint_type, from.clone())),
+            };
+            let old = units::previous(cx, changes.iter().chain([clusters]).chain(&endpoints));
+            let pieces = Pieces::new(&old, cx.target, cx.config.references());
             let knowledge = resume.knowledge(cx, changes);
-            let replaced = replaced(cx, clusters, had, endpoints);
-            let mut units = units::divide(cx, changes, replaced, knowledge);
-            baseline.mark_broken(cx, sent.as_ref(), &mut units);
+            let mut units = units::divide(cx, &pieces, changes, knowledge, spans_reconnect);
+            if let Some(reason) = veto {
+                units
+                    .iter_mut()
+                    .for_each(|unit| unit.obstacle = Some(reason.into()));
+                return units;
+            }
+            let ground = Ground {
+                cx,
+                changes,
+                old: &old,
+                has_all_types: !reconnects,
+                spans_reconnect,
+            };
+            ground.mark(&mut units);
+            baseline.mark(cx, sent.as_ref(), &mut units);
+            let affected = match knowledge {
+                Knowledge::Complete => Affected::Differing,
+                _ => Affected::All,
+            };
+            let replaced = ReplacedBackends::of(cx, clusters, had, endpoints.as_ref());
+            replaced.mark(cx, (&pieces, changes), affected, &mut units);
+            for (name, need) in needs
+                .iter_mut()
+                .filter(|(_, of)| of.status != Status::Acked)
+            {
+                let users = || pieces.old_users([Piece::whole(clusters.url(), name.clone())]);
+                need.is_inherited = !reconnects
+                    && clusters.from.contains(name)
+                    && users().iter().any(|of| of.type_url != *clusters.url());
+            }
             units
         };
+        let nothing = Clocks::default();
         let restored = self.restored.as_deref().unwrap_or(&nothing);
-        self.updates.plan(
-            cx,
-            changes,
-            (resume.is_running(cx.now), restored),
-            units,
-            plan,
-        );
+        let resumes = resume.is_running(cx.now);
+        self.updates
+            .plan(cx, changes, (resumes, restored), units, plan);
+        self.updates.spans_reconnect = spans_reconnect && !self.updates.waits.is_empty();
         // A change that is sent before the client has requested all its types may belong to a unit with resources of those.
         let is_sent = |of: &Change<'_>| of.client.is_some() && !of.diff.is_empty();
         self.updates.has_given_up |= self.updates.waits.is_empty()
@@ -221,6 +279,7 @@ impl Planner {
             }
             _ => kept.extend(used),
         }
+        kept.extend(self.drains.hosts(cx, change, &plan.permitted));
         kept.sort_unstable();
         kept.dedup();
         let permitted = change.keeping(&kept);

@@ -113,6 +113,10 @@ impl ClientState for Requested {
         self.in_flight.values().any(|names| names.contains(name))
     }
 
+    fn awaited(&self) -> Vec<&Name> {
+        self.in_flight.values().flatten().collect()
+    }
+
     fn newest_response(&self) -> Option<Nonce> {
         self.newest
     }

@@ -54,7 +54,7 @@ fn a_cluster_that_never_warms_delays_by_the_full_time_once() {
     };
     assert_eq!(bed.events.last(), Some(&ended));
     bed.publish("c1>e1 r1>c1 r2>c1");
-    assert_eq!(bed.wait(5.0), "c1>e1 r1>c1 r2>c1");
+    assert_eq!(bed.wait(2.0), "c1>e1 r1>c1 r2>c1");
 }
 
 #[test]

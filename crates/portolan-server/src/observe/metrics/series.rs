@@ -2,6 +2,7 @@ use std::sync::{Arc, Once, OnceLock};
 
 use metrics::{Counter, Gauge, Histogram};
 use portolan_core::{ResourceType, ResourceTypes, TypeUrl};
+use portolan_engine::StepAsideReason;
 
 use super::table;
 use crate::Method;
@@ -51,14 +52,22 @@ pub(super) struct MethodSeries {
     pub(super) notice_to_response: Histogram,
     pub(super) notice_to_accepted: Histogram,
     pub(super) notice_to_rejecting: Histogram,
+    pub(super) stepped_aside: Vec<(StepAsideReason, Counter)>,
     types: Arc<Types>,
     of_types: Box<[OnceLock<TypeSeries>]>,
 }
 
 impl MethodSeries {
     fn new(method: &'static str, types: Arc<Types>) -> Self {
+        let of_reason = |reason: &StepAsideReason| {
+            (
+                *reason,
+                table::STEPPED_ASIDE.counter_of(&[method, reason.as_str()]),
+            )
+        };
         Self {
             method,
+            stepped_aside: StepAsideReason::ALL.iter().map(of_reason).collect(),
             rejecting: table::REJECTING.gauge_of(&[method]),
             unsettled: table::UNSETTLED.gauge_of(&[method]),
             suppressed: table::SUPPRESSED.counter_of(&[method]),

@@ -204,6 +204,11 @@ impl Callbacks for StreamMetrics {
                 ready: false,
                 ..
             } => of_type(type_url).delayed_updates_expired.increment(1),
+            Event::SteppedAside { reason, .. } => {
+                let all = self.series.stepped_aside.iter();
+                all.filter(|(of, _)| of == reason)
+                    .for_each(|(_, counter)| counter.increment(1));
+            }
             Event::RemovalDelayed {
                 type_url, names, ..
             } => of_type(type_url)

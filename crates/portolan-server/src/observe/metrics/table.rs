@@ -118,6 +118,11 @@ pub(super) const DELAYED_UPDATES_EXPIRED: Metric = Metric::counter(
     &[TYPE, METHOD],
     "delayed updates that were sent after the maximum delay, before their cluster was active",
 );
+pub(super) const STEPPED_ASIDE: Metric = Metric::counter(
+    "portolan_stepped_aside_total",
+    &[METHOD, REASON],
+    "units of changes that were sent before their new cluster was active, delayed or not",
+);
 pub(super) const DELAYED_REMOVALS: Metric = Metric::counter(
     "portolan_delayed_removals_total",
     &[TYPE, METHOD],
@@ -154,7 +159,7 @@ pub(super) const NOTICE_TO_SETTLED: Metric = Metric::histogram(
     "from the notice of a publication until the last ACK or NACK on a stream: the client `accepted` everything, or is `rejecting` a part",
 );
 
-pub(super) const ALL: [&Metric; 28] = [
+pub(super) const ALL: [&Metric; 29] = [
     &STREAMS,
     &WAITING,
     &STARTING,
@@ -176,6 +181,7 @@ pub(super) const ALL: [&Metric; 28] = [
     &PACED,
     &DELAYED_UPDATES,
     &DELAYED_UPDATES_EXPIRED,
+    &STEPPED_ASIDE,
     &DELAYED_REMOVALS,
     &DELAYED_REMOVALS_EXPIRED,
     &EMPTY_CLUSTERS,

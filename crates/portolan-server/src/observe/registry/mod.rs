@@ -30,7 +30,7 @@ use self::index::{Index, Slot};
 pub use self::node_status::{NodeStatus, StreamStatus};
 use self::progress::Progress;
 pub use self::summaries::NodeSummaries;
-pub use self::transition_status::{DelayedRemoval, DelayedUpdate, TransitionStatus};
+pub use self::transition_status::{DelayedRemoval, DelayedUpdate, StepAside, TransitionStatus};
 pub use self::type_status::{RejectionStatus, ResponseStatus, TypeStatus};
 use crate::StreamInfo;
 

@@ -131,6 +131,7 @@ impl Progress {
             Event::UpdateDelayed { type_url, .. }
             | Event::UpdateWaits { type_url, .. }
             | Event::UpdateDelayEnded { type_url, .. }
+            | Event::SteppedAside { type_url, .. }
             | Event::RemovalDelayed { type_url, .. }
             | Event::RemovalWaits { type_url, .. }
             | Event::RemovalDelayEnded { type_url, .. }

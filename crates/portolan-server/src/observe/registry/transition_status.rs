@@ -1,7 +1,8 @@
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use portolan_core::{Name, TypeUrl};
-use portolan_engine::{Event, RemovalDelay, RemovalDelayEnd};
+use portolan_engine::{Event, RemovalDelay, RemovalDelayEnd, StepAsideReason};
 
 /// Maximum number of resources in a list.
 const MAX_NAMED: usize = 16;
@@ -17,6 +18,8 @@ pub struct TransitionStatus {
     delayed_updates_expired: u64,
     delayed_removals_expired: u64,
     empty_clusters: u64,
+    /// Behind a pointer, because most streams never have one.
+    last_step_aside: Option<Arc<StepAside>>,
 }
 
 impl TransitionStatus {
@@ -60,6 +63,22 @@ impl TransitionStatus {
                 self.delayed_updates_len = self.delayed_updates_len.saturating_sub(1);
                 self.delayed_updates.retain(|delayed| delayed.name != *name);
                 self.delayed_updates_expired += u64::from(!ready);
+            }
+            Event::SteppedAside {
+                name,
+                awaits,
+                reason,
+                cause,
+                ..
+            } => {
+                self.last_step_aside = Some(Arc::new(StepAside {
+                    number: self.stepped_aside() + 1,
+                    name: name.clone(),
+                    awaits: awaits.clone(),
+                    reason: *reason,
+                    cause: cause.clone(),
+                    at: SystemTime::now(),
+                }));
             }
             Event::RemovalDelayed { names, reason, .. } => self.retain(names, *reason),
             Event::RemovalWaits {
@@ -126,7 +145,7 @@ impl TransitionStatus {
     }
 
     /// The number of delayed updates that were sent before their cluster was active, because a time limit was reached or the
-    /// delay was overridden.
+    /// server [stepped aside](Self::stepped_aside) for another reason.
     #[must_use]
     pub fn delayed_updates_expired(&self) -> u64 {
         self.delayed_updates_expired
@@ -143,6 +162,62 @@ impl TransitionStatus {
     #[must_use]
     pub fn empty_clusters(&self) -> u64 {
         self.empty_clusters
+    }
+
+    /// The number of units that were sent before their clusters were active, whether or not they had been delayed. A unit counts
+    /// for the type of its first changed resource.
+    #[must_use]
+    pub fn stepped_aside(&self) -> u64 {
+        self.last_step_aside.as_ref().map_or(0, |last| last.number)
+    }
+
+    /// The last of [these units](Self::stepped_aside).
+    #[must_use]
+    pub fn last_step_aside(&self) -> Option<&StepAside> {
+        self.last_step_aside.as_deref()
+    }
+}
+
+/// A unit of changes that the server sent before its clusters were active. Requests for these clusters may have failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StepAside {
+    number: u64,
+    name: Name,
+    awaits: Option<Name>,
+    reason: StepAsideReason,
+    cause: Option<Name>,
+    at: SystemTime,
+}
+
+impl StepAside {
+    /// The first changed resource of the unit, or `*` if the server did not know the resources of a reconnecting client.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        &self.name
+    }
+
+    /// A cluster that was not active, if one is known.
+    #[must_use]
+    pub fn awaits(&self) -> Option<&Name> {
+        self.awaits.as_ref()
+    }
+
+    /// Why the unit did not wait.
+    #[must_use]
+    pub fn reason(&self) -> StepAsideReason {
+        self.reason
+    }
+
+    /// The resource that was responsible, such as the replaced cluster.
+    #[must_use]
+    pub fn cause(&self) -> Option<&Name> {
+        self.cause.as_ref()
+    }
+
+    /// When the unit was sent.
+    #[must_use]
+    pub fn at(&self) -> SystemTime {
+        self.at
     }
 }
 

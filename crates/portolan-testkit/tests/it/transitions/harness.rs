@@ -3,7 +3,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use portolan_core::{Name, Snapshot, TypeUrl};
-use portolan_engine::{Event, Request, Response, SafeTimes, Transitions, Variant};
+use portolan_engine::{Event, Request, Response, SafeTimes, StepAsideReason, Transitions, Variant};
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, PlainClient, Setup, TestSource};
 use proptest::prelude::ProptestConfig;
@@ -282,6 +282,15 @@ pub(crate) fn clusters(pair: &Pair<CheckedEnvoy>) -> Vec<String> {
 pub(crate) fn timeouts(events: &[Event]) -> usize {
     let is_timeout = |event: &&Event| matches!(event, Event::UpdateDelayEnded { ready: false, .. });
     events.iter().filter(is_timeout).count()
+}
+
+/// The reason and the cause of each step aside.
+pub(crate) fn steps_aside(events: &[Event]) -> Vec<(StepAsideReason, Option<&str>)> {
+    let found = events.iter().filter_map(|event| match event {
+        Event::SteppedAside { reason, cause, .. } => Some((*reason, cause.as_deref())),
+        _ => None,
+    });
+    found.collect()
 }
 
 /// Settings for random histories. The environment can override the number of cases and the seed.

@@ -1,6 +1,7 @@
 //! Safe transitions between snapshots: routes and listeners wait for their clusters, and the removal of a cluster is
 //! delayed until nothing refers to it.
 
+mod busy;
 mod delays;
 mod discovered;
 mod events;
@@ -19,3 +20,5 @@ mod repairs;
 mod settling;
 mod stuck;
 mod units;
+mod unknown_nacks;
+mod virtual_hosts;

@@ -48,38 +48,30 @@ fn a_route_moves_to_a_static_cluster_without_its_ack() {
 }
 
 #[test]
-fn a_cluster_that_never_warms_delays_the_first_change_longer_than_later_ones() {
+fn a_cluster_that_never_warms_delays_each_change_by_two_seconds() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = stuck(kind);
-        source.put(checked("b"));
-        pair.advance(times().max_update_delay() - secs(1));
-        assert_eq!(route(&pair), "to=a", "{kind:?}");
-        pair.advance(secs(1));
-        assert_eq!(route(&pair), "to=b", "{kind:?}");
-        source.put(checked("c"));
-        pair.advance(secs(4));
-        assert_eq!(route(&pair), "to=b", "{kind:?}");
-        pair.advance(secs(1));
-        assert_eq!(route(&pair), "to=c", "{kind:?}");
+        for (old, new) in [("a", "b"), ("b", "c")] {
+            source.put(checked(new));
+            pair.advance(secs(1));
+            assert_eq!(route(&pair), format!("to={old}"), "{kind:?}");
+            pair.advance(secs(1));
+            assert_eq!(route(&pair), format!("to={new}"), "{kind:?}");
+        }
         assert_eq!(timeouts(&pair.take_events()), 2, "{kind:?}");
     }
 }
 
 #[test]
-fn delays_have_their_maximum_again_when_all_clusters_have_warmed() {
+fn a_cluster_without_endpoints_gets_the_full_time_beside_one_that_never_warms() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = stuck(kind);
-        source.put(checked("b"));
-        pair.advance(times().max_update_delay());
-        source.put([fixture::endpoints("stuck", "1")]);
-        pair.drive();
-        source.put([fixture::cluster("late")]);
-        pair.drive();
-        source.put(checked("c"));
-        pair.advance(secs(19));
-        assert_eq!(route(&pair), "to=b", "{kind:?}");
+        let [cluster, _, moved] = checked("b");
+        source.put([cluster, moved]);
+        pair.advance(times().max_update_delay() - secs(1));
+        assert_eq!(route(&pair), "to=a", "{kind:?}");
         pair.advance(secs(1));
-        assert_eq!(route(&pair), "to=c", "{kind:?}");
+        assert_eq!(route(&pair), "to=b", "{kind:?}");
     }
 }
 

@@ -9,7 +9,14 @@ use portolan_core::well_known::{
 use super::probe::{Bodies, PATHS, PORTS};
 
 pub(super) const LISTENERS: usize = 3;
+/// The route configurations that any listener on ADS can use.
 pub(super) const ROUTES: usize = 3;
+/// The route configuration of the internal listener.
+pub(super) const INNER: usize = ROUTES;
+/// The route configuration on a stream of its own.
+pub(super) const OWN: usize = ROUTES + 1;
+/// In place of the number of a cluster: the one that leads to the internal listener.
+const HOP: usize = usize::MAX;
 
 /// The state of a new cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +49,10 @@ pub(super) enum Front<C> {
 pub(super) enum Edit {
     /// A path of a route configuration leads to a cluster, or is denied.
     Route(usize, usize, Option<Pick>),
+    /// A path of a route configuration leads to the internal listener.
+    Hop(usize, usize),
+    /// The internal listener gets an authorization filter with this cluster, or loses it.
+    InnerFilter(Option<Pick>),
     /// A listener gets an authorization filter with this cluster, or loses it.
     Filter(usize, Option<Pick>),
     /// A listener is added or changed, with or without the extension configuration.
@@ -59,6 +70,8 @@ pub(super) enum Edit {
     Reuse(usize),
     /// A cluster gets an additional endpoint or another setting.
     Scale(usize),
+    /// A cluster is scaled to zero, or gets its endpoints again.
+    Empty(usize),
     /// A cluster is removed although it is still used, or is published again.
     Drop(usize),
     BreakCluster(usize),
@@ -77,6 +90,7 @@ struct Cluster {
     is_bad: bool,
     is_spare: bool,
     is_dropped: bool,
+    is_empty: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -92,7 +106,8 @@ struct Listener {
 pub(super) struct Config {
     clusters: Vec<Cluster>,
     listeners: BTreeMap<usize, Listener>,
-    routes: [[Option<usize>; PATHS]; ROUTES],
+    routes: [[Option<usize>; PATHS]; OWN + 1],
+    inner_filter: Option<usize>,
     bad_routes: BTreeSet<usize>,
     extension: Option<usize>,
     chain: (Front<usize>, Option<usize>),
@@ -106,7 +121,8 @@ impl Config {
         let mut config = Self {
             clusters: Vec::new(),
             listeners: BTreeMap::new(),
-            routes: [[Some(0), None]; ROUTES],
+            routes: [[Some(0), None]; OWN + 1],
+            inner_filter: None,
             bad_routes: BTreeSet::new(),
             extension: None,
             chain: (Front::Tcp(0), None),
@@ -132,6 +148,7 @@ impl Config {
             is_bad: quality == Quality::Invalid,
             is_spare: false,
             is_dropped: false,
+            is_empty: false,
         });
         self.clusters.len() - 1
     }
@@ -171,6 +188,8 @@ impl Config {
     pub(super) fn apply(&mut self, edit: Edit) {
         match edit {
             Edit::Route(at, path, to) => self.routes[at][path] = to.map(|to| self.pick(to)),
+            Edit::Hop(at, path) => self.routes[at][path] = Some(HOP),
+            Edit::InnerFilter(to) => self.inner_filter = to.map(|to| self.pick(to)),
             Edit::Filter(at, to) => {
                 let filter = to.map(|to| self.pick(to));
                 self.edit_listener(at, |listener| listener.filter = filter);
@@ -196,6 +215,7 @@ impl Config {
                 self.cluster(Pick::Old(age)).backend = self.backends;
             }
             Edit::Scale(age) => self.cluster(Pick::Old(age)).revision += 1,
+            Edit::Empty(age) => self.cluster(Pick::Old(age)).is_empty ^= true,
             Edit::Drop(age) => self.cluster(Pick::Old(age)).is_dropped ^= true,
             Edit::BreakCluster(age) => self.cluster(Pick::Old(age)).is_bad = true,
             Edit::BreakListener(at) => self.edit_listener(at, |listener| listener.is_bad = true),
@@ -248,7 +268,7 @@ impl Config {
                     &format!("r{at}"),
                     marked(body, self.bad_routes.contains(&at)),
                 );
-                format!(" rds=r{at}")
+                format!(" {}=r{at}", if at == OWN { "own" } else { "rds" })
             }
             Front::Scopes => {
                 let routes = self.add_front(all, Front::Routes(self.scope), None);
@@ -265,20 +285,27 @@ impl Config {
     }
 
     fn add_cluster(&self, all: &mut Bodies, at: usize) -> String {
+        if at == HOP {
+            let front = self.add_front(all, Front::Routes(INNER), self.inner_filter);
+            all.put(LISTENER, "inner", format!("inner{front}"));
+            all.put(CLUSTER, "hop", "internal=inner".to_owned());
+            return " to=hop".to_owned();
+        }
         let (name, cluster) = (format!("c{at}"), &self.clusters[at]);
         let (backend, revision) = (cluster.backend, cluster.revision);
         if !cluster.is_dropped {
             let body = match cluster.is_static {
+                true if cluster.is_empty => "empty".to_owned(),
                 true => format!("host={backend} rev={revision}"),
                 false => format!("eds={name}"),
             };
             all.put(CLUSTER, &name, marked(body, cluster.is_bad));
             if !cluster.is_static && !cluster.is_late {
-                all.put(
-                    ENDPOINT,
-                    &name,
-                    format!("host={backend} host={backend}.{revision}"),
-                );
+                let hosts = match cluster.is_empty {
+                    true => "empty".to_owned(),
+                    false => format!("host={backend} host={backend}.{revision}"),
+                };
+                all.put(ENDPOINT, &name, hosts);
             }
         }
         format!(" to={name}")

@@ -1,18 +1,24 @@
 //! Plays a history of publications and reconnects.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use portolan_core::well_known::ROUTE;
 use portolan_core::{Resource, Snapshot};
-use portolan_engine::{Event, Variant};
+use portolan_engine::{Event, SessionConfig, StepAsideReason, Transitions, Variant};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, Setup, TestSource};
 
-use super::config::{Config, Edit};
+use super::config::{Config, Edit, OWN};
+use super::encoding::{JudgeReferences, encode};
 use super::probe::{Bodies, Key, ProbedEnvoy, is_bad};
 use crate::transitions::harness::{DRAIN, secs};
 
 /// Shorter than the time between any two events.
 const MOMENT: Duration = Duration::from_micros(1);
+
+/// When a restarted server re-sends the resources that Envoy resumed.
+const RESEND: Duration = secs(3);
 
 #[derive(Clone, Debug)]
 pub(super) struct History {
@@ -59,7 +65,9 @@ pub(super) struct Run {
     pub(super) published: Vec<Published>,
     /// Whether the client has ACKed everything of the last publication.
     pub(super) is_settled: bool,
+    pub(super) steps_aside: Vec<StepAsideReason>,
     source: TestSource,
+    resend_at: Option<Duration>,
     delayed_updates: BTreeSet<Key>,
     delayed_removals: BTreeSet<Key>,
     latency: Duration,
@@ -68,15 +76,19 @@ pub(super) struct Run {
 
 impl Run {
     /// Plays the history, repairs the configuration, and lets all time limits pass.
-    pub(super) fn play(history: &History, setup: Setup) -> Self {
+    pub(super) fn play(history: &History, transitions: Transitions) -> Self {
         let envoy = EnvoyClient::new(history.kind).with_drain_time(DRAIN);
         let (envoy, source) = (envoy.with_named_errors(true), TestSource::new());
+        let config = SessionConfig::default().with_references(Arc::new(JudgeReferences::default()));
+        let setup = Setup::default().with_config(config.with_transitions(transitions));
         let setup = setup.with_latency(history.latency);
         let mut run = Self {
             pair: Pair::open(ProbedEnvoy::new(envoy), &source, setup),
             published: Vec::new(),
             is_settled: false,
+            steps_aside: Vec::new(),
             source,
+            resend_at: None,
             delayed_updates: BTreeSet::new(),
             delayed_removals: BTreeSet::new(),
             latency: history.latency,
@@ -116,8 +128,15 @@ impl Run {
         }
         let before = self.source.snapshot().unwrap_or_else(Snapshot::empty);
         let mut builder = Snapshot::builder_from(&before);
-        for ((url, name), body) in &bodies.0 {
-            let resource = Resource::builder(url, name.clone(), body.clone());
+        let now = self.pair.now();
+        self.pair.client.record(now);
+        for (key @ (url, name), words) in &bodies.0 {
+            let body = encode(key, words);
+            self.pair.client.words.insert(body.clone(), words.clone());
+            if *url == ROUTE && name.as_str() == format!("r{OWN}") {
+                self.pair.client.own_routes = Some((key.clone(), words.clone()));
+            }
+            let resource = Resource::builder(url, name.clone(), body);
             builder.insert(resource).expect("names differ");
         }
         self.pair
@@ -138,6 +157,8 @@ impl Run {
         if matches!(how, How::Reconnect | How::Restart) {
             (self.delayed_updates, self.delayed_removals) = Default::default();
             self.connected = at;
+            let is_unknown = how == How::Restart || self.resend_at.is_some();
+            self.resend_at = is_unknown.then_some(at + RESEND);
         }
         self.is_settled = false;
         let round_trip = (self.latency * 2).min(time - MOMENT);
@@ -156,7 +177,12 @@ impl Run {
 
     /// Returns whether the events then show a delay.
     fn advance(&mut self, time: Duration) -> bool {
-        self.pair.advance(time);
+        let end = self.pair.now() + time;
+        while let Some(at) = self.resend_at.filter(|at| *at <= end) {
+            self.pair.advance(at - self.pair.now());
+            self.resend_at = self.pair.resend_resumed().then_some(at + RESEND);
+        }
+        self.pair.advance(end - self.pair.now());
         for event in self.pair.take_events() {
             self.note(event);
         }
@@ -183,6 +209,7 @@ impl Run {
                 self.delayed_removals
                     .retain(|(url, name)| *url != type_url || !names.contains(name));
             }
+            Event::SteppedAside { reason, .. } => self.steps_aside.push(reason),
             Event::Settled { rejecting, .. } => self.is_settled = !rejecting,
             _ => {}
         }

@@ -13,7 +13,7 @@ use super::verdict::judge;
 
 /// Judges the publications with each mux, and also with a reconnect or a restart after each of them.
 #[track_caller]
-fn check(first: &[Edit], publications: &[(&[Edit], u64)]) {
+pub(super) fn check(first: &[Edit], publications: &[(&[Edit], u64)]) {
     for how in [How::Connected, How::Reconnect, How::Restart] {
         let steps = publications.iter().flat_map(|(edits, seconds)| {
             [

@@ -1,7 +1,7 @@
 //! The smallest histories in which a delay does worse than ordered transitions, and no later decision can mend it.
 //!
 //! Each begins with the move of a route to a new cluster, which has to be delayed. The harm comes from an event that the server
-//! cannot foresee then. `docs/operate/transitions.md` lists them as limitations, and these tests keep that list true.
+//! cannot foresee then. `docs/internals/transitions.md` lists them as limitations, and these tests keep that list true.
 
 use std::time::Duration;
 

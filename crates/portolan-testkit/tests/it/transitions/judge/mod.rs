@@ -1,6 +1,7 @@
 //! Safe transitions never do worse than ordered ones.
 //!
 //! Each history runs with both. The simulated Envoy answers probe requests with a backend and the filters that they passed.
+//! The configurations have several owners on a listener, emptied backends, an internal listener, and routes on a stream of their own.
 //! These are findings:
 //!
 //! | finding | meaning |
@@ -11,7 +12,9 @@
 //! | `not overridden` | a delay after an urgent publication, or after an operator ended the delays |
 //! | `unconverged` | Envoy does not end with the last publication, which is valid |
 
+mod busy;
 mod config;
+mod encoding;
 mod history;
 mod known;
 mod limits;
@@ -27,7 +30,7 @@ use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use self::config::{Edit, Front, LISTENERS, Pick, Quality, ROUTES};
+use self::config::{Edit, Front, INNER, LISTENERS, OWN, Pick, Quality, ROUTES};
 use self::history::{History, How, Step};
 use self::probe::PATHS;
 use self::verdict::judge;
@@ -50,12 +53,16 @@ fn referrer_edits() -> impl Strategy<Value = Edit> {
     let maybe = || weighted(0.7, picks());
     let front = prop_oneof![
         3 => (0..ROUTES).prop_map(Front::Routes),
+        1 => Just(Front::Routes(OWN)),
         1 => picks().prop_map(Front::Tcp),
         2 => select(vec![Front::Scopes, Front::Chain]),
     ];
     let chain = prop_oneof![(0..ROUTES).prop_map(Ok), picks().prop_map(Err)];
     prop_oneof![
         8 => (0..ROUTES, 0..PATHS, maybe()).prop_map(|(at, path, to)| Edit::Route(at, path, to)),
+        3 => (INNER..=OWN, 0..PATHS, maybe()).prop_map(|(at, path, to)| Edit::Route(at, path, to)),
+        2 => (select(vec![0, 0, 1, 2, OWN]), 0..PATHS).prop_map(|(at, path)| Edit::Hop(at, path)),
+        1 => maybe().prop_map(Edit::InnerFilter),
         3 => (0..LISTENERS, maybe()).prop_map(|(at, to)| Edit::Filter(at, to)),
         4 => (0..LISTENERS, front, any::<bool>()).prop_map(|(at, front, on)| Edit::Listener(at, front, on)),
         1 => (0..LISTENERS).prop_map(Edit::RemoveListener),
@@ -72,7 +79,8 @@ fn edits() -> impl Strategy<Value = Edit> {
         24 => referrer_edits(),
         2 => Just(Edit::Repair),
         1 => qualities().prop_map(Edit::Spare),
-        2 => cluster().prop_map(Edit::Reuse),
+        3 => cluster().prop_map(Edit::Reuse),
+        2 => cluster().prop_map(Edit::Empty),
         1 => cluster().prop_map(Edit::Scale),
         1 => cluster().prop_map(Edit::Drop),
         1 => cluster().prop_map(Edit::BreakCluster),
@@ -115,7 +123,7 @@ proptest! {
         judge(&history).map_err(TestCaseError::fail)?;
     }
 
-    /// Long runs have rare findings: see the limitations for reconnecting clients in `docs/operate/transitions.md`.
+    /// Long runs have rare findings: see the limitations in `docs/internals/transitions.md`.
     #[test]
     fn safe_transitions_are_no_worse_than_ordered_ones_with_reconnects(history in random_histories(true)) {
         judge(&history).map_err(TestCaseError::fail)?;

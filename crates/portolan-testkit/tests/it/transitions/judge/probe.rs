@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE,
 };
-use portolan_core::{Name, TypeUrl};
+use portolan_core::{Name, Resource, Selection, TypeUrl};
 use portolan_engine::{Request, Response, Variant};
 use portolan_testkit::{Client, EnvoyClient};
 
@@ -53,7 +54,8 @@ impl Bodies {
     }
 
     /// The active resources of an Envoy.
-    pub(super) fn of(envoy: &EnvoyClient) -> Self {
+    pub(super) fn of(probed: &ProbedEnvoy) -> Self {
+        let envoy = &probed.envoy;
         let mut all = Self::default();
         for (name, body) in envoy.clusters() {
             if let Some(endpoints) = envoy.endpoints(&name) {
@@ -69,6 +71,11 @@ impl Bodies {
             all.0
                 .extend(found.map(|(name, body)| ((url.clone(), name), body)));
         }
+        let is_used = all
+            .0
+            .values()
+            .any(|body| values(body, "own").next().is_some());
+        all.0.extend(probed.own_routes.clone().filter(|_| is_used));
         all
     }
 
@@ -130,26 +137,29 @@ impl<'a> Walk<'a> {
         clusters.truncate(clusters.len() - usize::from(kind == "to"));
         for cluster in clusters {
             // A filter denies the request if its service is unavailable.
-            self.backend(cluster)?;
+            self.backend(cluster, path)?;
             self.filters.push(cluster.to_owned());
         }
         match kind {
-            "to" => self.backend(next),
+            "to" => self.backend(next, path),
             "fcds" => self.front(FILTER_CHAIN, next, path),
             "scopes" => self.front(SCOPED_ROUTE, "s", path),
             _ => {
                 let action = self.get(ROUTE, next)?.split(' ').nth(1 + path);
                 let cluster = action.and_then(|word| word.strip_prefix("to="));
-                self.backend(cluster.ok_or("denied")?)
+                self.backend(cluster.ok_or("denied")?, path)
             }
         }
     }
 
     /// The first host identifies a backend.
-    fn backend(&mut self, cluster: &str) -> Result<String, String> {
+    fn backend(&mut self, cluster: &str, path: usize) -> Result<String, String> {
         let mut body = self.get(CLUSTER, cluster)?;
         if is_bad(body) {
             return Err("unavailable".to_owned());
+        }
+        if let Some(name) = values(body, "internal").next() {
+            return self.front(LISTENER, name, path);
         }
         if let Some(name) = values(body, "eds").next() {
             body = self.get(ENDPOINT, name)?;
@@ -176,6 +186,10 @@ pub(super) struct Moment {
 pub(super) struct ProbedEnvoy {
     pub(super) envoy: EnvoyClient,
     pub(super) moments: Vec<Moment>,
+    /// The words of each published body.
+    pub(super) words: BTreeMap<Bytes, String>,
+    /// The route configuration on a stream of its own. That stream delivers each publication at once, and Envoy ignores a removal.
+    pub(super) own_routes: Option<(Key, String)>,
     rejected: BTreeSet<Key>,
     /// When the state may have changed that is not recorded yet.
     changed: Option<Duration>,
@@ -186,6 +200,8 @@ impl ProbedEnvoy {
         Self {
             envoy,
             moments: Vec::new(),
+            words: BTreeMap::new(),
+            own_routes: None,
             rejected: BTreeSet::new(),
             changed: Some(Duration::ZERO),
         }
@@ -196,7 +212,7 @@ impl ProbedEnvoy {
         let Some(since) = self.changed.replace(now).filter(|since| *since < now) else {
             return;
         };
-        let bodies = Bodies::of(&self.envoy);
+        let bodies = Bodies::of(self);
         let last = self.moments.last();
         if last.is_none_or(|last| last.bodies != bodies || last.rejected != self.rejected) {
             self.moments.push(Moment {
@@ -221,6 +237,12 @@ impl Client for ProbedEnvoy {
     fn handle_response(&mut self, now: Duration, response: &Response) {
         self.record(now);
         let url = &response.type_url;
+        let decode = |of: &Resource| {
+            let words = Resource::builder(url, of.name().clone(), self.words[&of.body()].clone());
+            words.version(of.version().clone()).build().expect("a name")
+        };
+        let mut response = response.clone();
+        response.resources = Selection::of(response.resources.iter().map(decode));
         if self.variant() == Variant::Sotw && [CLUSTER, LISTENER].contains(url) {
             self.rejected.retain(|(of, _)| of != url);
         }
@@ -233,7 +255,7 @@ impl Client for ProbedEnvoy {
                 false => self.rejected.remove(&key),
             };
         }
-        self.envoy.handle_response(now, response);
+        self.envoy.handle_response(now, &response);
     }
 
     fn handle_timeout(&mut self, now: Duration) {

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
+use portolan_engine::Transitions;
 
 use super::history::{History, How, Published, Run};
 use super::probe::{Bodies, Key, Moment, Outcome, PROBES, is_bad, values};
-use crate::transitions::harness::{ordered, secs, setup, times};
+use crate::transitions::harness::{secs, times};
 
 /// The one-way trips that a commit may take, including the search for the invalid resource of a NACKed response.
 const TRIPS: u32 = 12;
@@ -17,7 +18,10 @@ const PACING: Duration = secs(5);
 
 /// Plays the history with both kinds of transitions. Returns the first finding.
 pub(super) fn judge(history: &History) -> Result<(), String> {
-    let (safe, ordered) = (Run::play(history, setup()), Run::play(history, ordered()));
+    let (safe, ordered) = (
+        Run::play(history, Transitions::Safe(times())),
+        Run::play(history, Transitions::Ordered),
+    );
     let court = Court {
         expected: safe
             .published
@@ -255,9 +259,9 @@ impl<'a> Court<'a> {
         }
         let last = self.safe.published.last().expect("a publication");
         let has_converged =
-            |run: &Run| run.is_settled && Bodies::of(&run.pair.client.envoy) == last.bodies;
+            |run: &Run| run.is_settled && Bodies::of(&run.pair.client) == last.bodies;
         if last.shows_delay || (has_converged(self.ordered) && !has_converged(self.safe)) {
-            let has = Bodies::of(&self.safe.pair.client.envoy).0.into_iter();
+            let has = Bodies::of(&self.safe.pair.client).0.into_iter();
             let other: BTreeMap<_, _> = has
                 .filter(|(key, body)| last.bodies.0.get(key) != Some(body))
                 .collect();

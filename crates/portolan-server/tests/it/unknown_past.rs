@@ -1,0 +1,81 @@
+//! The re-send to an Envoy whose previous stream the server does not know.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portolan_server::XdsServer;
+use portolan_types::envoy::service::discovery::v3::DeltaDiscoveryResponse;
+use tokio::time::{Instant, sleep};
+
+use crate::client::{Client, DELTA, delta_answer, delta_clusters};
+use crate::source::TestSource;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn server() -> XdsServer {
+    XdsServer::builder(Arc::new(TestSource::with_clusters(&[("a", b"1")]))).build()
+}
+
+/// Connects a client that has the current version of the cluster from another server.
+async fn resume(xds: &XdsServer, agent: &str) -> Client {
+    let mut request = delta_clusters("n");
+    request.node.as_mut().unwrap().user_agent_name = agent.to_owned();
+    let other = server();
+    let mut first = Client::open(&other, DELTA).await;
+    first.send(&request);
+    let response: DeltaDiscoveryResponse = first.message().await;
+    let versions = response.resources.into_iter();
+    request.initial_resource_versions = versions.map(|of| (of.name, of.version)).collect();
+    let client = Client::open(xds, DELTA).await;
+    client.send(&request);
+    client
+}
+
+async fn expect_one_resend(client: &mut Client) {
+    let start = Instant::now();
+    client.pass(Duration::from_millis(2_999)).await;
+    let response: DeltaDiscoveryResponse = client.message().await;
+    assert!(start.elapsed() <= Duration::from_secs(10));
+    assert_eq!(response.resources.len(), 1);
+    client.send(&delta_answer(&response, None));
+    client.pass(MINUTE).await;
+}
+
+/// For the test of the log.
+pub(crate) async fn cause_resend() {
+    let xds = server();
+    expect_one_resend(&mut resume(&xds, "envoy").await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_envoy_from_an_unknown_stream_gets_its_resources_once_more() {
+    let xds = server();
+    let mut client = resume(&xds, "envoy").await;
+    expect_one_resend(&mut client).await;
+    drop(client);
+    sleep(Duration::from_secs(6)).await;
+
+    let mut client = resume(&xds, "envoy").await;
+    client.pass(MINUTE).await;
+    drop(client);
+    // The node had time for a stream to another replica.
+    sleep(MINUTE).await;
+    expect_one_resend(&mut resume(&xds, "envoy").await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_ends_before_the_resend_leaves_the_node_unknown() {
+    let xds = server();
+    resume(&xds, "envoy")
+        .await
+        .pass(Duration::from_secs(1))
+        .await;
+    sleep(Duration::from_secs(6)).await;
+    expect_one_resend(&mut resume(&xds, "envoy").await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_clients_get_no_resend() {
+    let xds = server();
+    resume(&xds, "another proxy").await.pass(MINUTE).await;
+}

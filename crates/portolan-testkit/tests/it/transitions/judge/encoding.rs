@@ -1,0 +1,85 @@
+//! The published form of the judge's resources. Route configurations are Envoy's messages, because the planner compares their
+//! virtual hosts and routes. All other resources are the words of fixtures.
+
+use bytes::Bytes;
+use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
+use portolan_core::{Facts, Reference, References, Strength, TypeUrl};
+use portolan_engine::SessionConfig;
+use portolan_testkit::fixture::FixtureReferences;
+
+use super::probe::{Key, PATHS, is_bad, values};
+
+/// A field with a string or message of less than 16 KiB.
+fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
+    let value = value.as_ref();
+    let [low, high] = [value.len() & 127, value.len() >> 7].map(|part| part as u8);
+    let len = if high == 0 {
+        vec![low]
+    } else {
+        vec![low | 128, high]
+    };
+    [&[number << 3 | 2], &len[..], value].concat()
+}
+
+/// In `r0`, each path has an owner with a virtual host. In the others, the paths are routes of one host.
+pub(super) fn encode((url, name): &Key, words: &str) -> Bytes {
+    if *url != ROUTE {
+        return words.to_owned().into();
+    }
+    let route = |(path, word): (usize, &str)| {
+        let action = match word.strip_prefix("to=") {
+            Some(cluster) => field(2, field(1, cluster)),
+            // direct_response { status: 403 }
+            None => field(7, [8, 147, 3]),
+        };
+        field(3, [field(1, field(1, format!("/{path}"))), action].concat())
+    };
+    let routes = Vec::from_iter(words.split(' ').skip(1).take(PATHS).enumerate().map(route));
+    let mut body = field(1, name.as_str());
+    for (at, routes) in routes
+        .chunks(if name.as_str() == "r0" { 1 } else { PATHS })
+        .enumerate()
+    {
+        let host = format!("h{at}");
+        body.extend(field(
+            2,
+            [field(1, &host), field(2, &host), routes.concat()].concat(),
+        ));
+    }
+    if is_bad(words) {
+        body.extend(field(3, "bad"));
+    }
+    body.into()
+}
+
+/// Also reads `internal`, the listener behind a cluster, and `own`, a route configuration on a stream of its own.
+#[derive(Debug, Default)]
+pub(super) struct JudgeReferences {
+    envoy: SessionConfig,
+    fixtures: FixtureReferences,
+}
+
+impl References for JudgeReferences {
+    fn facts(&self, url: &TypeUrl, body: &Bytes) -> Facts {
+        if [ROUTE, VIRTUAL_HOST].contains(url) {
+            return self.envoy.references().facts(url, body);
+        }
+        let facts = self.fixtures.facts(url, body);
+        let words = std::str::from_utf8(body).expect("words");
+        let internal =
+            |name| Reference::new(LISTENER, name, "internal").with_strength(Strength::Soft);
+        let own = |name| Reference::new(ROUTE, name, "own").with_own_stream(true);
+        let all = (facts.references().iter().cloned())
+            .chain(values(words, "internal").map(internal))
+            .chain(values(words, "own").map(own));
+        Facts::new(Vec::from_iter(all), facts.ready_when()).with_empty(facts.is_empty())
+    }
+
+    fn addresses(&self, url: &TypeUrl, body: &Bytes) -> Option<Vec<String>> {
+        // The internal listener has no socket.
+        match body.starts_with(b"inner") {
+            true => Some(Vec::new()),
+            false => self.fixtures.addresses(url, body),
+        }
+    }
+}
