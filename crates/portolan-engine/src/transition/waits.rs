@@ -209,7 +209,7 @@ impl Wait {
     ) -> Vec<Due> {
         self.clusters.retain(|name, _| clusters.contains_key(name));
         for (name, need) in clusters {
-            let clock = self.clusters.entry(name.clone()).or_insert(Clock {
+            let clock = self.clusters.entry(name.clone()).or_insert_with(|| Clock {
                 began: cx.now,
                 since: cx.now,
                 changed: need.is_inherited.then_some(cx.now),

@@ -64,22 +64,7 @@ impl TransitionStatus {
                 self.delayed_updates.retain(|delayed| delayed.name != *name);
                 self.delayed_updates_expired += u64::from(!ready);
             }
-            Event::SteppedAside {
-                name,
-                awaits,
-                reason,
-                cause,
-                ..
-            } => {
-                self.last_step_aside = Some(Arc::new(StepAside {
-                    number: self.stepped_aside() + 1,
-                    name: name.clone(),
-                    awaits: awaits.clone(),
-                    reason: *reason,
-                    cause: cause.clone(),
-                    at: SystemTime::now(),
-                }));
-            }
+            Event::SteppedAside { .. } => self.step_aside(event),
             Event::RemovalDelayed { names, reason, .. } => self.retain(names, *reason),
             Event::RemovalWaits {
                 names,
@@ -104,6 +89,26 @@ impl TransitionStatus {
             }
             Event::EmptyClusters { names, .. } => self.empty_clusters += names.len() as u64,
             _ => {}
+        }
+    }
+
+    fn step_aside(&mut self, event: &Event) {
+        if let Event::SteppedAside {
+            name,
+            awaits,
+            reason,
+            cause,
+            ..
+        } = event
+        {
+            self.last_step_aside = Some(Arc::new(StepAside {
+                number: self.stepped_aside() + 1,
+                name: name.clone(),
+                awaits: awaits.clone(),
+                reason: *reason,
+                cause: cause.clone(),
+                at: SystemTime::now(),
+            }));
         }
     }
 
