@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The first stream of a group can start its rollout, and must not be the only one with a seat.
+/// If all streams are younger than this when a step begins, the first nodes of the group are just connecting.
 const SETTLED: Duration = Duration::from_millis(500);
-/// If no canary has a seat, as after a restart, the nodes that connect within this time after the first one get seats.
+/// Then, or if no canary has a seat, the nodes that connect within this time get seats too.
 const GATHERING: Duration = Duration::from_secs(5);
 /// The nodes without a seat whose ids are remembered, and the lost canaries that a report names.
 const MAX_REMEMBERED: usize = 1024;
@@ -58,6 +58,7 @@ pub(super) struct Seats {
     /// The streams that were open at this time have seats.
     began: Duration,
     is_gathered: bool,
+    has_counted: bool,
     left: BTreeMap<String, Left>,
     /// Of the other nodes, and of the canaries.
     relapses: [usize; 2],
@@ -72,7 +73,7 @@ struct Left {
 impl Seats {
     pub(super) fn new(now: Duration) -> Self {
         Self {
-            began: now.saturating_sub(SETTLED),
+            began: now,
             ..Self::default()
         }
     }
@@ -84,6 +85,12 @@ impl Seats {
     }
 
     pub(super) fn count(&mut self, nodes: &Attendance, soak: Duration, now: Duration) -> Turnover {
+        let oldest = || nodes.present.values().map(|it| it.opened).min();
+        if !std::mem::replace(&mut self.has_counted, true)
+            && oldest().is_some_and(|opened| now.saturating_sub(opened) < SETTLED)
+        {
+            (self.began, self.is_gathered) = (now + GATHERING, true);
+        }
         self.note_ended(nodes);
         let (mut sides, mut lost) = ([Count::default(); 2], BTreeSet::new());
         let has_soaked = |it: &Presence| {

@@ -50,6 +50,18 @@ async fn a_canary_that_crashes_before_its_ack_is_lost_too() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_canary_that_connects_just_before_the_change_is_missed_too() {
+    let (replica, mut fleet) = fleet(in_steps(), 6).await;
+    fleet.push(pod(&replica, "late", true));
+    fleet[6].drive();
+    replica.publish(&model("b"));
+    run(&mut fleet, 3).await;
+    fleet.pop();
+    run(&mut fleet, 29).await;
+    assert_failed(&replica, "\"late\"");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replaced_canary_delays_the_step_until_its_successor_has_soaked() {
     // The successor has the same id or a new one, starts before or after the end of its predecessor, and has any replica.
     for (id, overlaps, moves) in [
