@@ -142,8 +142,10 @@ impl GroupLedger {
         use RolloutChange::{Answer, Complete, Conclude, Fail, FailShared, Nacked};
         let remains = |(change, _): &(Change, _)| match change.bare() {
             Model(_) | Enter(_) | FleetRollback { .. } | Rollback { .. } | Release(_) => true,
-            Rollout(_, Complete | Answer(..) | Conclude) => true,
-            Rollout(_, Fail(_) | FailShared(..) | Nacked { .. }) => true,
+            Rollout(_, change) => matches!(
+                change,
+                Complete | Answer(..) | Conclude | Fail(_) | FailShared(..) | Nacked { .. }
+            ),
             _ => false,
         };
         self.ledger.forget(|pending| pending.retain(remains));

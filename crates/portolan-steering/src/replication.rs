@@ -183,7 +183,7 @@ impl<S: Replicated + Default> Default for Ledger<S> {
             state: S::default(),
             pending: Vec::new(),
             stored: None,
-            link: Link::default(),
+            link: Link::Works,
         }
     }
 }

@@ -51,7 +51,10 @@ impl History {
             self.swept = Some(now);
         }
         if self.nodes.len() < MAX_NODES || self.nodes.contains_key(&key) {
-            let (usual, seen) = self.nodes.entry(key).or_insert((Volume::default(), now));
+            let (usual, seen) = self
+                .nodes
+                .entry(key)
+                .or_insert_with(|| (Volume::default(), now));
             let weight = (-now.duration_since(*seen).div_duration_f64(MEMORY)).exp();
             (usual.requests, usual.seconds) = (usual.requests * weight, usual.seconds * weight);
             usual.add(sample);
