@@ -398,8 +398,8 @@ impl View {
     fn has_answered(&self, subject: &Subject<'_>) -> bool {
         let answers = self.answers.as_deref();
         // After a reconnect, a stream can reject a resource without a known NACK. It could be any one.
-        let is_rejecting = answers.map_or(
-            self.settled.is_some_and(Settlement::is_rejecting),
+        let is_rejecting = answers.map_or_else(
+            || self.settled.is_some_and(Settlement::is_rejecting),
             Answers::is_rejecting,
         );
         !(is_rejecting && self.nacks.is_empty())

@@ -118,7 +118,7 @@ impl Assembly {
         let (mut waiters, mut whole) = (Vec::new(), BTreeSet::new());
         for (key, adder) in self.adders(resources.keys()) {
             let held = &resources[&key];
-            let Some(cause) = held.whole.or(held.members.values().next().copied()) else {
+            let Some(cause) = held.whole.or_else(|| held.members.values().next().copied()) else {
                 continue;
             };
             match held.whole {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use portolan_core::well_known::{LISTENER, ROUTE};
+use portolan_core::well_known::{LISTENER, ROUTE, SECRET};
 use portolan_core::{References, Snapshot};
 use portolan_references::pieces::{Piece, Pieces};
 
@@ -136,7 +136,8 @@ impl Objection {
             }
             None => Vec::new(),
         };
-        causes.retain(|cause| change.is_changed(cause));
+        // A store can omit secrets, so the published version of one may be unknown.
+        causes.retain(|cause| change.is_changed(cause) || cause.type_url == SECRET);
         causes
     }
 }

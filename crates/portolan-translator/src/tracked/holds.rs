@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
+use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, SECRET};
 use portolan_core::{References, Resource, Snapshot};
 use portolan_references::pieces::{DECIDING, Piece, PieceChange, Pieces, decides};
 
@@ -152,6 +152,7 @@ impl Assembly {
             .map(|(piece, seed)| (piece.clone(), holds.pieces[seed].clone()));
         holds.pieces = caused.collect();
         holds.reverted = change.reverted(waiting.keys());
+        self.hold_unknown_secrets(old, &mut holds);
         holds.keeps_unit = waiting.keys().any(|piece| {
             decides(&piece.type_url)
                 && change.is_changed(piece)
@@ -243,6 +244,20 @@ impl Assembly {
                         known.or_insert_with(|| error.clone());
                     }
                 }
+            }
+        }
+    }
+
+    /// A published piece can need a held secret that a store has omitted. The server sends nothing for a pending name, so proxies
+    /// keep the secret that they have.
+    fn hold_unknown_secrets(&self, previous: &Snapshot, holds: &mut Holds) {
+        let causes = self.denied.values().flat_map(|denial| &denial.causes);
+        for key in causes.map(Piece::key) {
+            if key.0 == SECRET
+                && entry(previous, &key).is_none()
+                && let Ok(pending) = Resource::pending(SECRET, key.1.clone())
+            {
+                holds.reverted.insert(key, Some(pending));
             }
         }
     }

@@ -234,7 +234,7 @@ impl PublishedResult<'_> {
             let mut piece = Piece::whole(&url, name);
             piece.member = member;
             is_quarantine |= text == withheld.reason;
-            reason = reason.or(is_own(&piece).then_some(text));
+            reason = reason.or_else(|| is_own(&piece).then_some(text));
         }
         let reason = reason.unwrap_or_else(|| match is_quarantine && is_named {
             true => "it must wait for the end of another part's quarantine".to_owned(),

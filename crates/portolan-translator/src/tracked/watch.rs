@@ -162,7 +162,12 @@ impl<G: GroupKey> PartWatch<G> {
         let [groups, answers] = &mut sources.signals;
         if self.epochs.is_some() {
             let pause = MIN_PAUSE.max(std::mem::take(&mut self.busy) * PAUSE_FACTOR);
-            sleep_until(*self.resumes_at.get_or_insert(Instant::now() + pause)).await;
+            sleep_until(
+                *self
+                    .resumes_at
+                    .get_or_insert_with(|| Instant::now() + pause),
+            )
+            .await;
             let changed = tokio::select! {
                 changed = groups.changed() => changed,
                 changed = answers.changed() => changed,

@@ -4,8 +4,8 @@ use portolan::prelude::*;
 use portolan::translator::PublishError;
 
 use super::gateway::{
-    BACKEND, BACKENDS, CHAIN, DENIED, FAILS, Gateway, HOST, HOSTS, RULE, add_tenant, set_host,
-    set_rule,
+    BACKEND, BACKENDS, CERT, CERTS, CHAIN, DENIED, FAILS, Gateway, HOST, HOSTS, MALFORMED, RULE,
+    add_tenant, set_host, set_rule,
 };
 
 /// The status of a published part in a group without nodes.
@@ -212,6 +212,27 @@ async fn a_group_that_began_during_a_denial_gets_the_corrected_endpoints() {
     let [edge, new] = ["edge", "new"].map(|group| gateway.snapshot(group));
     assert!(new.same_content(&edge));
     assert!(gateway.failed("new").is_empty());
+}
+
+#[tokio::test]
+async fn a_denied_secret_that_a_store_has_omitted_stops_no_other_tenant() {
+    let before = Gateway::start(Some(0)).await;
+    let stored = before
+        .snapshot("edge")
+        .rebuild([well_known::SECRET])
+        .build();
+    let gateway = Gateway::new(false);
+    let _ = gateway.0.snapshots().set(&"edge".to_owned(), stored);
+    let mut model = before.0.publisher().tables().unwrap();
+    model.insert(CERTS, "a", MALFORMED);
+    gateway.edit(|empty| *empty = model).await;
+    gateway
+        .edit(|model| set_rule(model, "b/x", "/x", "b", 1))
+        .await;
+    assert_eq!(gateway.hosts("edge"), ["a.test /", "b.test / /x"]);
+    assert_eq!(gateway.chains(), ["a.test a", "b.test b"]);
+    assert!(gateway.0.part_status(CERT, "a").error.is_some());
+    assert_eq!(gateway.status(CHAIN, "b"), PUBLISHED);
 }
 
 #[tokio::test]

@@ -39,6 +39,8 @@ pub(super) const DENIED: u16 = 2;
 /// The index of an identity.
 pub(super) const CERTS: Table<usize> = Table::new("certs");
 pub(super) const INVALID: usize = 9;
+/// The part succeeds, and the loop denies its secret.
+pub(super) const MALFORMED: usize = 8;
 
 pub(super) const HOST: Part<Arc<VirtualHost>> = Part::new("host", host);
 pub(super) const RULE: Part<Route> = Part::new("rule", rule);
@@ -143,6 +145,10 @@ fn cert(key: &str, model: &Reader, out: Out<'_>) -> Result<(), BoxError> {
     let index = model
         .get(CERTS, key)
         .ok_or("there is no such certificate")?;
+    if *index == MALFORMED {
+        out.insert(Resource::builder(well_known::SECRET, key, &b"\x0f"[..]))?;
+        return Ok(());
+    }
     let identity = IDENTITIES.get(*index).ok_or("the key does not fit")?;
     let [chain, secret] = [identity.chain(), identity.key()].map(str::to_owned);
     out.add(&build::tls_certificate(key, chain, secret))?;
