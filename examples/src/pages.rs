@@ -12,6 +12,9 @@ mod caches {}
 #[doc = include_str!("../../docs/guide/clients.md")]
 mod clients {}
 
+#[doc = include_str!("../../docs/guide/explain.md")]
+mod explain {}
+
 #[doc = include_str!("../../docs/guide/first-control-plane.md")]
 mod first_control_plane {}
 

@@ -21,8 +21,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "portolan-consistency",
-        &["portolan-core", "portolan-resources"],
+        &["portolan-core", "portolan-explain", "portolan-resources"],
     ),
+    ("portolan-explain", &["portolan-core", "portolan-types"]),
     (
         "portolan-files",
         &["portolan-core", "portolan-resources", "portolan-types"],
@@ -96,6 +97,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-cache",
             "portolan-consistency",
             "portolan-core",
+            "portolan-explain",
             "portolan-files",
             "portolan-server",
             "portolan-steering",
@@ -129,6 +131,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-directory",
             "portolan-engine",
             "portolan-envoy-gate",
+            "portolan-explain",
             "portolan-files",
             "portolan-replicas",
             "portolan-resources",
@@ -162,6 +165,9 @@ const TOOLS: &[&str] = &["xtask", "xtask-api", "xtask-codegen"];
 /// Additional libraries for tests. For example, the tests of `portolan-references` compare its table with the schema in
 /// `portolan-types`.
 const TESTED_WITH: &[(&str, &str)] = &[
+    ("portolan-explain", "portolan-files"),
+    ("portolan-explain", "portolan-references"),
+    ("portolan-explain", "portolan-resources"),
     ("portolan-references", "portolan-types"),
     ("portolan-rest", "portolan-cache"),
     ("portolan-rest", "portolan-resources"),

@@ -22,6 +22,7 @@ const CRATES: &[(&str, &str)] = &[
     ("crates/portolan-steering/", "portolan::steering"),
     ("crates/portolan-admin/", "portolan::admin"),
     ("crates/portolan-envoy-gate/", "portolan::envoy_gate"),
+    ("crates/portolan-explain/", "portolan::explain"),
     ("crates/portolan-directory/", "portolan::directory"),
     ("crates/portolan-replicas/", "portolan::replicas"),
     ("adapters/portolan-etcd/", "portolan_etcd"),

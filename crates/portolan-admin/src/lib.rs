@@ -49,5 +49,7 @@ pub use axum;
 
 pub use crate::admin::Admin;
 pub use crate::commands::{Caller, Commands};
+#[doc(hidden)]
+pub use crate::history::drains_between;
 pub use crate::replica::Replica;
 pub use crate::token::{Token, TokenError};

@@ -4,6 +4,7 @@
 
 mod bootstrap;
 mod check;
+mod explain;
 mod export;
 mod files;
 mod findings;
@@ -29,6 +30,8 @@ use clap_complete::Shell;
 enum Command {
     Serve(Box<serve::Args>),
     Check(check::Args),
+    Explain(Box<explain::RequestArgs>),
+    Plan(explain::PlanArgs),
     Export(export::Args),
     Bootstrap(bootstrap::Args),
     #[command(flatten)]
@@ -47,6 +50,8 @@ fn main() -> ExitCode {
     let text = match Command::parse() {
         Command::Serve(args) => return serve::run(*args),
         Command::Check(args) => return check::run(args),
+        Command::Explain(args) => return explain::request(&args),
+        Command::Plan(args) => return explain::plan(&args),
         Command::Export(args) => return export::run(args),
         Command::Bootstrap(args) => return bootstrap::run(args),
         Command::Operate(command) => return operate::run(command),

@@ -61,6 +61,10 @@ impl Proxies {
         self
     }
 
+    pub(crate) fn external(&self) -> &[External] {
+        &self.external
+    }
+
     /// Whether the proxies get this resource from elsewhere. Without a name: all resources of the type.
     pub(crate) fn have(&self, url: &TypeUrl, name: Option<&str>) -> bool {
         let mut external = self.external.iter();

@@ -26,6 +26,8 @@ pub struct Checker {
     listeners: BTreeMap<String, BTreeSet<Name>>,
     cycles: Cycles,
     store: Store,
+    #[cfg(feature = "explain")]
+    shadows: portolan_explain::ShadowSearch,
 }
 
 /// The types whose resources should be referenced, with the types that can refer to them.
@@ -49,6 +51,8 @@ impl Checker {
             listeners: BTreeMap::new(),
             cycles: Cycles::default(),
             store: Store::default(),
+            #[cfg(feature = "explain")]
+            shadows: portolan_explain::ShadowSearch::default(),
         }
     }
 
@@ -97,6 +101,28 @@ impl Checker {
         }
         #[cfg(feature = "schema")]
         self.check_fields(resource);
+        #[cfg(feature = "explain")]
+        self.check_shadows(resource);
+    }
+
+    #[cfg(feature = "explain")]
+    fn check_shadows(&mut self, resource: &Resource) {
+        if self.checks.policy(FindingKind::Shadowed) == Policy::Ignore {
+            return;
+        }
+        for (nth, (path, says)) in self.shadows.search(resource).into_iter().enumerate() {
+            let key = FindingKey {
+                nth,
+                ..key(resource, FindingKind::Shadowed, "")
+            };
+            // An entry without a path is about the search's limit, and is no fault of the resource.
+            let severity = if path.is_empty() {
+                Severity::Info
+            } else {
+                Severity::Warning
+            };
+            self.put(key, severity, &path, &says);
+        }
     }
 
     /// Validates the fields of a resource.

@@ -63,10 +63,12 @@ pub enum FindingKind {
     /// Fields of a resource do not fit together, and clients reject it: for instance, two virtual hosts have an equal
     /// domain. Requires the feature `schema` and [`Checks::with_schema`](crate::Checks::with_schema).
     Structure,
+    /// No request reaches a route, because earlier routes take all its requests. Requires the feature `explain`.
+    Shadowed,
 }
 
 impl FindingKind {
-    /// All kinds.
+    /// All kinds except [`Shadowed`](Self::Shadowed).
     pub const ALL: [Self; 10] = [
         Self::Missing,
         Self::Unreferenced,
@@ -83,7 +85,9 @@ impl FindingKind {
     pub(crate) const fn highest_severity(self) -> Severity {
         match self {
             Self::Unreferenced => Severity::Info,
-            Self::DuplicateName | Self::ServedElsewhere | Self::NoServiceName => Severity::Warning,
+            Self::DuplicateName | Self::ServedElsewhere | Self::NoServiceName | Self::Shadowed => {
+                Severity::Warning
+            }
             Self::Missing
             | Self::InnerName
             | Self::Cycle
@@ -108,6 +112,7 @@ impl fmt::Display for FindingKind {
             Self::NoServiceName => "no-service-name",
             Self::Schema => "schema",
             Self::Structure => "structure",
+            Self::Shadowed => "shadowed",
         })
     }
 }
@@ -185,6 +190,9 @@ impl Finding {
             FindingKind::Cycle => Some("remove one of these clusters from the other"),
             FindingKind::AddressClash => Some("use a different address or port for each listener"),
             FindingKind::NoServiceName => Some("set eds_cluster_config.service_name"),
+            FindingKind::Shadowed if !self.path.is_empty() => {
+                Some("move the route before the one that takes its requests, or remove it")
+            }
             _ => None,
         })
     }

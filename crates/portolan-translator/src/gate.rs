@@ -48,6 +48,12 @@ pub trait Gate<G>: Debug + Send + Sync {
     /// All repairs precede all checks. The mass deletion guard, the consistency checks and each gate therefore check the
     /// repaired snapshot.
     fn repair(&self, _proposal: &Proposal<'_, G>, _repairs: &mut Repairs) {}
+
+    /// Whether endpoints and secrets pass a denial by this gate, because it does not judge them.
+    #[doc(hidden)]
+    fn lets_endpoints_pass(&self) -> bool {
+        false
+    }
 }
 
 /// The input of a [`Gate`]: the next snapshot of a group, and its difference from the published one.

@@ -199,6 +199,8 @@ mod control_plane;
 mod default_checks;
 #[cfg(all(feature = "steering", feature = "load-reports"))]
 mod error_rates;
+#[cfg(feature = "explain")]
+mod expectations;
 mod sources;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -222,6 +224,8 @@ pub use portolan_directory as directory;
 pub use portolan_engine as engine;
 #[cfg(feature = "envoy-gate")]
 pub use portolan_envoy_gate as envoy_gate;
+#[cfg(feature = "explain")]
+pub use portolan_explain as explain;
 #[cfg(feature = "files")]
 pub use portolan_files as files;
 #[cfg(feature = "replicas")]

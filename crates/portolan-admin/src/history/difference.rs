@@ -50,6 +50,8 @@ pub(crate) struct Difference<N> {
     changes: Vec<ShownChange>,
     drains: Vec<Drain>,
     omitted_drains: usize,
+    #[cfg(feature = "explain")]
+    requests: portolan_explain::Impact,
     /// Names the changed resources of the types that the comparison does not cover.
     pub(super) also_changed: Option<String>,
 }
@@ -71,6 +73,9 @@ impl<N> Difference<N> {
                 .collect(),
             drains,
             omitted_drains,
+            #[cfg(feature = "explain")]
+            requests: portolan_explain::Evaluator::new(old)
+                .compare(&portolan_explain::Evaluator::new(new)),
             also_changed: match types {
                 Types::All => None,
                 Types::Configuration(steering) => describe_updates(old, new, steering),

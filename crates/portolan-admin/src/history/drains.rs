@@ -6,11 +6,12 @@
 use std::collections::HashSet;
 use std::mem::take;
 
-use portolan_core::Resource;
 use portolan_core::well_known::{FILTER_CHAIN, LISTENER};
+use portolan_core::{Resource, Snapshot};
 use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
 use prost::Message as _;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::difference::Change;
 
@@ -20,6 +21,24 @@ pub(super) struct Drain {
     listener: Option<String>,
     /// The name or the position. `None` for the whole listener.
     filter_chain: Option<String>,
+}
+
+/// The drains between two snapshots, in the form of the JSON API.
+#[doc(hidden)]
+#[must_use]
+pub fn drains_between(old: &Snapshot, new: &Snapshot) -> Vec<Value> {
+    let mut drains = Vec::new();
+    for type_url in [FILTER_CHAIN, LISTENER] {
+        for before in old.set(&type_url).into_iter().flat_map(|set| set.iter()) {
+            drains.extend(Drain::all(&Change {
+                type_url: type_url.clone(),
+                name: before.name().to_string(),
+                before: Some(before.clone()),
+                after: new.lookup(&type_url, before.name()).present().cloned(),
+            }));
+        }
+    }
+    drains.iter().map(|drain| json!(drain)).collect()
 }
 
 impl Drain {
@@ -68,7 +87,12 @@ fn replaced_chains(mut old: Listener, mut new: Listener) -> Option<Vec<String>> 
         )
     };
     let ((old_chains, old_default), (new_chains, new_default)) = (split(&mut old), split(&mut new));
-    if old != new || new_chains.is_empty() || old.fcds_config.is_some() {
+    let keeps_framing = uses_proxy_protocol(&old_chains) == uses_proxy_protocol(&new_chains);
+    if new_chains.is_empty()
+        || old.fcds_config.is_some()
+        || !keeps_framing
+        || !is_equivalent(&old, &new)
+    {
         return None;
     }
     let kept: HashSet<_> = new_chains.iter().map(FilterChain::encode_to_vec).collect();
@@ -84,9 +108,50 @@ fn replaced_chains(mut old: Listener, mut new: Listener) -> Option<Vec<String>> 
     Some(replaced.chain(default).collect())
 }
 
+/// The first chain decides for the whole listener.
+#[expect(deprecated, reason = "Envoy still reads this field")]
+fn uses_proxy_protocol(chains: &[FilterChain]) -> bool {
+    chains.first().and_then(|chain| chain.use_proxy_proto) == Some(true)
+}
+
+/// Envoy's comparison ignores the order of lists, and takes a missing message for an empty one.
+fn is_equivalent(old: &Listener, new: &Listener) -> bool {
+    let normal = |listener: &Listener| {
+        let mut value = serde_json::from_str(&portolan_files::to_json(listener).ok()?).ok()?;
+        normalize(&mut value);
+        Some(value)
+    };
+    // The default of this wrapper is true, so Envoy compares it by itself.
+    let reuses_port = |listener: &Listener| listener.enable_reuse_port != Some(false);
+    old == new
+        || (reuses_port(old) == reuses_port(new)
+            && normal(old).is_some_and(|old| Some(old) == normal(new)))
+}
+
+fn normalize(value: &mut Value) {
+    match value {
+        Value::Array(elements) => {
+            elements.iter_mut().for_each(normalize);
+            elements.sort_by_cached_key(Value::to_string);
+        }
+        Value::Object(fields) => {
+            fields.sort_keys();
+            // In a `Struct`, an empty value differs from a missing one.
+            fields.retain(|name, value| {
+                name == "filter_metadata" || {
+                    normalize(value);
+                    ![json!({}), json!(false), json!(0), json!("0s")].contains(value)
+                }
+            });
+        }
+        _ => {}
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use portolan_resources::{TypedResource as _, build};
+    use portolan_types::envoy::config::listener::v3::ListenerFilter;
 
     use super::*;
 
@@ -96,6 +161,12 @@ mod tests {
         listener.filter_chains[0].name.clear();
         named.name = "tls".to_owned();
         listener.filter_chains.push(named);
+        for name in ["first", "second"] {
+            listener.listener_filters.push(ListenerFilter {
+                name: name.to_owned(),
+                ..ListenerFilter::default()
+            });
+        }
         listener
     }
 
@@ -128,5 +199,27 @@ mod tests {
     fn any_other_change_drains_the_whole_listener() {
         assert_eq!(drains(|l| l.stat_prefix = "other".to_owned()), [None]);
         assert_eq!(drains(|l| l.filter_chains.clear()), [None]);
+        assert_eq!(drains(|l| l.enable_reuse_port = Some(false)), [None]);
+    }
+
+    #[test]
+    #[expect(deprecated, reason = "Envoy still reads this field")]
+    fn the_proxy_protocol_of_the_first_chain_drains_the_whole_listener() {
+        assert_eq!(
+            drains(|l| l.filter_chains[0].use_proxy_proto = Some(true)),
+            [None]
+        );
+        assert_eq!(
+            drains(|l| l.filter_chains[1].use_proxy_proto = Some(true)),
+            [Some("tls".to_owned())]
+        );
+    }
+
+    #[test]
+    fn reordered_lists_and_empty_messages_drain_nothing() {
+        assert_eq!(drains(|l| l.listener_filters.reverse()), []);
+        assert_eq!(drains(|l| l.metadata = Some(Default::default())), []);
+        assert_eq!(drains(|l| l.freebind = Some(false)), []);
+        assert_eq!(drains(|l| drop(l.listener_filters.pop())), [None]);
     }
 }

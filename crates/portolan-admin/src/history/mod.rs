@@ -2,6 +2,8 @@
 
 mod difference;
 mod drains;
+#[cfg(feature = "explain")]
+mod explain;
 mod fields;
 mod updates;
 
@@ -17,6 +19,7 @@ use portolan_core::Snapshot;
 use portolan_steering::{ConfigId, GroupStatus, Reception, Steering};
 
 pub(crate) use self::difference::{Difference, Types, is_configuration};
+pub use self::drains::drains_between;
 use self::updates::{describe_updates, updates};
 use crate::api::{ChangeCounts, ConfigurationJson, HistoryJson, Reach};
 use crate::blocking::Blocking;
@@ -37,7 +40,14 @@ pub(crate) struct Histories {
 
 impl Histories {
     pub(crate) fn routes(self) -> Router {
+        #[cfg(feature = "explain")]
+        let explain = get(explain::get);
+        #[cfg(not(feature = "explain"))]
+        let explain = get(async || {
+            Problem::unsupported("this control plane was built without the feature `explain`")
+        });
         Router::new()
+            .route("/api/v1/groups/{name}/explain", explain)
             .route("/api/v1/groups/{name}/history", get(list))
             .route("/api/v1/groups/{name}/history/diff", get(diff))
             .with_state(self)

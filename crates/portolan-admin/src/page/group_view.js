@@ -3,6 +3,7 @@
 import * as address from "./address.js";
 import { showChange } from "./change.js";
 import { h, render } from "./dom.js";
+import { explainSection, followExplain } from "./explain.js";
 import { hasLatest } from "./fleet.js";
 import { listenToFolds } from "./fold.js";
 import { followHistory, historySection } from "./history.js";
@@ -31,6 +32,7 @@ page.addEventListener("input", ({ target }) => {
 listenToFolds(page, draw);
 followSteering(draw);
 followHistory(draw);
+followExplain(page, draw);
 
 /** Shows the group of the address. `isNew` fetches it again. */
 export function showGroup(fleet, current, isNew) {
@@ -78,6 +80,7 @@ function draw() {
     page,
     heading,
     problemSections(group.data),
+    explainSection(current.name),
     historySection(current),
     steeringSections(current.name),
     h(

@@ -3,6 +3,7 @@
 import * as address from "./address.js";
 import { action, commandLine } from "./commands.js";
 import { h } from "./dom.js";
+import { changedRequests } from "./explain.js";
 import { Document } from "./service.js";
 import { count, since } from "./text.js";
 
@@ -31,7 +32,7 @@ import { count, since } from "./text.js";
 
 /** @typedef {{ listener: string | null, filter_chain: string | null }} Drain */
 
-/** @typedef {{ changes: Change[], omitted: number, drains: Drain[], omitted_drains: number, also_changed: string | null }} Difference */
+/** @typedef {{ changes: Change[], omitted: number, drains: Drain[], omitted_drains: number, also_changed: string | null, requests?: import("./explain.js").Impact }} Difference */
 
 /** @typedef {{ publication: number, at: string, text: string }} Update */
 
@@ -173,6 +174,7 @@ export function changeList(data) {
   return [
     h("ul.fields", data.changes.slice(0, MAX_LISTED).map(resource)),
     more > 0 && h("p.empty", count(more, "more resource")),
+    changedRequests(data.requests),
     h(
       "p.drains",
       drains.length > 0

@@ -26,6 +26,7 @@ const STYLES: &str = concat!(
     include_str!("page.css"),
     include_str!("lists.css"),
     include_str!("details.css"),
+    include_str!("explain.css"),
     include_str!("history.css"),
     include_str!("problems.css"),
     include_str!("steering.css")
@@ -37,6 +38,7 @@ const FILES: &[(&str, &str)] = &[
     file!("commands.js"),
     file!("details.js"),
     file!("dom.js"),
+    file!("explain.js"),
     file!("fleet.js"),
     file!("fold.js"),
     file!("group_view.js"),

@@ -12,6 +12,7 @@ use portolan::consistency::{Checks, Severity};
 use portolan_files::{Content, merge};
 
 use self::report::{Format, GroupReport, Report};
+use crate::explain::ExpectationFile;
 use crate::files::FileOptions;
 use crate::findings::{self, Found, Local};
 use crate::folders::{Folders, Verdict, is_excluded};
@@ -36,6 +37,9 @@ pub(crate) struct Args {
     /// Also validate the resources with this Envoy binary.
     #[arg(long, value_name = "PATH")]
     envoy: Option<PathBuf>,
+    /// Also check the expectations in this file: a YAML list of requests, each with its outcome.
+    #[arg(long, value_name = "FILE")]
+    expect: Option<PathBuf>,
     /// The form of the output.
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -73,6 +77,12 @@ fn of_directory(path: &Path, args: &Args) -> Result<Report, Vec<Found>> {
     };
     report.findings.extend(folders.overrides());
     folders.locate(&mut report.findings);
+    if let Some(path) = &args.expect {
+        let file = ExpectationFile::read(path).map_err(|found| vec![*found])?;
+        report
+            .findings
+            .extend(file.check_folders(&folders, args.options.proxies().external()));
+    }
     let mut binary = args.envoy.as_deref();
     for (folder, group) in folders.groups() {
         let mut obstacle = group.verdict().obstacle();
@@ -150,6 +160,11 @@ fn of_files(contents: &[Content], args: &Args) -> Report {
     if let Some(binary) = &args.envoy {
         let place = |url: &_, name: &_| merged.place(url, name);
         found.extend(envoy::validate(binary, snapshot, proxies, place));
+    }
+    match args.expect.as_deref().map(ExpectationFile::read) {
+        Some(Ok(file)) => found.extend(file.broken(snapshot, proxies.external(), |_| true)),
+        Some(Err(invalid)) => found.push(*invalid),
+        None => {}
     }
     let unchecked = absent.iter().map(|(url, n)| (short(url).to_owned(), *n));
     Report {

@@ -89,6 +89,12 @@ pub(super) fn describe(diff: &Value, max: usize, lines: &mut Lines) {
         lines.omitted(omitted(change, "fields", "omitted_fields"), "field");
     }
     lines.omitted(omitted(diff, "changes", "omitted"), "resource");
+    if let Some(requests) = diff.get("requests") {
+        lines.gap();
+        crate::explain::describe_requests(requests, max)
+            .iter()
+            .for_each(|line| lines.add(line));
+    }
     describe_drains(diff, max, lines);
     lines.omitted(omitted(diff, "drains", "omitted_drains"), "drain");
 }

@@ -26,6 +26,7 @@ use self::monitoring::Readiness;
 use self::page::PageArgs;
 use self::protection::Translated;
 use self::steering::SteeringArgs;
+use crate::explain::ExpectationFileGate;
 use crate::print::say;
 
 /// The deadline of a translation with `--envoy`. The gate has 30 s of it.
@@ -57,6 +58,10 @@ pub(crate) struct Args {
     /// exist on this machine too.
     #[arg(long, value_name = "PATH")]
     envoy: Option<PathBuf>,
+    /// Deny each change that breaks an expectation in this file, which is read again for each change. Endpoints and secrets
+    /// still follow the files.
+    #[arg(long, value_name = "FILE")]
+    expect: Option<PathBuf>,
     /// Serve /metrics for Prometheus, /livez and /readyz on this address, or on this port of the loopback interface. They need
     /// no token.
     #[arg(long, value_name = "[IP:]PORT", value_parser = page::address)]
@@ -154,6 +159,12 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     }
     if let Some(steering) = args.steering.builder(has_commands)? {
         builder = builder.with_steering(steering);
+    }
+    if let Some(path) = args.expect {
+        builder = builder.with_gate(ExpectationFileGate::new(
+            path,
+            args.directory.proxies().external(),
+        )?);
     }
     if let Some(gate) = gate {
         builder = builder.with_gate(gate);

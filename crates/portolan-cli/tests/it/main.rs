@@ -7,6 +7,7 @@
 
 mod bootstrap;
 mod check;
+mod explain;
 mod folders;
 mod load_reports;
 mod losses;

@@ -96,7 +96,8 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         deletion_guard: DeletionGuard,
         denied: &mut Denied,
     ) {
-        if denied.by == Denier::UsersGate && !self.passes_users_gates {
+        let is_lenient = self.gates.iter().any(|gate| gate.lets_endpoints_pass());
+        if denied.by == Denier::UsersGate && !self.passes_users_gates && !is_lenient {
             return;
         }
         let guard = self.mass_deletion_guard.as_ref();
@@ -109,7 +110,9 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             return;
         };
         // The user's gates run last, so they have not seen the snapshot. Their denial must not depend on this order.
-        let is_allowed = || catch_panic(|| self.run_users_gates(proposal).is_ok()) == Ok(true);
+        let mut strict = self.gates.iter().filter(|gate| !gate.lets_endpoints_pass());
+        let is_allowed =
+            || catch_panic(move || strict.all(|gate| gate.check(proposal).is_ok())) == Ok(true);
         if !self.passes_users_gates && !is_allowed() {
             return;
         }

@@ -12,4 +12,6 @@ mod bed;
 mod checks;
 mod confirm;
 mod endpoints;
+#[cfg(feature = "explain")]
+mod expectations;
 mod visible;

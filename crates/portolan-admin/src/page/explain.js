@@ -1,0 +1,104 @@
+// A form that shows what the Envoys of a group do with a request, and the requests that a difference affects.
+
+import { h } from "./dom.js";
+import { Document } from "./service.js";
+
+/** @typedef {{ label: string, text: string }} Step */
+
+/** @typedef {{ kind: string, summary: string, request: { curl: string } }} RequestChange */
+
+/** @typedef {{ changes: RequestChange[], omitted: number, gaps: string[] }} Impact */
+
+/** Earlier routes and changes that the page lists. */
+const MAX_SKIPPED = 20;
+const MAX_CHANGES = 20;
+
+const answer = new Document(() => redraw());
+let redraw = () => {};
+let group = "";
+
+/**
+ * Handles the form.
+ * @param {HTMLElement} page
+ * @param {() => void} changed draws the group again
+ */
+export function followExplain(page, changed) {
+  redraw = changed;
+  page.addEventListener("submit", (event) => {
+    if (!(event.target instanceof HTMLFormElement) || !event.target.matches("form.explain")) return;
+    event.preventDefault();
+    const fields = new FormData(event.target);
+    const query = new URLSearchParams();
+    for (const [name, text] of fields) {
+      const lines = String(text).split("\n");
+      for (const line of lines.filter((line) => line.trim())) query.append(name, line.trim());
+    }
+    answer.load(`${path(group)}?${query}`);
+  });
+}
+
+/** @param {string} name */
+const path = (name) => `api/v1/groups/${encodeURIComponent(name)}/explain`;
+
+/**
+ * The form for a group, and its last answer.
+ * @param {string} name
+ */
+export function explainSection(name) {
+  if (name !== group) answer.load(null);
+  group = name;
+  /** @type {(tag: string, name: string, label: string, more: object) => HTMLElement} */
+  const field = (tag, name, label, more) =>
+    h(tag, { name, placeholder: label, "aria-label": label, spellcheck: "false", ...more });
+  return h(
+    "section",
+    { "data-key": `explain ${name}` },
+    h("h3", "Where does a request go?"),
+    h(
+      "form.explain",
+      field("input", "method", "Method", { size: 7 }),
+      field("input", "url", "URL", { required: true }),
+      field("textarea", "header", "Headers, as name: value", { rows: 1 }),
+      field("input", "connect_to", "Listener, as :::8443", { size: 18 }),
+      h("button", "Explain"),
+    ),
+    answer.error ? h("p.empty", answer.error.message) : answer.data && steps(answer.data),
+  );
+}
+
+/** @param {{ steps: Step[], caveat: string | null }} explanation */
+function steps({ steps, caveat }) {
+  /** @param {Step} step */
+  const isSkipped = ({ label }) => label === "skipped" || label === "near miss";
+  const shown = new Set(steps.filter(isSkipped).slice(-MAX_SKIPPED));
+  const rows = steps.filter((step) => !isSkipped(step) || shown.has(step));
+  const hidden = steps.length - rows.length;
+  return [
+    h(
+      "table.explained",
+      h(
+        "tbody",
+        rows.map(({ label, text }) => h("tr", h("th", label), h("td", text))),
+      ),
+    ),
+    hidden > 0 && h("p.empty", `${hidden} more skipped routes in `, h("a", { href: answer.path }, "JSON")),
+    caveat && h("p.empty", `Note that ${caveat}.`),
+  ];
+}
+
+/**
+ * The field `requests` of a difference.
+ * @param {Impact | undefined} impact
+ */
+export function changedRequests(impact) {
+  if (!impact) return null;
+  const rest = impact.omitted + Math.max(0, impact.changes.length - MAX_CHANGES);
+  /** @param {RequestChange} change */
+  const row = ({ kind, summary, request }) =>
+    h("tr", h("th", kind), h("td", summary, h("br"), h("code", request.curl)));
+  return [
+    impact.changes.length > 0 && h("table.explained", h("tbody", impact.changes.slice(0, MAX_CHANGES).map(row))),
+    rest > 0 && h("p.empty", `${rest} more changes for requests, none of them worse.`),
+    impact.gaps.map((gap) => h("p.empty", `Incomplete: ${gap}.`)),
+  ];
+}

@@ -1,0 +1,153 @@
+//! `--expect`: a table of requests and their outcomes, for `check` and as a gate of `serve`.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use portolan::consistency::Severity;
+use portolan::core::Snapshot;
+use portolan::explain::{Expectation, Expectations, keeps_all_outcomes};
+use portolan::translator::{Gate, GateError, Proposal};
+use serde_saphyr::Spanned;
+
+use super::source::{evaluator, external_clusters, serves_without_folder};
+use crate::files::External;
+use crate::findings::Found;
+use crate::folders::{Folders, Verdict};
+
+const MAX_BYTES: u64 = 1024 * 1024;
+
+/// The rows of a file, each with its line and column.
+#[derive(Debug)]
+pub(crate) struct ExpectationFile {
+    path: PathBuf,
+    rows: Vec<((u32, u32), Expectation)>,
+}
+
+/// Reads the file for each snapshot, so that a commit can change a route together with its expectation.
+#[derive(Debug)]
+pub(crate) struct ExpectationFileGate {
+    path: PathBuf,
+    external: Vec<External>,
+}
+
+impl ExpectationFile {
+    pub(crate) fn read(path: &Path) -> Result<Self, Box<Found>> {
+        let invalid = |position, cause: String| Found {
+            position,
+            ..Found::unreadable(cause).in_file(path)
+        };
+        let mut text = String::new();
+        let read =
+            File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_string(&mut text));
+        if read.map_err(|error| invalid(None, error.to_string()))? as u64 > MAX_BYTES {
+            return Err(
+                invalid(None, "a file of expectations has at most 1 MiB".to_owned()).into(),
+            );
+        }
+        let position =
+            |at: serde_saphyr::Location| at.line().try_into().ok().zip(at.column().try_into().ok());
+        let rows: Vec<Spanned<serde_json::Value>> =
+            serde_saphyr::from_str(&text).map_err(|error| {
+                invalid(
+                    error.location().and_then(position),
+                    format!(
+                        "expected a list of expectations: {}",
+                        error.without_snippet()
+                    ),
+                )
+            })?;
+        // A file is also empty while a program writes it anew.
+        if rows.is_empty() && !text.contains("[]") {
+            return Err(invalid(
+                None,
+                "has no expectations; if that is intended, write `[]`".to_owned(),
+            )
+            .into());
+        }
+        let mut file = Self {
+            path: path.to_owned(),
+            rows: Vec::new(),
+        };
+        for row in rows {
+            let at = position(row.referenced);
+            let expectation = serde_json::from_value(row.value)
+                .map_err(|error| invalid(at, error.to_string()))?;
+            file.rows.push((at.unwrap_or((1, 1)), expectation));
+        }
+        Ok(file)
+    }
+
+    /// The broken expectations of a directory. A row without a group is for each folder.
+    pub(crate) fn check_folders(&self, folders: &Folders, external: &[External]) -> Vec<Found> {
+        let names: Vec<_> = folders.groups().filter_map(|(name, _)| name).collect();
+        let mut found = Vec::new();
+        for (folder, group) in folders
+            .groups()
+            .filter(|(_, group)| group.verdict() != Verdict::Invalid)
+        {
+            let is_meant = |group: Option<&str>| match (group, folder) {
+                (None, None) => names.is_empty() || serves_without_folder(folders),
+                (None, Some(_)) => true,
+                // A group without a folder gets the shared files.
+                (Some(group), None) => !names.contains(&group),
+                (Some(group), Some(folder)) => group == folder,
+            };
+            for mut broken in self.broken(group.snapshot(), external, is_meant) {
+                broken.folders.extend(folder.map(str::to_owned));
+                found.push(broken);
+            }
+        }
+        found
+    }
+
+    /// The broken expectations among those whose group is meant.
+    pub(crate) fn broken(
+        &self,
+        snapshot: &Snapshot,
+        external: &[External],
+        is_meant: impl Fn(Option<&str>) -> bool,
+    ) -> Vec<Found> {
+        let evaluator = evaluator(snapshot, external);
+        let rows = self.rows.iter().filter(|(_, row)| is_meant(row.group()));
+        let found = |(at, row): &((u32, u32), Expectation)| {
+            let found = Found::new(Severity::Error, "expectation", row.check(&evaluator).err()?);
+            Some(Found {
+                position: Some(*at),
+                ..found.in_file(&self.path)
+            })
+        };
+        rows.filter_map(found).collect()
+    }
+}
+
+impl ExpectationFileGate {
+    /// Fails at once for an invalid file.
+    pub(crate) fn new(path: PathBuf, external: &[External]) -> Result<Self, String> {
+        ExpectationFile::read(&path).map_err(|found| format!("--expect: {found}"))?;
+        Ok(Self {
+            path,
+            external: external.to_vec(),
+        })
+    }
+}
+
+impl Gate<String> for ExpectationFileGate {
+    fn check(&self, proposal: &Proposal<'_, String>) -> Result<(), GateError> {
+        if keeps_all_outcomes(proposal.previous(), proposal.next()) {
+            return Ok(());
+        }
+        let file = ExpectationFile::read(&self.path)
+            .map_err(|found| GateError::new(format!("--expect: {found}")))?;
+        let all = Expectations::new(file.rows.into_iter().map(|(_, row)| row));
+        let all = external_clusters(proposal.next(), &self.external)
+            .into_iter()
+            .fold(all, Expectations::with_external_cluster);
+        all.check(proposal.group(), proposal.next())
+            .map_err(GateError::new)
+    }
+
+    fn lets_endpoints_pass(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,176 @@
+//! A directory or a file, as the configuration of Envoys.
+
+use std::path::Path;
+
+use portolan::consistency::Severity;
+use portolan::core::well_known::{CLUSTER, LISTENER};
+use portolan::core::{Name, Snapshot, TypeUrl};
+use portolan::explain::Evaluator;
+use portolan_files::{Content, Merged, merge};
+use serde_json::Value;
+
+use crate::files::{External, FileOptions};
+use crate::findings::{self, Found, some_of};
+use crate::folders::{Folders, Group, Verdict};
+use crate::print::complain;
+use crate::terminal::escape;
+
+pub(super) enum ConfigFiles {
+    Directory(Box<Folders>),
+    File(Content, Merged),
+}
+
+impl ConfigFiles {
+    /// The error has a line for each problem.
+    pub(super) fn load(path: &Path, options: &FileOptions) -> Result<Self, String> {
+        let lines = |found: &[Found]| {
+            found
+                .iter()
+                .map(Found::to_string)
+                .collect::<Vec<_>>()
+                .join("\n")
+        };
+        let shown = escape(&path.to_string_lossy());
+        if path.is_dir() {
+            let folders = Folders::load(path, options).map_err(|found| found.to_string())?;
+            let mut found = folders.findings();
+            let has_errors = found.iter().any(Found::is_error);
+            found.retain(|it| it.is_unreadable() || it.kind == "duplicate");
+            if !found.is_empty() {
+                return Err(lines(&found));
+            } else if has_errors {
+                complain(format_args!(
+                    "warning: {shown} has errors, so it would not be served; `portolan check` lists them"
+                ));
+            }
+            return Ok(Self::Directory(Box::new(folders)));
+        }
+        let reader = options.reader().map_err(|error| escape(&error))?;
+        let content = match path.as_os_str() == "-" {
+            true => reader.read_from("<stdin>", std::io::stdin().lock()),
+            false => reader.read_file(path),
+        };
+        let content = content.map_err(|error| lines(&findings::of_unreadable(&error)))?;
+        let merged = merge(std::slice::from_ref(&content));
+        match merged.conflicts().first() {
+            Some(conflict) => Err(escape(&conflict.to_string())),
+            None => Ok(Self::File(content, merged)),
+        }
+    }
+
+    pub(super) fn folders(&self) -> Vec<&str> {
+        match self {
+            Self::Directory(folders) => folders.groups().filter_map(|(name, _)| name).collect(),
+            Self::File(..) => Vec::new(),
+        }
+    }
+
+    pub(super) fn serves_without_folder(&self) -> bool {
+        match self {
+            Self::Directory(folders) => serves_without_folder(folders),
+            Self::File(..) => true,
+        }
+    }
+
+    /// A misspelled group would silently get the shared files.
+    pub(super) fn check_group(sources: &[&Self], group: Option<&str>) -> Result<(), String> {
+        let folders: Vec<_> = sources.iter().flat_map(|it| it.folders()).collect();
+        match group.filter(|name| !folders.contains(name)) {
+            Some(name) if folders.is_empty() => {
+                Err(format!("--group {name:?}: the files have no folders"))
+            }
+            Some(name) => Err(format!(
+                "--group {name:?}: the folders are {}",
+                some_of(folders.iter(), folders.len())
+            )),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn snapshot(&self, group: Option<&str>) -> &Snapshot {
+        match self {
+            Self::Directory(folders) => group_of(folders, group).snapshot(),
+            Self::File(_, merged) => merged.snapshot(),
+        }
+    }
+
+    pub(super) fn evaluator(&self, group: Option<&str>, external: &[External]) -> Evaluator {
+        evaluator(self.snapshot(group), external)
+    }
+
+    /// Adds `file` and `line` to the sources of these steps.
+    pub(super) fn locate<'v>(
+        &self,
+        group: Option<&str>,
+        steps: impl Iterator<Item = &'v mut Value>,
+    ) {
+        let mut sources: Vec<_> = steps.filter_map(|step| step.get_mut("source")).collect();
+        let of_source = |source: &&mut Value| {
+            let [url, name, path] =
+                ["type", "name", "path"].map(|it| source[it].as_str().unwrap_or_default());
+            let (url, name) = (TypeUrl::from(url), Name::from(name));
+            let place = match self {
+                Self::Directory(folders) => folders.place(group_of(folders, group), &url, &name),
+                Self::File(_, merged) => merged.place(&url, &name),
+            };
+            let mut found = Found::new(Severity::Info, "", "").at(place);
+            path.clone_into(&mut found.field);
+            found
+        };
+        let mut found: Vec<_> = sources.iter().map(of_source).collect();
+        match self {
+            Self::Directory(folders) => folders.locate(&mut found),
+            Self::File(content, _) => findings::locate(&mut found, |_| Some(content)),
+        }
+        for (source, found) in sources.iter_mut().zip(found) {
+            if let Some((file, (line, _))) = found.file.zip(found.position) {
+                source["file"] = file.to_string_lossy().into();
+                source["line"] = line.into();
+            }
+        }
+    }
+}
+
+/// Whether nodes without a folder get listeners.
+pub(super) fn serves_without_folder(folders: &Folders) -> bool {
+    let listeners = folders.shared().snapshot().set(&LISTENER);
+    folders.shared().verdict() != Verdict::Incomplete
+        && listeners.is_some_and(|set| !set.is_empty())
+}
+
+pub(super) fn evaluator(snapshot: &Snapshot, external: &[External]) -> Evaluator {
+    let clusters = external_clusters(snapshot, external).into_iter();
+    clusters.fold(Evaluator::new(snapshot), Evaluator::with_external_cluster)
+}
+
+/// The clusters that `--external` declares. Without a name, it declares each cluster that the snapshot refers to.
+pub(super) fn external_clusters(snapshot: &Snapshot, external: &[External]) -> Vec<String> {
+    let declared = external.iter().filter(|(url, _)| *url == CLUSTER);
+    if let Some(names) = declared.map(|(_, name)| name.clone()).collect() {
+        return names;
+    }
+    let reader = portolan::resources::EnvoyReferences::default();
+    let resources = snapshot.sets().flat_map(|(_, set)| set.iter());
+    let references = resources.flat_map(|it| it.facts(&reader).references());
+    references
+        .filter(|it| *it.target() == CLUSTER)
+        .map(|it| it.name().to_string())
+        .collect()
+}
+
+/// A group without a folder gets the shared files.
+fn group_of<'f>(folders: &'f Folders, group: Option<&str>) -> &'f Group {
+    folders
+        .group(&group.map(str::to_owned))
+        .unwrap_or_else(|| folders.shared())
+}
+
+/// `file:line` of a step, or nothing.
+pub(super) fn place(step: &Value) -> Option<String> {
+    let source = &step["source"];
+    Some(format!(
+        "{}:{}",
+        escape(source["file"].as_str()?),
+        source["line"]
+    ))
+}

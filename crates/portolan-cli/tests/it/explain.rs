@@ -1,0 +1,240 @@
+//! `portolan explain`, `portolan plan`, shadowed routes, and expectations.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::check::{LISTENER, PORTOLAN};
+use crate::serve::Server;
+
+const ROUTES: &str = r#""@type": type.googleapis.com/envoy.config.route.v3.RouteConfiguration
+name: routes
+virtual_hosts:
+- name: shop
+  domains: [shop.example]
+  routes:
+  - { name: api, match: { prefix: /api/ }, route: { cluster: api, prefix_rewrite: / } }
+  - { name: cart, match: { prefix: /cart }, route: { cluster: web } }
+"#;
+
+const CLUSTERS: &str = r#"clusters:
+- name: api
+- name: web
+  load_assignment:
+    cluster_name: web
+    endpoints: [{ lb_endpoints: [{ endpoint: { address: { socket_address: { address: 10.0.0.1, port_value: 80 } } } }] }]
+"#;
+
+const EXPECTED: &str = "- { url: 'http://shop.example/api/', clusters: [api] }\n- { url: 'http://shop.example/cart', clusters: [web] }\n";
+
+/// The directories `old` and `new`, whose routes differ by a replacement, and the file `expect.yaml`.
+fn gateway(from: &str, to: &str) -> TempDir {
+    let root = TempDir::new().unwrap();
+    let listener = format!(
+        "{LISTENER}        http_filters: [{{ name: router, typed_config: {{ \"@type\": {ROUTER} }} }}]\n"
+    );
+    const ROUTER: &str = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router";
+    for (name, routes) in [
+        ("old", ROUTES.to_owned()),
+        ("new", ROUTES.replace(from, to)),
+    ] {
+        fs::create_dir(root.path().join(name)).unwrap();
+        for (file, text) in [
+            ("listener", &*listener),
+            ("routes", &routes),
+            ("clusters", CLUSTERS),
+        ] {
+            fs::write(root.path().join(format!("{name}/{file}.yaml")), text).unwrap();
+        }
+    }
+    fs::write(root.path().join("expect.yaml"), EXPECTED).unwrap();
+    root
+}
+
+/// The exit code, and standard output followed by standard error. Words are separated by spaces.
+fn run(root: &TempDir, line: &str) -> (i32, String) {
+    let output = Command::new(PORTOLAN)
+        .current_dir(root.path())
+        .args(line.split(' '))
+        .output()
+        .unwrap();
+    (
+        output.status.code().unwrap(),
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    )
+}
+
+#[test]
+fn explain_shows_the_way_with_files_and_lines() {
+    let expected = r#"listener      ingress                                       old/listener.yaml:2
+filter chain  filter_chains[0]                              old/listener.yaml:6
+virtual host  shop                                          old/routes.yaml:4
+skipped       api: needs that the path starts with "/api/"  old/routes.yaml:7
+route         cart: the path starts with "/cart"            old/routes.yaml:8
+filters       none
+cluster       web: 10.0.0.1:80                              old/clusters.yaml:3
+outcome       forward to web
+"#;
+    let root = gateway("", "");
+    assert_eq!(
+        run(&root, "explain old -k -X POST http://shop.example/cart"),
+        (0, expected.to_owned())
+    );
+}
+
+#[test]
+fn an_invalid_request_or_group_is_an_error() {
+    let root = gateway("", "");
+    for (line, cause) in [
+        ("explain old shop.example", "must start with http://"),
+        ("explain old http://a/ -H x", "must be `name: value`"),
+        (
+            "explain old http://a/ --group edge",
+            "the files have no folders",
+        ),
+        ("plan old nowhere", "nowhere"),
+    ] {
+        let (code, text) = run(&root, line);
+        assert!(code == 2 && text.contains(cause), "{line}: {text}");
+    }
+}
+
+#[test]
+fn plan_prints_a_witness_and_fails_for_the_chosen_kinds() {
+    let expected = "1 change for requests:
+  lost          forward to web → 404 no route (no route of the virtual host matches)
+                curl http://shop.example/cart
+                before: old/routes.yaml:8, after: new/routes.yaml:4
+No listener drains its connections.
+";
+    let root = gateway("/cart", "/cartx/");
+    assert_eq!(run(&root, "plan old new"), (1, expected.to_owned()));
+    assert_eq!(run(&root, "plan old old").0, 0);
+    assert_eq!(run(&root, "plan new old --fail-on backend").0, 0);
+    assert_eq!(run(&root, "plan new old --fail-on gained").0, 1);
+    assert!(
+        run(&root, "plan old new --markdown")
+            .1
+            .contains("\n  `curl http://shop.example/cart`")
+    );
+}
+
+#[test]
+fn plan_lists_a_shared_change_once_with_its_folders() {
+    let root = gateway("cluster: web", "cluster: api");
+    for folder in ["old/edge", "new/edge", "new/lab"] {
+        fs::create_dir(root.path().join(folder)).unwrap();
+        fs::write(root.path().join(folder).join("own.yaml"), "resources: []").unwrap();
+    }
+    let plan: Value = serde_json::from_str(&run(&root, "plan old new --json").1).unwrap();
+    assert_eq!(plan["changes"].as_array().unwrap().len(), 1);
+    assert_eq!(
+        plan["changes"][0]["groups"],
+        serde_json::json!([null, "edge", "lab"])
+    );
+}
+
+#[test]
+fn check_warns_of_a_shadowed_route() {
+    let (code, text) = run(&gateway("/cart", "/api/cart"), "check new");
+    assert!(
+        code == 0 && text.contains("new/routes.yaml:8:5: warning[shadowed]"),
+        "{text}"
+    );
+    assert!(
+        text.contains(r#"the earlier route "api" takes all requests of route "cart""#),
+        "{text}"
+    );
+}
+
+#[test]
+fn check_reports_a_broken_or_invalid_expectation_with_its_line() {
+    let root = gateway("cluster: web", "cluster: api");
+    assert_eq!(run(&root, "check old --expect expect.yaml").0, 0);
+    let (code, text) = run(&root, "check new --expect expect.yaml");
+    let error = "expect.yaml:2:3: error[expectation]: curl http://shop.example/cart: expected forward to web; got forward to api";
+    assert!(code == 1 && text.contains(error), "{text}");
+    for (table, error) in [
+        (
+            EXPECTED.replace("[web]", "[web], x: 1"),
+            "expect.yaml:2:3: unknown field `x`",
+        ),
+        ("- {".to_owned(), "expect.yaml:1:"),
+        (String::new(), "expect.yaml"),
+    ] {
+        fs::write(root.path().join("expect.yaml"), table).unwrap();
+        let (code, text) = run(&root, "check old --expect expect.yaml");
+        assert!(code == 2 && text.contains(error), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn serve_denies_a_change_until_its_expectation_changes_too() {
+    let root = gateway("", "");
+    let (directory, table) = (root.path().join("old"), root.path().join("expect.yaml"));
+    let mut server = Server::start_with(&directory, &["--expect", table.to_str().unwrap()]);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["api", "web"]);
+
+    fs::write(
+        directory.join("routes.yaml"),
+        ROUTES.replace("cluster: web", "cluster: api"),
+    )
+    .unwrap();
+    server
+        .program
+        .expect("expected forward to web; got forward to api");
+
+    fs::write(&table, EXPECTED.replace("[web]", "[api]")).unwrap();
+    fs::write(
+        directory.join("clusters.yaml"),
+        format!("{CLUSTERS}- name: more\n"),
+    )
+    .unwrap();
+    assert_eq!(client.accept_names().await, ["more"]);
+}
+
+#[tokio::test]
+async fn a_running_control_plane_explains_a_request_and_its_last_change() {
+    let root = gateway("", "");
+    let directory = root.path().join("old");
+    let mut server = Server::start_with(&directory, &["--admin", "127.0.0.1:0"]);
+    let line = server.program.expect("http://127.0.0.1:");
+    let url = line[line.find("http://").unwrap()..]
+        .split([' ', '"'])
+        .next()
+        .unwrap()
+        .to_owned();
+    let mut client = server.client("edge").await;
+    client.accept_names().await;
+    // One file changes the route and adds a cluster, which shows that the change has arrived.
+    let routes = ROUTES.replace("cluster: web", "cluster: api");
+    fs::write(
+        directory.join("routes.yaml"),
+        format!("{routes}---\nclusters: [{{ name: more }}]\n"),
+    )
+    .unwrap();
+    assert_eq!(client.accept_names().await, ["more"]);
+
+    let explain = |flags| {
+        run(
+            &root,
+            &format!("explain --url {url} --group edge http://a/cart -H host:shop.example{flags}"),
+        )
+        .1
+    };
+    assert!(
+        explain("").ends_with("outcome       forward to api\n"),
+        "{}",
+        explain("")
+    );
+    assert!(explain(" --configuration previous").contains("web: 10.0.0.1:80"));
+    let (_, diff) = run(&root, &format!("diff edge --url {url}"));
+    assert!(
+        diff.contains("forward to web → forward to api")
+            && diff.contains("curl http://shop.example/cart"),
+        "{diff}"
+    );
+}

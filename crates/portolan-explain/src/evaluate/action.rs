@@ -1,0 +1,322 @@
+//! The action of a route: a redirect, a direct response, or rewrites and clusters.
+
+use std::collections::BTreeMap;
+
+use portolan_types::envoy::config::route::v3::redirect_action::{
+    PathRewriteSpecifier, SchemeRewriteSpecifier,
+};
+use portolan_types::envoy::config::route::v3::route::Action;
+use portolan_types::envoy::config::route::v3::route_action::{
+    ClusterSpecifier, HostRewriteSpecifier,
+};
+use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
+use portolan_types::envoy::config::route::v3::{RedirectAction, Route, RouteAction, VirtualHost};
+use portolan_types::envoy::r#type::matcher::v3::RegexMatchAndSubstitute;
+use prost::Message as _;
+
+use super::routing::Routed;
+use super::way::{Detail, Way, named};
+use crate::RequestOutcome;
+use crate::model::digest;
+use crate::model::regex;
+use crate::model::rule::uri_template;
+use crate::model::text::TextTest;
+use crate::request::split_port;
+
+impl Way<'_> {
+    pub(super) fn act(&mut self, routed: &Routed<'_>) {
+        let (route, host, table) = (
+            &routed.host.routes[routed.at],
+            &routed.host.config,
+            &routed.table.config,
+        );
+        self.out.route = named(&route.name);
+        if self.detail == Detail::Settings {
+            self.out.settings = settings(routed);
+        }
+        if [
+            &route.route_specifiers,
+            &host.route_specifiers,
+            &table.route_specifiers,
+        ]
+        .iter()
+        .any(|it| !it.is_empty())
+        {
+            self.doubt("the evaluator does not model route_specifiers");
+        }
+        let levels = [
+            &route.typed_per_filter_config,
+            &host.typed_per_filter_config,
+            &table.typed_per_filter_config,
+        ];
+        let weighted =
+            weighted(route).map(|it| [&[&it.typed_per_filter_config], &levels[..]].concat());
+        let mut alternatives: Vec<_> = weighted.collect();
+        if alternatives.is_empty() {
+            alternatives.push(levels.to_vec());
+        }
+        self.run_filters(routed.manager, &alternatives);
+        match &route.action {
+            Some(Action::Route(action)) => self.forward(routed, action),
+            Some(Action::DirectResponse(response)) => {
+                (self.out.outcome, self.out.status) =
+                    (RequestOutcome::DirectResponse, Some(response.status));
+            }
+            Some(Action::Redirect(redirect)) => {
+                let code = usize::try_from(redirect.response_code).ok();
+                self.out.outcome = RequestOutcome::Redirect;
+                self.out.status = code.and_then(|at| [301, 302, 303, 307, 308].get(at).copied());
+                self.out.location = self.location(routed, redirect);
+            }
+            _ => self.doubt("the evaluator does not model the action of the route"),
+        }
+    }
+
+    fn forward(&mut self, routed: &Routed<'_>, action: &RouteAction) {
+        let route = &routed.host.routes[routed.at];
+        let code = usize::try_from(action.cluster_not_found_response_code).ok();
+        let mut if_missing = code.and_then(|at| [503, 404, 500].get(at).copied());
+        let clusters = match &action.cluster_specifier {
+            Some(ClusterSpecifier::Cluster(name)) => vec![(name.clone(), 1)],
+            Some(ClusterSpecifier::WeightedClusters(all))
+                if weighted(route).all(|it| it.cluster_header.is_empty()) =>
+            {
+                // A runtime value can replace each weight.
+                let is_fixed = all.runtime_key_prefix.is_empty();
+                if !is_fixed
+                    && all
+                        .clusters
+                        .iter()
+                        .any(|it| it.weight.unwrap_or_default() == 0)
+                {
+                    self.doubt("a runtime value can give a weight to a cluster that has none");
+                }
+                weighted(route)
+                    .map(|it| (it.name.clone(), it.weight.unwrap_or_default()))
+                    .collect()
+            }
+            Some(ClusterSpecifier::ClusterHeader(name)) => {
+                let Some(value) = first_value(routed, name) else {
+                    return self.doubt(format_args!(
+                        "the cluster depends on the header {name}, which Envoy can change"
+                    ));
+                };
+                if_missing = None;
+                if value.is_empty() {
+                    return self.end(
+                        RequestOutcome::NoRoute,
+                        format_args!("the header {name} names no cluster"),
+                    );
+                }
+                vec![(value, 1)]
+            }
+            _ => return self.doubt("the evaluator does not model the route's choice of a cluster"),
+        };
+        let request = routed.request;
+        let path = self
+            .rewritten_path(routed, action)
+            .map(|path| path + request.query);
+        let authority = self.rewritten_authority(routed, action);
+        let unknown = "(not modelled)";
+        let (to, at) = (
+            authority.as_deref().unwrap_or(unknown),
+            path.as_deref().unwrap_or(unknown),
+        );
+        if to != self.request.authority() || at != self.request.target {
+            self.step("rewrite", format_args!("host {to}, path {at}"), None);
+        }
+        self.forward_to(&clusters, if_missing);
+        if self.out.outcome == RequestOutcome::Forward {
+            (self.out.path, self.out.authority) = (path, authority);
+        }
+    }
+
+    fn rewritten_path(&self, routed: &Routed<'_>, action: &RouteAction) -> Option<String> {
+        let path = &routed.request.path;
+        let rewritten = if !action.prefix_rewrite.is_empty() {
+            replace_prefix(routed, &action.prefix_rewrite)
+        } else if let Some(rewrite) = &action.regex_rewrite {
+            self.substitute(rewrite, path)?
+        } else if let Some(policy) = &action.path_rewrite_policy {
+            let TextTest::Template(_, regex) = routed.host.index().rules[routed.at].path() else {
+                return None;
+            };
+            regex.expand(path, &uri_template(policy)?, self.budget)?
+        } else {
+            action.path_rewrite.is_empty().then(|| path.clone())?
+        };
+        // Versions of Envoy differ for an empty path.
+        Some(rewritten).filter(|it| !it.is_empty())
+    }
+
+    fn rewritten_authority(&self, routed: &Routed<'_>, action: &RouteAction) -> Option<String> {
+        let route = &routed.host.routes[routed.at];
+        if weighted(route).any(|it| it.host_rewrite_specifier.is_some()) {
+            return None;
+        }
+        let rewritten = match &action.host_rewrite_specifier {
+            None | Some(HostRewriteSpecifier::AutoHostRewrite(false)) => String::new(),
+            Some(HostRewriteSpecifier::HostRewriteLiteral(name)) => name.clone(),
+            Some(HostRewriteSpecifier::HostRewritePathRegex(rewrite)) => {
+                self.substitute(rewrite, &routed.request.path)?
+            }
+            Some(HostRewriteSpecifier::HostRewriteHeader(name)) => {
+                // Filters and header mutations run first, and can set the header.
+                let (host, table) = (&routed.host.config, &routed.table.config);
+                let added = [
+                    &route.request_headers_to_add,
+                    &host.request_headers_to_add,
+                    &table.request_headers_to_add,
+                ];
+                let removed = [
+                    &route.request_headers_to_remove,
+                    &host.request_headers_to_remove,
+                    &table.request_headers_to_remove,
+                ];
+                let is_as_sent = self.out.filters.as_ref()?.is_empty()
+                    && added.iter().all(|it| it.is_empty())
+                    && removed.iter().all(|it| it.is_empty())
+                    && weighted(route).all(|it| {
+                        it.request_headers_to_add.is_empty()
+                            && it.request_headers_to_remove.is_empty()
+                    });
+                first_value(routed, name).filter(|_| is_as_sent)?
+            }
+            Some(_) => return None,
+        };
+        Some(named(&rewritten).unwrap_or_else(|| routed.request.authority.clone()))
+    }
+
+    fn location(&self, routed: &Routed<'_>, redirect: &RedirectAction) -> Option<String> {
+        let request = routed.request;
+        let scheme = match &redirect.scheme_rewrite_specifier {
+            Some(SchemeRewriteSpecifier::HttpsRedirect(true)) => "https",
+            Some(SchemeRewriteSpecifier::SchemeRedirect(scheme)) if !scheme.is_empty() => scheme,
+            _ => request.scheme,
+        };
+        let (name, port) = split_port(&request.authority);
+        let old_default = if request.scheme == "https" {
+            "443"
+        } else {
+            "80"
+        };
+        let loses_port =
+            redirect.port_redirect != 0 || (scheme != request.scheme && port == Some(old_default));
+        let mut location = match redirect.host_redirect.as_str() {
+            "" if loses_port => format!("{scheme}://{name}"),
+            "" => format!("{scheme}://{}", request.authority),
+            host => format!("{scheme}://{host}"),
+        };
+        if redirect.port_redirect != 0 {
+            location = format!("{location}:{}", redirect.port_redirect);
+        }
+        let (path, has_own_query) = match &redirect.path_rewrite_specifier {
+            Some(PathRewriteSpecifier::PathRedirect(path)) if !path.is_empty() => {
+                (path.clone(), path.contains('?'))
+            }
+            Some(PathRewriteSpecifier::PrefixRewrite(prefix)) if !prefix.is_empty() => {
+                (replace_prefix(routed, prefix), false)
+            }
+            Some(PathRewriteSpecifier::RegexRewrite(rewrite)) => {
+                (named(&self.substitute(rewrite, &request.path)?)?, false)
+            }
+            Some(PathRewriteSpecifier::PathRewrite(_)) => return None,
+            _ => (request.path.clone(), false),
+        };
+        let target = match (has_own_query, redirect.strip_query) {
+            (true, _) => path,
+            (false, true) => path.split('?').next()?.to_owned(),
+            (false, false) => path + request.query,
+        };
+        let slash = if target.starts_with('/') { "" } else { "/" };
+        Some(format!("{location}{slash}{target}"))
+    }
+
+    fn substitute(&self, rewrite: &RegexMatchAndSubstitute, text: &str) -> Option<String> {
+        regex::replace(
+            &rewrite.pattern.as_ref()?.regex,
+            text,
+            &rewrite.substitution,
+            self.budget,
+        )
+    }
+}
+
+/// The weighted clusters that can get requests.
+fn weighted(route: &Route) -> impl Iterator<Item = &ClusterWeight> {
+    let all = match &route.action {
+        Some(Action::Route(RouteAction {
+            cluster_specifier: Some(ClusterSpecifier::WeightedClusters(all)),
+            ..
+        })) => &all.clusters[..],
+        _ => &[],
+    };
+    all.iter().filter(|it| it.weight.unwrap_or_default() > 0)
+}
+
+/// Empty for a missing header, and `None` if Envoy can change it.
+fn first_value(routed: &Routed<'_>, name: &str) -> Option<String> {
+    let internal = &routed.table.config.internal_only_headers;
+    (!internal.iter().any(|it| it.eq_ignore_ascii_case(name))).then_some(())?;
+    Some(
+        routed
+            .request
+            .header(&name.to_ascii_lowercase())?
+            .into_iter()
+            .next()
+            .unwrap_or_default(),
+    )
+}
+
+/// Envoy replaces the literal of the matcher, or the whole path for a regex.
+fn replace_prefix(routed: &Routed<'_>, replacement: &str) -> String {
+    let path = &routed.request.path;
+    let TextTest::Literal { text, .. } = routed.host.index().rules[routed.at].path() else {
+        return replacement.to_owned();
+    };
+    match path.split_at_checked(text.len()) {
+        Some((start, rest)) if start.eq_ignore_ascii_case(text) => format!("{replacement}{rest}"),
+        // The route matched only because it ignores `;` parameters.
+        _ => path.clone(),
+    }
+}
+
+/// The digest of the fields that affect the request, but appear in no other part of an explanation.
+fn settings(routed: &Routed<'_>) -> u64 {
+    let mut route = Route {
+        name: String::new(),
+        r#match: None,
+        typed_per_filter_config: BTreeMap::new(),
+        ..routed.host.routes[routed.at].clone()
+    };
+    let of_clusters = weighted(&route).map(|cluster| ClusterWeight {
+        name: String::new(),
+        weight: None,
+        typed_per_filter_config: BTreeMap::new(),
+        ..cluster.clone()
+    });
+    let of_clusters: Vec<_> = of_clusters.flat_map(|it| it.encode_to_vec()).collect();
+    match &mut route.action {
+        Some(Action::Route(action)) => {
+            (
+                action.cluster_specifier,
+                action.regex_rewrite,
+                action.path_rewrite_policy,
+            ) = (None, None, None);
+            action.prefix_rewrite.clear();
+        }
+        Some(Action::Redirect(_)) => route.action = None,
+        _ => {}
+    }
+    let host = VirtualHost {
+        require_tls: 0,
+        typed_per_filter_config: BTreeMap::new(),
+        ..routed.host.config.clone()
+    };
+    digest(&(
+        route.encode_to_vec(),
+        of_clusters,
+        host.encode_to_vec(),
+        routed.table.settings,
+    ))
+}

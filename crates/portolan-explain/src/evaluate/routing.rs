@@ -1,0 +1,246 @@
+//! The way of an HTTP request, up to its route.
+
+use portolan_types::envoy::config::route::v3::virtual_host::TlsRequirementType;
+
+use super::way::{Detail, Way, named};
+use crate::RequestOutcome;
+use crate::model::filters::{ActiveFilter, Overrides};
+use crate::model::manager::{EarlyEnd, ManagerModel, Prepared, RouteSource, is_grpc};
+use crate::model::path::without_parameters;
+use crate::model::rule::{Clause, Fit, RouteRule, Subject};
+use crate::model::table::{HostRoutes, RouteTable};
+
+/// The number of earlier routes whose reason is given.
+const MAX_SKIPPED: usize = 1_000;
+
+/// A request with its route.
+pub(super) struct Routed<'a> {
+    pub(super) manager: &'a ManagerModel,
+    pub(super) request: &'a Prepared<'a>,
+    pub(super) table: &'a RouteTable,
+    pub(super) host: &'a HostRoutes,
+    pub(super) at: usize,
+}
+
+impl<'a> Way<'a> {
+    pub(super) fn serve(&mut self, manager: &'a ManagerModel) {
+        if let Some(doubt) = manager.doubt {
+            self.doubt(doubt);
+        }
+        match manager.intake.prepare(self.request) {
+            Ok(request) => self.find_host(manager, &request),
+            Err(EarlyEnd::Unknown(reason)) => self.doubt(reason),
+            Err(EarlyEnd::Rejected(reason)) => {
+                self.end(RequestOutcome::Rejected, reason);
+                self.out.status = Some(400);
+            }
+            Err(EarlyEnd::Redirected(location)) => {
+                self.end(RequestOutcome::Redirect, "the path has an escaped slash");
+                (self.out.status, self.out.location) = (Some(307), Some(location));
+            }
+        }
+        if manager.maps_replies || is_grpc(self.request) {
+            (self.out.status, self.out.location) = (None, None);
+        }
+    }
+
+    fn find_host(&mut self, manager: &'a ManagerModel, request: &Prepared<'_>) {
+        let mut source = &manager.routes;
+        if let RouteSource::Scoped(scopes) = source {
+            let scope = match scopes.find(request) {
+                Ok(Some(scope)) => scope,
+                Ok(None) => return self.not_found(manager, "no scope has the key of the request"),
+                Err(name) => {
+                    return self.doubt(format_args!(
+                        "the scope depends on the header {name}, which Envoy can change"
+                    ));
+                }
+            };
+            self.step("scope", &scope.name, Some(&scope.place));
+            if scope.is_on_demand {
+                self.doubt("Envoy requests the routes of the scope on demand");
+            }
+            source = &scope.routes;
+        }
+        let Some(table) = self.evaluator.table(source) else {
+            self.doubt("the route configuration is not among these resources");
+            return self.not_found(manager, "the route configuration is missing");
+        };
+        if !table.config.vhost_header.is_empty() {
+            return self.doubt("the evaluator does not model vhost_header");
+        }
+        let found = table.find(&request.authority);
+        let is_fixed = |(at, is_exact): (usize, bool)| {
+            is_exact && table.hosts[at].place.name == table.place.name
+        };
+        if table.config.vhds.is_some() && !found.is_some_and(is_fixed) {
+            self.doubt("the virtual hosts depend on Envoy's subscriptions to VHDS");
+        }
+        let Some((at, _)) = found else {
+            let (name, authority) = (&table.place.name, &request.authority);
+            self.step("routes", name, Some(&table.place));
+            return self.not_found(
+                manager,
+                &format!("no virtual host has the domain {authority}"),
+            );
+        };
+        let host = &table.hosts[at];
+        self.out.virtual_host = named(&host.name);
+        self.step("virtual host", &host.name, Some(&host.place));
+        if host.config.require_tls() != TlsRequirementType::None && request.scheme != "https" {
+            if host.config.require_tls() == TlsRequirementType::ExternalOnly {
+                self.doubt("require_tls depends on the client's address");
+            }
+            self.run_filters(manager, &[Vec::new()]);
+            self.end(RequestOutcome::Redirect, "the virtual host has require_tls");
+            self.out.status = Some(301);
+            self.out.location = Some(format!(
+                "https://{}{}{}",
+                request.authority, request.path, request.query
+            ));
+            return;
+        }
+        if host.config.matcher.is_some() {
+            return self.doubt("the evaluator does not model the matcher of a virtual host");
+        }
+        self.find_route(manager, request, table, host);
+    }
+
+    fn find_route(
+        &mut self,
+        manager: &ManagerModel,
+        request: &Prepared<'_>,
+        table: &RouteTable,
+        host: &HostRoutes,
+    ) {
+        let path = match table.config.ignore_path_parameters_in_path_matching {
+            true => without_parameters(&request.path),
+            false => request.path.clone(),
+        };
+        let (index, budget) = (host.index(), self.budget);
+        let is_internal = |name: &str| {
+            table
+                .config
+                .internal_only_headers
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(name))
+        };
+        let holds = |clause: &Clause| match &clause.subject {
+            // Envoy removes the header if the client is external.
+            Subject::Header(name)
+                if is_internal(name) && self.request.values(name).next().is_some() =>
+            {
+                None
+            }
+            _ => request.holds(clause, &path, budget),
+        };
+        let candidates = index
+            .candidates(&[path.as_bytes(), request.path.as_bytes()])
+            .into_iter();
+        let mut fits = candidates.map(|at| (at, index.rules[at].fit(holds)));
+        let found = fits.find(|(_, fit)| !matches!(fit, Fit::Fails(_) | Fit::Never(_)));
+        let earlier = found.map_or(index.rules.len(), |(at, _)| at);
+        let shown = if self.detail == Detail::Reasons {
+            earlier.min(MAX_SKIPPED)
+        } else {
+            0
+        };
+        let skipped: Vec<_> = index.rules[..shown]
+            .iter()
+            .map(|rule| why_not(rule, rule.fit(holds)))
+            .collect();
+        for (at, (label, reason)) in skipped.into_iter().enumerate() {
+            self.step(
+                label,
+                format_args!("{}: needs that {reason}", host.title(at)),
+                Some(&host.place_of(at)),
+            );
+        }
+        let Some((at, fit)) = found else {
+            return self.not_found(manager, "no route of the virtual host matches");
+        };
+        let title = host.title(at);
+        self.step(
+            "route",
+            format_args!("{title}: {}", index.rules[at]),
+            Some(&host.place_of(at)),
+        );
+        match fit {
+            Fit::Depends(cause) => self.doubt(format_args!(
+                "the match of route {title} depends on {cause}"
+            )),
+            Fit::Undecided(_) if budget.is_spent() => {
+                self.doubt("the evaluation has reached its limit of steps")
+            }
+            Fit::Undecided(clause) => {
+                self.doubt(format_args!("the evaluator cannot decide whether {clause}"))
+            }
+            _ => self.act(&Routed {
+                manager,
+                request,
+                table,
+                host,
+                at,
+            }),
+        }
+    }
+
+    fn not_found(&mut self, manager: &ManagerModel, reason: &str) {
+        // Overrides belong to a route, also those of the virtual host.
+        self.run_filters(manager, &[Vec::new()]);
+        self.end(RequestOutcome::NoRoute, reason);
+        self.out.status = Some(404);
+    }
+
+    /// Each alternative has the overrides of one weighted cluster.
+    pub(super) fn run_filters(&mut self, manager: &ManagerModel, alternatives: &[Vec<&Overrides>]) {
+        let (mut certain, mut varies) = (Vec::new(), false);
+        for filter in &manager.filters {
+            self.budget.spend(100 * alternatives.len());
+            let active: Vec<_> = alternatives
+                .iter()
+                .filter_map(|levels| filter.active(levels))
+                .collect();
+            if !active.is_empty() && !filter.keeps_the_route {
+                self.doubt(format_args!(
+                    "the filter {} can change the route",
+                    filter.name
+                ));
+            }
+            match active.len() {
+                0 => {}
+                count if count < alternatives.len() => varies = true,
+                _ => {
+                    let mut configs: Vec<_> = active.iter().map(|it| it.config).collect();
+                    configs.dedup();
+                    let (name, config) = (filter.name.clone(), crate::model::digest(&configs));
+                    certain.push(ActiveFilter { name, config });
+                }
+            }
+        }
+        let names: Vec<_> = certain.iter().map(|it| it.name.clone()).collect();
+        let list = if names.is_empty() {
+            "none".to_owned()
+        } else {
+            names.join(", ")
+        };
+        let more = if varies {
+            "; others depend on the weighted cluster"
+        } else {
+            ""
+        };
+        self.step("filters", format_args!("{list}{more}"), None);
+        (self.out.filters, self.out.certain_filters) = ((!varies).then_some(names), certain);
+    }
+}
+
+/// A route whose path matches is a near miss, which the command always shows.
+fn why_not(rule: &RouteRule, fit: Fit<'_>) -> (&'static str, String) {
+    match fit {
+        Fit::Fails(clause) if !std::ptr::eq(clause, &rule.clauses[0]) => {
+            ("near miss", clause.to_string())
+        }
+        Fit::Never(reason) => ("near miss", reason.to_owned()),
+        _ => ("skipped", rule.clauses[0].to_string()),
+    }
+}

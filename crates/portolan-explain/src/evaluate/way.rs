@@ -1,0 +1,179 @@
+//! The way of a connection, up to its last network filter.
+
+use std::fmt::Display;
+use std::mem::take;
+
+use super::{Evaluator, ListenerChoice};
+use crate::budget::Budget;
+use crate::explanation::WayStep;
+use crate::model::FieldPlace;
+use crate::model::chain::{ChainEnd, ListenerChain};
+use crate::model::listener::ListenerModel;
+use crate::{Explanation, HttpRequest, RequestOutcome};
+
+/// The parts of an explanation that only some callers need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Detail {
+    Outcome,
+    /// The earlier routes and the endpoints.
+    Reasons,
+    /// The digest of the unmodelled settings.
+    Settings,
+}
+
+pub(super) struct Way<'a> {
+    pub(super) evaluator: &'a Evaluator,
+    pub(super) request: &'a HttpRequest,
+    pub(super) detail: Detail,
+    pub(super) budget: &'a Budget,
+    pub(super) out: Explanation,
+    /// The first reason why the rest of the way is only assumed.
+    doubt: Option<String>,
+    is_chain_certain: bool,
+}
+
+impl<'a> Way<'a> {
+    pub(super) fn new(
+        evaluator: &'a Evaluator,
+        request: &'a HttpRequest,
+        detail: Detail,
+        budget: &'a Budget,
+    ) -> Self {
+        Self {
+            evaluator,
+            request,
+            detail,
+            budget,
+            out: Explanation::new(),
+            doubt: None,
+            is_chain_certain: true,
+        }
+    }
+
+    pub(super) fn follow(mut self) -> Explanation {
+        self.budget.spend(5_000 + self.evaluator.listeners.len());
+        self.connect();
+        let mut out = self.out;
+        if let Some(doubt) = self.doubt {
+            let certain = Explanation {
+                reason: Some(doubt),
+                listener: out.listener.clone(),
+                filter_chain: out.filter_chain.clone().filter(|_| self.is_chain_certain),
+                steps: take(&mut out.steps),
+                ..Explanation::new()
+            };
+            out = Explanation {
+                otherwise: (out.outcome != RequestOutcome::Unknown).then(|| Box::new(out)),
+                ..certain
+            };
+        }
+        let text = out.to_string();
+        out.steps.push(WayStep {
+            label: "outcome",
+            text,
+            source: None,
+        });
+        out
+    }
+
+    pub(super) fn step(
+        &mut self,
+        label: &'static str,
+        text: impl Display,
+        source: Option<&FieldPlace>,
+    ) {
+        let (text, source) = (text.to_string(), source.cloned());
+        self.out.steps.push(WayStep {
+            label,
+            text,
+            source,
+        });
+    }
+
+    /// The outcome is unknown, but the way goes on as if the cause had no effect.
+    pub(super) fn doubt(&mut self, reason: impl Display) {
+        self.doubt.get_or_insert_with(|| reason.to_string());
+    }
+
+    pub(super) fn end(&mut self, outcome: RequestOutcome, reason: impl Display) {
+        (self.out.outcome, self.out.reason) = (outcome, Some(reason.to_string()));
+    }
+
+    fn connect(&mut self) {
+        let (port, listeners) = (self.request.port(), &self.evaluator.listeners);
+        let (listener, address) = match self.evaluator.listener_for(self.request) {
+            ListenerChoice::One(at, address) => (&listeners[at], address),
+            ListenerChoice::Ambiguous => return self.doubt(format_args!(
+                "the listener for port {port} depends on the address that the client connects to"
+            )),
+            ListenerChoice::Missing => {
+                if listeners.iter().any(|it| it.hands_over) {
+                    self.doubt("a listener with use_original_dst can get redirected connections");
+                }
+                let all = listeners.iter().flat_map(|it| &it.addresses).take(5);
+                let all: Vec<_> = all
+                    .map(|it| std::net::SocketAddr::from(*it).to_string())
+                    .collect();
+                if !all.is_empty() {
+                    self.step("listeners", all.join(", "), None);
+                }
+                return self.end(
+                    RequestOutcome::NoListener,
+                    format_args!("nothing listens on port {port}"),
+                );
+            }
+        };
+        self.out.listener = Some(listener.place.name.clone());
+        self.step("listener", &listener.place.name, Some(&listener.place));
+        if let Some(reason) = listener.unmodelled {
+            return self.doubt(reason);
+        }
+        self.budget.spend(listener.chains.len() * 10);
+        let choice = listener.choose(self.request, address);
+        if let Some(criterion) = choice.doubt {
+            self.is_chain_certain = false;
+            self.doubt(format_args!("the filter chain depends on {criterion}"));
+        }
+        match choice.chain {
+            Some(at) => self.enter(listener, &listener.chains[at]),
+            None => self.end(RequestOutcome::NoListener, "no filter chain matches"),
+        }
+    }
+
+    fn enter(&mut self, listener: &ListenerModel, chain: &'a ListenerChain) {
+        self.out.filter_chain = named(&chain.config.name);
+        self.step("filter chain", chain.title(), Some(&chain.place));
+        let content = chain.content(&self.evaluator.snapshot);
+        self.out.connection_filters = [&listener.filters[..], &content.filters].concat();
+        let names: Vec<_> = self
+            .out
+            .connection_filters
+            .iter()
+            .map(|it| it.name.as_str())
+            .collect();
+        if !names.is_empty() {
+            self.step("connection", names.join(", "), None);
+        }
+        if let Some(doubt) = &content.doubt {
+            self.doubt(doubt);
+        }
+        match (&content.end, content.is_tls, self.request.is_tls) {
+            (ChainEnd::Unmodelled(reason), ..) => self.doubt(reason),
+            (ChainEnd::Closed, ..) => {
+                self.end(RequestOutcome::NoListener, "the filter chain has no filter")
+            }
+            (_, true, false) => {
+                self.end(RequestOutcome::NoListener, "the filter chain expects TLS")
+            }
+            (ChainEnd::Http(_), false, true) => {
+                self.end(RequestOutcome::NoListener, "the filter chain has no TLS")
+            }
+            (ChainEnd::Http(manager), ..) => self.serve(manager),
+            (ChainEnd::Tcp(clusters), ..) => self.forward_to(clusters, None),
+        }
+    }
+}
+
+pub(super) fn named(name: &str) -> Option<String> {
+    (!name.is_empty()).then(|| name.to_owned())
+}

@@ -1,0 +1,261 @@
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Serialize, Serializer};
+
+use crate::model::FieldPlace;
+use crate::model::filters::ActiveFilter;
+
+/// The way of a request through Envoy.
+///
+/// A part is `None` or empty if it does not apply, has no name, or is left to chance. Each filter can still deny the
+/// request. The `Display` output is one line, and the serialized form is that of `portolan explain --json`.
+#[derive(Clone, Debug, Serialize)]
+pub struct Explanation {
+    pub(crate) outcome: RequestOutcome,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) listener: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) filter_chain: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "names")]
+    pub(crate) connection_filters: Vec<ActiveFilter>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) virtual_host: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) route: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) filters: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) clusters: Vec<String>,
+    /// In percent, if there are several clusters.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) shares: BTreeMap<String, f64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) endpoints: BTreeMap<String, Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) status: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) location: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) path: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) authority: Option<String>,
+    /// For an unknown outcome: the result if the unknown part has no effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) otherwise: Option<Box<Explanation>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) steps: Vec<WayStep>,
+    /// The HTTP filters that run with each of the weighted clusters.
+    #[serde(skip)]
+    pub(crate) certain_filters: Vec<ActiveFilter>,
+    /// The digest of the route's other settings, such as timeouts. Only `plan` computes it.
+    #[serde(skip)]
+    pub(crate) settings: u64,
+}
+
+/// The end of a request's way. Its `Display` output is the name in JSON, such as `no_route`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum RequestOutcome {
+    /// Envoy sends the request, or the whole connection, to a cluster.
+    Forward,
+    /// Envoy answers with a redirect.
+    Redirect,
+    /// The route has a `direct_response`.
+    DirectResponse,
+    /// No virtual host or route matches, or the route has no cluster.
+    NoRoute,
+    /// No listener or filter chain takes the connection.
+    NoListener,
+    /// The connection manager rejects the request before it chooses a route.
+    Rejected,
+    /// The outcome depends on something that the evaluator does not model, or it has reached a limit.
+    Unknown,
+}
+
+/// A line of the text for people.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct WayStep {
+    pub(crate) label: &'static str,
+    pub(crate) text: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<FieldPlace>,
+}
+
+impl Explanation {
+    pub(crate) fn new() -> Self {
+        Self {
+            outcome: RequestOutcome::Unknown,
+            reason: None,
+            listener: None,
+            filter_chain: None,
+            connection_filters: Vec::new(),
+            virtual_host: None,
+            route: None,
+            filters: None,
+            clusters: Vec::new(),
+            shares: BTreeMap::new(),
+            endpoints: BTreeMap::new(),
+            status: None,
+            location: None,
+            path: None,
+            authority: None,
+            otherwise: None,
+            steps: Vec::new(),
+            certain_filters: Vec::new(),
+            settings: 0,
+        }
+    }
+
+    /// The outcome.
+    #[must_use]
+    pub fn outcome(&self) -> RequestOutcome {
+        self.outcome
+    }
+
+    /// The reason why the request is not served, or why its outcome is unknown. The wording can change.
+    #[must_use]
+    pub fn reason(&self) -> Option<&str> {
+        self.reason.as_deref()
+    }
+
+    /// The name of the listener.
+    #[must_use]
+    pub fn listener(&self) -> Option<&str> {
+        self.listener.as_deref()
+    }
+
+    /// The name of the filter chain.
+    #[must_use]
+    pub fn filter_chain(&self) -> Option<&str> {
+        self.filter_chain.as_deref()
+    }
+
+    /// The name of the virtual host.
+    #[must_use]
+    pub fn virtual_host(&self) -> Option<&str> {
+        self.virtual_host.as_deref()
+    }
+
+    /// The name of the route.
+    #[must_use]
+    pub fn route(&self) -> Option<&str> {
+        self.route.as_deref()
+    }
+
+    /// The names of the active HTTP filters in their order, without the router.
+    #[must_use]
+    pub fn filters(&self) -> Option<&[String]> {
+        self.filters.as_deref()
+    }
+
+    /// The clusters that can get the request, sorted.
+    #[must_use]
+    pub fn clusters(&self) -> &[String] {
+        &self.clusters
+    }
+
+    /// The status of Envoy's own response. `None` for a gRPC request, and with mappers in `local_reply_config`.
+    #[must_use]
+    pub fn status(&self) -> Option<u32> {
+        self.status
+    }
+
+    /// The target of a redirect.
+    #[must_use]
+    pub fn location(&self) -> Option<&str> {
+        self.location.as_deref()
+    }
+
+    /// The path and the query for the backend, after normalization and the route's rewrite.
+    #[must_use]
+    pub fn path(&self) -> Option<&str> {
+        self.path.as_deref()
+    }
+
+    /// The authority for the backend, after the route's rewrite.
+    #[must_use]
+    pub fn authority(&self) -> Option<&str> {
+        self.authority.as_deref()
+    }
+
+    /// The result if the unknown parts have no effect.
+    pub(crate) fn assumed(&self) -> &Self {
+        self.otherwise.as_deref().unwrap_or(self)
+    }
+
+    pub(crate) fn cluster_list(&self) -> String {
+        let share = |name: &String| match self.shares.get(name) {
+            Some(share) => format!("{name} ({share} %)"),
+            None => name.clone(),
+        };
+        self.clusters
+            .iter()
+            .map(share)
+            .collect::<Vec<_>>()
+            .join(", ")
+    }
+}
+
+impl fmt::Display for Explanation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(status) = self.status {
+            write!(f, "{status} ")?;
+        }
+        match self.outcome {
+            RequestOutcome::Forward => write!(f, "forward to {}", self.cluster_list())?,
+            outcome => f.write_str(&outcome.to_string().replace('_', " "))?,
+        }
+        if let Some(location) = &self.location {
+            write!(f, " to {location}")?;
+        }
+        if let Some(reason) = &self.reason {
+            write!(f, " ({reason})")?;
+        }
+        match &self.otherwise {
+            Some(otherwise) => write!(f, ", otherwise {otherwise}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl RequestOutcome {
+    /// The outcomes that an expectation can name.
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        let known = [
+            Self::Forward,
+            Self::Redirect,
+            Self::DirectResponse,
+            Self::NoRoute,
+            Self::NoListener,
+            Self::Rejected,
+        ];
+        known.into_iter().find(|it| it.to_string() == name)
+    }
+}
+
+impl fmt::Display for RequestOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Forward => "forward",
+            Self::Redirect => "redirect",
+            Self::DirectResponse => "direct_response",
+            Self::NoRoute => "no_route",
+            Self::NoListener => "no_listener",
+            Self::Rejected => "rejected",
+            Self::Unknown => "unknown",
+        })
+    }
+}
+
+impl Serialize for RequestOutcome {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+fn names<S: Serializer>(filters: &[ActiveFilter], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(filters.iter().map(|it| &it.name))
+}

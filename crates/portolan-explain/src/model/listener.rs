@@ -1,0 +1,212 @@
+//! A listener: its addresses, and the choice of a filter chain.
+
+use std::mem::take;
+use std::net::IpAddr;
+
+use portolan_core::Resource;
+use portolan_types::envoy::config::core::v3::socket_address::PortSpecifier;
+use portolan_types::envoy::config::core::v3::{Address, CidrRange, address};
+use portolan_types::envoy::config::listener::v3::listener_filter::ConfigType;
+use portolan_types::envoy::config::listener::v3::{FilterChainMatch, Listener};
+use prost::Message as _;
+
+use super::chain::ListenerChain;
+use super::filters::ActiveFilter;
+use super::{FieldPlace, digest, extension_type};
+use crate::HttpRequest;
+
+#[derive(Debug)]
+pub(crate) struct ListenerModel {
+    pub(crate) place: FieldPlace,
+    /// Only those for TCP.
+    pub(crate) addresses: Vec<(IpAddr, u16)>,
+    pub(crate) is_bound: bool,
+    pub(crate) hands_over: bool,
+    /// The default chain is the last one.
+    pub(crate) chains: Vec<ListenerChain>,
+    /// The listener filters other than the inspectors.
+    pub(crate) filters: Vec<ActiveFilter>,
+    /// The reason why the choice of a chain is unknown for all connections.
+    pub(crate) unmodelled: Option<&'static str>,
+    has_default: bool,
+    inspects_tls: bool,
+    inspects_http: bool,
+}
+
+/// The chain for a connection. With a doubt, it is the one for a client that meets none of the undecided criteria.
+#[derive(Debug)]
+pub(crate) struct ChainChoice {
+    pub(crate) chain: Option<usize>,
+    pub(crate) doubt: Option<&'static str>,
+}
+
+/// The chains that are still possible. Envoy keeps the most specific ones for each criterion, and never goes back.
+struct Narrowing<'l> {
+    left: Vec<(usize, &'l FilterChainMatch)>,
+    doubt: Option<&'static str>,
+}
+
+impl ListenerModel {
+    #[expect(deprecated, reason = "Envoy still reads this field")]
+    pub(crate) fn new(resource: &Resource) -> Self {
+        let place = FieldPlace::of(resource);
+        let mut listener = Listener::decode(resource.body()).unwrap_or_default();
+        let further = listener.additional_addresses.iter().map(|it| &it.address);
+        let addresses = [&listener.address].into_iter().chain(further).flatten();
+        let addresses = addresses.filter(|_| listener.api_listener.is_none());
+        let addresses = addresses.filter_map(tcp_address).collect();
+        let has_default = listener.default_filter_chain.is_some();
+        let chains = take(&mut listener.filter_chains).into_iter().enumerate();
+        let chains = chains.map(|(at, chain)| (format!("filter_chains[{at}]"), chain));
+        let default = listener.default_filter_chain.take();
+        let chains = chains.chain(default.map(|it| ("default_filter_chain".to_owned(), it)));
+        let old_bind = listener.deprecated_v1.and_then(|it| it.bind_to_port);
+        let mut model = Self {
+            addresses,
+            is_bound: listener.bind_to_port.or(old_bind).unwrap_or(true),
+            hands_over: listener.use_original_dst == Some(true),
+            chains: chains
+                .map(|(field, it)| ListenerChain::new(it, place.field(field)))
+                .collect(),
+            filters: Vec::new(),
+            unmodelled: (listener.filter_chain_matcher.is_some() || listener.fcds_config.is_some())
+                .then_some("the listener has filter_chain_matcher or fcds_config"),
+            place,
+            has_default,
+            inspects_tls: false,
+            inspects_http: false,
+        };
+        for filter in &listener.listener_filters {
+            let kind = match &filter.config_type {
+                Some(ConfigType::TypedConfig(config)) => extension_type(config),
+                _ => filter.name.strip_prefix("envoy.").unwrap_or_default(),
+            };
+            let package = kind
+                .strip_prefix("filters.listener.")
+                .and_then(|it| it.split('.').next());
+            match package {
+                _ if filter.filter_disabled.is_some() => {
+                    model.unmodelled = Some("a listener filter has filter_disabled")
+                }
+                Some("tls_inspector") => model.inspects_tls = true,
+                Some("http_inspector") => model.inspects_http = true,
+                Some("local_ratelimit" | "original_dst" | "original_src" | "proxy_protocol") => {
+                    model.filters.push(ActiveFilter {
+                        name: filter.name.clone(),
+                        config: digest(&filter.encode_to_vec()),
+                    });
+                }
+                _ => model.unmodelled = Some("the evaluator does not model a listener filter"),
+            }
+        }
+        model
+    }
+
+    /// `address` is the destination, if it is known.
+    pub(crate) fn choose(&self, request: &HttpRequest, address: Option<IpAddr>) -> ChainChoice {
+        let matched = &self.chains[..self.chains.len() - usize::from(self.has_default)];
+        let mut chains = Narrowing {
+            left: matched.iter().map(|it| &it.matcher).enumerate().collect(),
+            doubt: None,
+        };
+        let port = u32::from(request.port());
+        chains.keep(|it| {
+            it.destination_port
+                .map_or(Some(0), |own| (own == port).then_some(1))
+        });
+        match address {
+            Some(address) => chains.keep(|it| longest_range(&it.prefix_ranges, address)),
+            None => chains.undecided("the address that the client connects to", |it| {
+                !it.prefix_ranges.is_empty()
+            }),
+        }
+        let is_inspected = self.inspects_tls && request.is_tls;
+        let name = Some(request.server_name()).filter(|_| is_inspected);
+        chains.keep(|it| name_rank(&it.server_names, &name.as_deref().unwrap_or_default()));
+        let transport = if is_inspected { "tls" } else { "raw_buffer" };
+        chains.keep(|it| match it.transport_protocol.as_str() {
+            "" => Some(0),
+            own => (own == transport).then_some(1),
+        });
+        match is_inspected || (self.inspects_http && !request.is_tls) {
+            true => chains.undecided("the client's application protocols", |it| {
+                !it.application_protocols.is_empty()
+            }),
+            false => chains.keep(|it| it.application_protocols.is_empty().then_some(0)),
+        }
+        chains.undecided("the client's address", |it| {
+            it.source_type != 0
+                || !it.direct_source_prefix_ranges.is_empty()
+                || !it.source_prefix_ranges.is_empty()
+                || !it.source_ports.is_empty()
+        });
+        let default = self.has_default.then_some(matched.len());
+        ChainChoice {
+            chain: chains.left.first().map(|(at, _)| *at).or(default),
+            doubt: chains.doubt,
+        }
+    }
+}
+
+impl Narrowing<'_> {
+    /// Keeps the chains of the highest rank. A chain without a rank does not match.
+    fn keep(&mut self, rank: impl Fn(&FilterChainMatch) -> Option<usize>) {
+        let best = self.left.iter().filter_map(|(_, it)| rank(it)).max();
+        self.left
+            .retain(|(_, it)| best.is_some() && rank(it) == best);
+    }
+
+    fn undecided(&mut self, criterion: &'static str, has_it: impl Fn(&FilterChainMatch) -> bool) {
+        let before = self.left.len();
+        self.left.retain(|(_, it)| !has_it(it));
+        if self.left.len() < before {
+            self.doubt.get_or_insert(criterion);
+        }
+    }
+}
+
+fn name_rank(names: &[String], name: &str) -> Option<usize> {
+    let rank = |own: &String| match own.strip_prefix('*') {
+        Some(suffix) => {
+            let start = name.len().checked_sub(suffix.len()).filter(|at| *at > 0)?;
+            name.get(start..)?
+                .eq_ignore_ascii_case(suffix)
+                .then_some(suffix.len())
+        }
+        None => own.eq_ignore_ascii_case(name).then_some(usize::MAX),
+    };
+    match names.is_empty() {
+        true => Some(0),
+        false => names.iter().filter_map(rank).max(),
+    }
+}
+
+fn longest_range(ranges: &[CidrRange], address: IpAddr) -> Option<usize> {
+    let rank = |range: &CidrRange| {
+        let common = match (range.address_prefix.parse().ok()?, address) {
+            (IpAddr::V4(own), IpAddr::V4(other)) => {
+                (own.to_bits() ^ other.to_bits()).leading_zeros()
+            }
+            (IpAddr::V6(own), IpAddr::V6(other)) => {
+                (own.to_bits() ^ other.to_bits()).leading_zeros()
+            }
+            _ => return None,
+        };
+        let len = range.prefix_len.unwrap_or_default();
+        (common >= len).then_some(len as usize)
+    };
+    match ranges.is_empty() {
+        true => Some(0),
+        false => ranges.iter().filter_map(rank).max(),
+    }
+}
+
+fn tcp_address(address: &Address) -> Option<(IpAddr, u16)> {
+    let Some(address::Address::SocketAddress(socket)) = &address.address else {
+        return None;
+    };
+    let Some(PortSpecifier::PortValue(port @ 1..)) = socket.port_specifier else {
+        return None;
+    };
+    (socket.protocol == 0).then_some((socket.address.parse().ok()?, port.try_into().ok()?))
+}

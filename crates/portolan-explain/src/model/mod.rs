@@ -1,0 +1,60 @@
+//! Envoy's configuration in the form that evaluation and search need. Each part is decoded at its first use.
+
+pub(crate) mod chain;
+pub(crate) mod filters;
+pub(crate) mod listener;
+pub(crate) mod manager;
+pub(crate) mod path;
+pub(crate) mod regex;
+pub(crate) mod rule;
+pub(crate) mod scopes;
+pub(crate) mod table;
+pub(crate) mod text;
+
+use std::fmt::Display;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+use portolan_core::Resource;
+use portolan_types::Any;
+use serde::Serialize;
+
+/// A field of a resource. The path has the form of a consistency finding, so that the command finds its line.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct FieldPlace {
+    #[serde(rename = "type")]
+    pub(crate) type_url: String,
+    pub(crate) name: String,
+    pub(crate) path: String,
+}
+
+impl FieldPlace {
+    pub(crate) fn of(resource: &Resource) -> Self {
+        Self {
+            type_url: resource.type_url().as_str().to_owned(),
+            name: resource.name().to_string(),
+            path: String::new(),
+        }
+    }
+
+    pub(crate) fn field(&self, field: impl Display) -> Self {
+        let dot = if self.path.is_empty() { "" } else { "." };
+        Self {
+            type_url: self.type_url.clone(),
+            name: self.name.clone(),
+            path: format!("{}{dot}{field}", self.path),
+        }
+    }
+}
+
+/// For comparisons within this process.
+pub(crate) fn digest(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The name of the message, without `envoy.extensions.`.
+pub(crate) fn extension_type(config: &Any) -> &str {
+    let name = config.type_url.rsplit('/').next().unwrap_or_default();
+    name.strip_prefix("envoy.extensions.").unwrap_or(name)
+}

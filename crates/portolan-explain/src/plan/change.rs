@@ -1,0 +1,240 @@
+//! The difference between two explanations of one request.
+
+use std::fmt;
+
+use serde::{Serialize, Serializer};
+
+use crate::RequestOutcome::{Forward, NoListener, NoRoute, Rejected, Unknown};
+use crate::model::filters::ActiveFilter;
+use crate::{Explanation, HttpRequest};
+
+/// A request that two configurations treat differently. The `Display` output is a line about the difference.
+#[derive(Clone, Debug, Serialize)]
+pub struct RequestChange {
+    pub(super) kind: RequestChangeKind,
+    summary: String,
+    pub(super) request: HttpRequest,
+    before: Explanation,
+    after: Explanation,
+}
+
+/// The worst aspect of a [`RequestChange`]. Worse kinds are smaller. The `Display` output is the name in JSON, such as
+/// `filter_lost`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum RequestChangeKind {
+    /// A request that was served gets an error from Envoy, or no connection.
+    Lost,
+    /// A filter or the demand for a client certificate no longer applies.
+    FilterLost,
+    /// Envoy answered with an error other than "no route", and now serves the request.
+    Opened,
+    /// The configuration for the request has changed, and the evaluator cannot compute the effect.
+    Unknown,
+    /// Other clusters get the request.
+    Backend,
+    /// Envoy's own response starts, ends or differs.
+    Response,
+    /// The backend gets another path or authority.
+    Rewrite,
+    /// A further filter applies.
+    FilterAdded,
+    /// The order or the configuration of the filters differs.
+    FilterConfig,
+    /// The same clusters have other shares.
+    Weights,
+    /// A request that had no listener or route is served.
+    Gained,
+    /// Another field of the route or its virtual host differs, such as a timeout or an added header.
+    Settings,
+}
+
+impl RequestChange {
+    /// `None` if both are alike. Two unknown outcomes differ only if `is_suspect`.
+    pub(super) fn between(
+        request: HttpRequest,
+        before: Explanation,
+        after: Explanation,
+        is_suspect: bool,
+    ) -> Option<Self> {
+        let (old, new) = (before.assumed(), after.assumed());
+        let (kind, mut summary) = match (old.outcome, new.outcome) {
+            (Unknown, Unknown) if !is_suspect && old.reason == new.reason => return None,
+            (Unknown, Unknown) if old.reason == new.reason => {
+                (RequestChangeKind::Unknown, new.to_string())
+            }
+            (Unknown, _) | (_, Unknown) => (RequestChangeKind::Unknown, format!("{old} → {new}")),
+            _ => difference(old, new)?,
+        };
+        let doubted = [&after, &before]
+            .into_iter()
+            .find(|it| it.otherwise.is_some());
+        if let Some(reason) = doubted.and_then(Explanation::reason) {
+            summary = format!("{summary}; not certain, because {reason}");
+        }
+        Some(Self {
+            kind,
+            summary,
+            request,
+            before,
+            after,
+        })
+    }
+
+    /// The kind.
+    #[must_use]
+    pub fn kind(&self) -> RequestChangeKind {
+        self.kind
+    }
+
+    /// The witness: one of the affected requests.
+    #[must_use]
+    pub fn request(&self) -> &HttpRequest {
+        &self.request
+    }
+
+    /// The way of the request in the old configuration.
+    #[must_use]
+    pub fn before(&self) -> &Explanation {
+        &self.before
+    }
+
+    /// The way of the request in the new configuration.
+    #[must_use]
+    pub fn after(&self) -> &Explanation {
+        &self.after
+    }
+}
+
+impl fmt::Display for RequestChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.summary)
+    }
+}
+
+impl RequestChangeKind {
+    #[doc(hidden)]
+    pub const NAMES: &[(Self, &str)] = &[
+        (Self::Lost, "lost"),
+        (Self::FilterLost, "filter_lost"),
+        (Self::Opened, "opened"),
+        (Self::Unknown, "unknown"),
+        (Self::Backend, "backend"),
+        (Self::Response, "response"),
+        (Self::Rewrite, "rewrite"),
+        (Self::FilterAdded, "filter_added"),
+        (Self::FilterConfig, "filter_config"),
+        (Self::Weights, "weights"),
+        (Self::Gained, "gained"),
+        (Self::Settings, "settings"),
+    ];
+}
+
+impl fmt::Display for RequestChangeKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(Self::NAMES[*self as usize].1)
+    }
+}
+
+impl Serialize for RequestChangeKind {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+fn difference(old: &Explanation, new: &Explanation) -> Option<(RequestChangeKind, String)> {
+    use RequestChangeKind as Kind;
+    let is_absent = |it: &Explanation| matches!(it.outcome, NoListener | NoRoute);
+    let is_error =
+        |it: &Explanation| is_absent(it) || it.outcome == Rejected || it.status >= Some(400);
+    let both = |kind| Some((kind, format!("{old} → {new}")));
+    let is_same_end =
+        (old.outcome, old.status, &old.location) == (new.outcome, new.status, &new.location);
+    match (is_error(old), is_error(new)) {
+        (false, true) => both(Kind::Lost),
+        (true, false) if is_absent(old) => both(Kind::Gained),
+        (true, false) => both(Kind::Opened),
+        (true, true) if is_same_end => (old.filters != new.filters)
+            .then(|| (Kind::Settings, format!("{new}, with other filters"))),
+        (true, true) => both(Kind::Response),
+        (false, false) => difference_of_served(old, new, is_same_end),
+    }
+}
+
+fn difference_of_served(
+    old: &Explanation,
+    new: &Explanation,
+    is_same_end: bool,
+) -> Option<(RequestChangeKind, String)> {
+    use RequestChangeKind as Kind;
+    let both = |kind| Some((kind, format!("{old} → {new}")));
+    let filters =
+        |it: &'_ Explanation| [it.connection_filters.clone(), it.certain_filters.clone()].concat();
+    let (had, has) = (filters(old), filters(new));
+    let (lost, added) = (missing(&had, &has), missing(&has, &had));
+    let same = |kind, text: String| Some((kind, format!("{new}, {text}")));
+    let seen = |it: &Explanation| {
+        format!(
+            "{}{}",
+            it.authority().unwrap_or("?"),
+            it.path().unwrap_or("/?")
+        )
+    };
+    if !lost.is_empty() && (is_same_end || new.outcome == Forward) {
+        let ways = if is_same_end && old.clusters == new.clusters {
+            new.to_string()
+        } else {
+            format!("{old} → {new}")
+        };
+        Some((Kind::FilterLost, format!("{ways}, now without {lost}")))
+    } else if !is_same_end {
+        both(Kind::Response)
+    } else if old.clusters != new.clusters {
+        both(Kind::Backend)
+    } else if seen(old) != seen(new) {
+        let is_known = [old, new]
+            .iter()
+            .all(|it| it.path.is_some() && it.authority.is_some());
+        same(
+            if is_known {
+                Kind::Rewrite
+            } else {
+                Kind::Settings
+            },
+            format!("which gets {} → {}", seen(old), seen(new)),
+        )
+    } else if !added.is_empty() {
+        same(Kind::FilterAdded, format!("now with {added}"))
+    } else if had != has {
+        let changed: Vec<_> = has
+            .iter()
+            .filter(|it| !had.contains(it))
+            .map(|it| it.name.as_str())
+            .collect();
+        match changed.is_empty() {
+            true => same(
+                Kind::FilterConfig,
+                "with another order of the filters".to_owned(),
+            ),
+            false => same(
+                Kind::FilterConfig,
+                format!("with another configuration of {}", changed.join(", ")),
+            ),
+        }
+    } else if old.shares != new.shares {
+        both(Kind::Weights)
+    } else {
+        same(
+            Kind::Settings,
+            "with other settings of the route".to_owned(),
+        )
+        .filter(|_| old.settings != new.settings)
+    }
+}
+
+/// The names in the first list that the second one lacks.
+fn missing(these: &[ActiveFilter], from: &[ActiveFilter]) -> String {
+    let names = these.iter().map(|it| it.name.as_str());
+    let names = names.filter(|name| from.iter().all(|it| it.name != *name));
+    names.collect::<Vec<_>>().join(", ")
+}

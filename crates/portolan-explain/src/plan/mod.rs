@@ -1,0 +1,217 @@
+//! Searches for requests that two configurations treat differently.
+//!
+//! `connections` pairs the filter chains of both configurations, `hosts` their virtual hosts, and `routes` their routes.
+//! Each pair yields a few requests. Only the evaluator decides whether they differ, so a fault of the search can miss a
+//! change, but cannot invent one.
+
+mod change;
+mod connections;
+mod hosts;
+mod routes;
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use portolan_core::well_known::{
+    CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
+};
+use portolan_core::{ResourceSet, Snapshot, TypeUrl};
+use serde::Serialize;
+
+pub use self::change::{RequestChange, RequestChangeKind};
+use crate::budget::{Budget, CompiledBytes};
+use crate::evaluate::Detail;
+use crate::{Evaluator, HttpRequest};
+
+const STEPS: u64 = 2_000_000_000;
+const MAX_CHANGES: usize = 200;
+const MAX_GAPS: usize = 20;
+
+/// The types that decide about a request before it reaches a cluster.
+const ROUTING: [TypeUrl; 6] = [
+    LISTENER,
+    FILTER_CHAIN,
+    ROUTE,
+    SCOPED_ROUTE,
+    VIRTUAL_HOST,
+    EXTENSION_CONFIG,
+];
+
+/// The requests that a change of the configuration affects. It comes from [`Evaluator::compare`].
+///
+/// The search derives requests from the domains and matchers of both configurations, so an empty result is no proof. The
+/// serialized form is that of `portolan plan --json`.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Impact {
+    changes: Vec<RequestChange>,
+    omitted: usize,
+    gaps: Vec<String>,
+}
+
+impl Impact {
+    /// At most 200 changes, the worst first.
+    #[must_use]
+    pub fn changes(&self) -> &[RequestChange] {
+        &self.changes
+    }
+
+    /// The number of further changes. None of them is worse than a listed one.
+    #[must_use]
+    pub fn omitted(&self) -> usize {
+        self.omitted
+    }
+
+    /// Sentences about the parts that the search has left out, and about the limits that it has reached.
+    #[must_use]
+    pub fn gaps(&self) -> &[String] {
+        &self.gaps
+    }
+}
+
+impl Evaluator {
+    /// Searches for requests that this configuration and the `new` one treat differently. The search takes at most two
+    /// billion steps, which are some seconds in an optimized build, and [reports](Impact::gaps) when it stops early.
+    #[must_use]
+    pub fn compare(&self, new: &Self) -> Impact {
+        let nothing = ResourceSet::empty();
+        let sets = |url: &TypeUrl| {
+            [self, new].map(|side| side.snapshot.set(url).unwrap_or(&nothing).clone())
+        };
+        let [old_clusters, new_clusters] = sets(&CLUSTER);
+        let clusters = new_clusters.diff_from(&old_clusters);
+        let clusters = clusters
+            .names()
+            .filter(|name| self.has_cluster(name) != new.has_cluster(name));
+        let mut search = ImpactSearch {
+            sides: [self, new],
+            budget: &Budget::new(STEPS, &CompiledBytes::default()),
+            changed_clusters: clusters.map(ToString::to_string).collect(),
+            compared: HashSet::new(),
+            reported: HashSet::new(),
+            found: BTreeMap::new(),
+            omitted: 0,
+            gaps: BTreeSet::new(),
+        };
+        if !search.changed_clusters.is_empty()
+            || !have_same(&self.snapshot, &new.snapshot, &ROUTING)
+        {
+            search.compare_connections();
+        }
+        search.finish()
+    }
+}
+
+/// Whether a change is only one of endpoints, secrets or runtime layers. A gate lets it pass without a check, so that these
+/// keep flowing even if the published snapshot breaks a new expectation.
+#[doc(hidden)]
+#[must_use]
+pub fn keeps_all_outcomes(previous: Option<&Snapshot>, next: &Snapshot) -> bool {
+    previous.is_some_and(|previous| {
+        have_same(previous, next, &ROUTING) && have_same(previous, next, &[CLUSTER])
+    })
+}
+
+fn have_same(old: &Snapshot, new: &Snapshot, urls: &[TypeUrl]) -> bool {
+    let nothing = ResourceSet::empty();
+    urls.iter().all(|url| {
+        old.set(url)
+            .unwrap_or(&nothing)
+            .same_content(new.set(url).unwrap_or(&nothing))
+    })
+}
+
+struct ImpactSearch<'a> {
+    /// The old and the new configuration, as in all pairs of this module.
+    sides: [&'a Evaluator; 2],
+    budget: &'a Budget,
+    /// The clusters that only one side has.
+    changed_clusters: HashSet<String>,
+    /// The digests of the pairs of route configurations with their surroundings. Many chains can share one.
+    compared: HashSet<u64>,
+    reported: HashSet<u64>,
+    found: BTreeMap<RequestChangeKind, Vec<RequestChange>>,
+    omitted: usize,
+    gaps: BTreeSet<String>,
+}
+
+impl ImpactSearch<'_> {
+    fn judge(&self, request: HttpRequest, is_suspect: bool) -> Option<RequestChange> {
+        let [before, after] = self
+            .sides
+            .map(|side| side.follow(&request, Detail::Settings, self.budget));
+        // Without steps, an explanation is unknown for no reason of the configuration.
+        (!self.budget.is_spent()).then_some(())?;
+        RequestChange::between(request, before, after, is_suspect)
+    }
+
+    /// Reports the request with the worst change, and among equals the first.
+    fn probe(&mut self, requests: impl IntoIterator<Item = HttpRequest>, is_suspect: bool) {
+        let mut changes: Vec<_> = requests
+            .into_iter()
+            .filter_map(|it| self.judge(it, is_suspect))
+            .collect();
+        changes.sort_by_key(|it| (it.kind == RequestChangeKind::Unknown, it.kind));
+        let Some(change) = changes.into_iter().next() else {
+            return;
+        };
+        let change = self.simplify(change);
+        let key = match change.kind {
+            RequestChangeKind::Unknown => {
+                crate::model::digest(&(change.to_string(), change.request.port()))
+            }
+            _ => crate::model::digest(&change.request),
+        };
+        if self.reported.insert(key) {
+            let same_kind = self.found.entry(change.kind).or_default();
+            match same_kind.len() < MAX_CHANGES {
+                true => same_kind.push(change),
+                false => self.omitted += 1,
+            }
+        }
+    }
+
+    /// Moves the authority from the header `host` into the URL, as far as the change stays the same.
+    fn simplify(&self, change: RequestChange) -> RequestChange {
+        if self.count(change.kind) >= MAX_CHANGES {
+            return change;
+        }
+        let mut request = change.request.clone();
+        let authority = request.authority();
+        let name = crate::request::split_port(&authority).0;
+        if name.parse::<std::net::IpAddr>().is_err() && !name.starts_with(['[', '.']) {
+            name.clone_into(&mut request.host);
+        }
+        if request.url_authority() == authority {
+            request.headers.retain(|(name, _)| name != "host");
+        }
+        let simpler = Some(request)
+            .filter(|it| *it != change.request)
+            .and_then(|it| self.judge(it, true));
+        simpler
+            .filter(|it| it.to_string() == change.to_string())
+            .unwrap_or(change)
+    }
+
+    fn count(&self, kind: RequestChangeKind) -> usize {
+        self.found.get(&kind).map_or(0, Vec::len)
+    }
+
+    fn gap(&mut self, text: String) {
+        if self.gaps.len() < MAX_GAPS {
+            self.gaps.insert(text);
+        }
+    }
+
+    fn finish(self) -> Impact {
+        let mut changes: Vec<_> = self.found.into_values().flatten().collect();
+        let omitted = self.omitted + changes.len().saturating_sub(MAX_CHANGES);
+        changes.truncate(MAX_CHANGES);
+        let is_over = self.budget.is_exceeded();
+        let limit =
+            is_over.then(|| "the search has reached its limit of time or memory".to_owned());
+        Impact {
+            changes,
+            omitted,
+            gaps: limit.into_iter().chain(self.gaps).collect(),
+        }
+    }
+}

@@ -1,0 +1,377 @@
+//! The requests that can meet different routes in two virtual hosts.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+
+use portolan_types::envoy::config::route::v3::redirect_action::PathRewriteSpecifier;
+use portolan_types::envoy::config::route::v3::route::Action;
+use portolan_types::envoy::config::route::v3::route_action::{
+    ClusterSpecifier, HostRewriteSpecifier,
+};
+use portolan_types::envoy::config::route::v3::{Route, RouteMatch};
+use prost::Message as _;
+
+use super::ImpactSearch;
+use crate::model::rule::{Clause, Subject};
+use crate::model::table::{HostRoutes, RuleIndex};
+use crate::model::text::TextTest;
+use crate::search::{Purpose, RequestSample, Solution, Solver};
+use crate::{HttpRequest, RequestChangeKind};
+
+/// The virtual hosts that one authority meets.
+pub(super) struct HostPair<'a> {
+    pub(super) request: HttpRequest,
+    pub(super) hosts: [Option<&'a HostRoutes>; 2],
+    pub(super) is_same_above: bool,
+    /// Whether the normalization of requests differs.
+    pub(super) reads_differently: bool,
+}
+
+/// The position of a route on each side. The position after the last route stands for "no route".
+type RoutePair = [usize; 2];
+
+impl ImpactSearch<'_> {
+    pub(super) fn compare_hosts(&mut self, pair: &HostPair<'_>) {
+        let [old, new] = pair.hosts.map(|it| it.map(|host| &host.config));
+        let is_same_host = pair.is_same_above && old == new;
+        let routes = pair.hosts.map(|it| it.map_or(&[][..], |host| &host.routes));
+        self.budget.spend((routes[0].len() + routes[1].len()) * 100);
+        let is_unchanged = |old: &Route, new: &Route| {
+            is_same_host && old == new && !self.uses_changed_cluster(new)
+        };
+        if is_same_host
+            && routes[0].len() == routes[1].len()
+            && routes[0]
+                .iter()
+                .zip(routes[1])
+                .all(|(old, new)| is_unchanged(old, new))
+        {
+            return;
+        }
+        let aligned = align(routes);
+        let changed = aligned
+            .iter()
+            .filter(|[old, new]| !is_unchanged(&routes[0][*old], &routes[1][*new]));
+        let mut pairs: BTreeSet<_> = changed.copied().collect();
+        pairs.extend((!is_same_host).then(|| routes.map(<[Route]>::len)));
+        let nothing = RuleIndex::default();
+        let indexes = pair.hosts.map(|it| it.map_or(&nothing, HostRoutes::index));
+        // Two aligned routes never meet the same request unless they are a pair: one would be earlier on both sides.
+        for (side, other) in [(0, 1), (1, 0)] {
+            let is_aligned: BTreeSet<_> = aligned.iter().map(|pair| pair[side]).collect();
+            for at in (0..routes[side].len()).filter(|at| !is_aligned.contains(at)) {
+                let overlapping = indexes[other].overlapping(&indexes[side].rules[at]);
+                if !self.budget.spend(overlapping.len() * 1_000) {
+                    return;
+                }
+                // An aligned route that is earlier on this side has already taken its requests.
+                let earlier = aligned.partition_point(|pair| pair[side] < at);
+                let is_taken = |it: &usize| {
+                    aligned[..earlier]
+                        .binary_search_by_key(it, |pair| pair[other])
+                        .is_ok()
+                };
+                let others = overlapping
+                    .into_iter()
+                    .filter(|it| !is_taken(it))
+                    .chain([routes[other].len()]);
+                pairs.extend(others.map(|it| if side == 0 { [at, it] } else { [it, at] }));
+            }
+        }
+        // One line stands for all routes of a virtual host that only one side has.
+        let whole = |search: &Self| {
+            search.count(RequestChangeKind::Lost) + search.count(RequestChangeKind::Gained)
+        };
+        let (before, is_one_sided) = (whole(self), pair.hosts.iter().any(Option::is_none));
+        for positions in pairs {
+            if self.budget.is_spent() || (is_one_sided && whole(self) > before) {
+                return;
+            }
+            self.compare_routes(
+                pair,
+                indexes,
+                [0, 1].map(|side| routes[side].get(positions[side])),
+                positions,
+            );
+        }
+    }
+
+    /// Probes with requests that meet exactly these routes.
+    fn compare_routes(
+        &mut self,
+        pair: &HostPair<'_>,
+        indexes: [&RuleIndex; 2],
+        routes: [Option<&Route>; 2],
+        positions: RoutePair,
+    ) {
+        let rules = [0, 1].map(|side| indexes[side].rules.get(positions[side]));
+        if rules.iter().flatten().any(|rule| rule.never.is_some()) {
+            return;
+        }
+        let wanted: Vec<_> = rules
+            .iter()
+            .flatten()
+            .flat_map(|rule| &rule.clauses)
+            .collect();
+        let earlier = [0, 1].map(|side| (indexes[side], positions[side]));
+        let defaults = defaults_of(&pair.request);
+        let budget = self.budget;
+        let solve = |wanted: &[&Clause], avoids_doubt| {
+            let solver = Solver {
+                purpose: Purpose::Witness,
+                defaults: &defaults,
+                avoids_doubt,
+                budget,
+            };
+            solver.solve(wanted, &earlier)
+        };
+        let mut solution = solve(&wanted, true);
+        if !matches!(solution, Solution::Found(_)) {
+            solution = solve(&wanted, false);
+        }
+        let mut samples = match solution {
+            Solution::Found(sample) => vec![sample],
+            Solution::Impossible(_) => return,
+            Solution::Undecided | Solution::OverLimit => {
+                let host = pair
+                    .hosts
+                    .iter()
+                    .flatten()
+                    .next_back()
+                    .map_or("", |it| &it.name);
+                return self.gap(format!("the search has left out a pair of routes of virtual host {host}, whose matchers are too complex"));
+            }
+        };
+        // A rewrite has an effect only on the paths that its regex matches.
+        for regex in routes
+            .into_iter()
+            .flatten()
+            .flat_map(rewrite_regexes)
+            .collect::<BTreeSet<_>>()
+        {
+            let clause = Clause::new(Subject::Path, TextTest::regex(&format!(".*(?:{regex}).*")));
+            if let Solution::Found(sample) = solve(&[&wanted[..], &[&clause]].concat(), true) {
+                samples.push(sample);
+            }
+        }
+        let requests = samples
+            .iter()
+            .filter_map(|sample| request_of(sample, &defaults, &pair.request));
+        let mut requests: Vec<_> = requests.collect();
+        let Some(first) = requests.first().cloned() else {
+            return;
+        };
+        // Variants can meet other routes. They are tried only if the plain requests show nothing.
+        if requests
+            .iter()
+            .all(|it| self.judge(it.clone(), false).is_none())
+        {
+            requests.extend(variants(&first, routes));
+        }
+        self.probe(requests, true);
+        if pair.reads_differently {
+            self.probe(spellings(&first), false);
+        }
+    }
+
+    fn uses_changed_cluster(&self, route: &Route) -> bool {
+        let Some(Action::Route(action)) = &route.action else {
+            return false;
+        };
+        match &action.cluster_specifier {
+            Some(ClusterSpecifier::Cluster(name)) => self.changed_clusters.contains(name),
+            Some(ClusterSpecifier::WeightedClusters(all)) => all
+                .clusters
+                .iter()
+                .any(|it| self.changed_clusters.contains(&it.name)),
+            _ => false,
+        }
+    }
+}
+
+/// The longest list of routes that have the same `match` and the same order on both sides.
+fn align(routes: [&[Route]; 2]) -> Vec<RoutePair> {
+    let key = |route: &Route| route.r#match.as_ref().map(RouteMatch::encode_to_vec);
+    let mut positions = HashMap::<_, VecDeque<usize>>::new();
+    for (at, route) in routes[1].iter().enumerate() {
+        positions.entry(key(route)).or_default().push_back(at);
+    }
+    let pairs = routes[0].iter().enumerate();
+    let pairs: Vec<_> = pairs
+        .filter_map(|(at, route)| Some([at, positions.get_mut(&key(route))?.pop_front()?]))
+        .collect();
+    // `ends[n]` is the pair that ends the best increasing run of n + 1 pairs.
+    let (mut ends, mut previous) = (Vec::<usize>::new(), Vec::new());
+    for (at, pair) in pairs.iter().enumerate() {
+        let len = ends.partition_point(|end| pairs[*end][1] < pair[1]);
+        previous.push(len.checked_sub(1).map(|before| ends[before]));
+        match ends.get_mut(len) {
+            Some(end) => *end = at,
+            None => ends.push(at),
+        }
+    }
+    let run = std::iter::successors(ends.last().copied(), |at| previous[*at]);
+    let mut run: Vec<_> = run.map(|at| pairs[at]).collect();
+    run.reverse();
+    run
+}
+
+fn rewrite_regexes(route: &Route) -> Vec<&str> {
+    let rewrites = match &route.action {
+        Some(Action::Route(action)) => match &action.host_rewrite_specifier {
+            Some(HostRewriteSpecifier::HostRewritePathRegex(rewrite)) => {
+                vec![action.regex_rewrite.as_ref(), Some(rewrite)]
+            }
+            _ => vec![action.regex_rewrite.as_ref()],
+        },
+        Some(Action::Redirect(redirect)) => match &redirect.path_rewrite_specifier {
+            Some(PathRewriteSpecifier::RegexRewrite(rewrite)) => vec![Some(rewrite)],
+            _ => Vec::new(),
+        },
+        _ => Vec::new(),
+    };
+    rewrites
+        .into_iter()
+        .flatten()
+        .filter_map(|it| Some(it.pattern.as_ref()?.regex.as_str()))
+        .collect()
+}
+
+fn defaults_of(request: &HttpRequest) -> RequestSample {
+    let scheme = if request.is_tls { "https" } else { "http" };
+    let mut defaults = RequestSample::new(&request.authority(), scheme);
+    for (name, value) in request.headers.iter().filter(|(name, _)| name != "host") {
+        defaults.set(Subject::Header(name.clone()), value);
+    }
+    defaults
+}
+
+/// `None` if a client cannot send the values.
+fn request_of(
+    sample: &RequestSample,
+    defaults: &RequestSample,
+    base: &HttpRequest,
+) -> Option<HttpRequest> {
+    let (mut request, mut query, mut cookies) = (base.clone(), Vec::new(), Vec::new());
+    for (subject, values) in sample
+        .0
+        .iter()
+        .filter(|(subject, values)| defaults.values(subject) != &values[..])
+    {
+        let value = str::from_utf8(values.first()?).ok()?;
+        match subject {
+            Subject::Path | Subject::PathWithParameters => value.clone_into(&mut request.target),
+            Subject::Query(name) => query.push(format!("{name}={value}")),
+            Subject::Cookie(name) => cookies.push(format!("{name}={value}")),
+            Subject::Header(name) if name == ":method" => {
+                request = request.with_method(value).ok()?
+            }
+            Subject::Header(name) => {
+                let name = match name.as_str() {
+                    ":authority" => "host",
+                    ":scheme" => "x-forwarded-proto",
+                    name => name,
+                };
+                request.headers.retain(|(other, _)| other != name);
+                request = request.with_header(name, value).ok()?;
+            }
+        }
+    }
+    if !cookies.is_empty() {
+        request = request.with_header("cookie", &cookies.join("; ")).ok()?;
+    }
+    if !query.is_empty() {
+        request.target = format!("{}?{}", request.target, query.join("&"));
+    }
+    request
+        .target
+        .bytes()
+        .all(|byte| byte.is_ascii_graphic() && byte != b'#')
+        .then_some(request)
+}
+
+fn with_path(request: &HttpRequest, change: impl FnOnce(&str) -> String) -> HttpRequest {
+    let target = &request.target;
+    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+    HttpRequest {
+        target: change(path) + query,
+        ..request.clone()
+    }
+}
+
+/// Requests with the parts that actions read: the rest of a path, a query, the scheme, and named headers.
+fn variants(request: &HttpRequest, routes: [Option<&Route>; 2]) -> Vec<HttpRequest> {
+    let mut all = ["x", "/x"]
+        .map(|rest| with_path(request, |path| format!("{path}{rest}")))
+        .to_vec();
+    let mark = if request.target.contains('?') {
+        '&'
+    } else {
+        '?'
+    };
+    all.push(HttpRequest {
+        target: format!("{}{mark}x=1", request.target),
+        ..request.clone()
+    });
+    let mut headers = vec![(
+        "x-forwarded-proto",
+        if request.is_tls { "http" } else { "https" },
+    )];
+    for route in routes.into_iter().flatten() {
+        if let Some(Action::Route(action)) = &route.action
+            && let Some(HostRewriteSpecifier::HostRewriteHeader(name)) =
+                &action.host_rewrite_specifier
+        {
+            headers.push((name, "x"));
+        }
+    }
+    let headers = headers
+        .into_iter()
+        .filter(|(name, _)| request.values(name).next().is_none());
+    all.extend(headers.filter_map(|(name, value)| request.clone().with_header(name, value).ok()));
+    all
+}
+
+/// Other ways to write a request, which normalization removes or rejects.
+fn spellings(request: &HttpRequest) -> Vec<HttpRequest> {
+    let changes: [fn(&str) -> String; 7] = [
+        |path| format!("/{path}"),
+        |path| format!("/x/..{path}"),
+        |path| format!("{path};x"),
+        |path| format!("{path}%2Fx"),
+        |path| format!("/{}", path[1..].replacen('/', "%2F", 1)),
+        |path| format!("/{}", path[1..].replacen('/', ";x/", 1)),
+        |path| {
+            path.as_bytes().get(1).map_or_else(
+                || "/%78".to_owned(),
+                |first| format!("/%{first:02X}{}", &path[2..]),
+            )
+        },
+    ];
+    let mut all = changes.map(|change| with_path(request, change)).to_vec();
+    let (authority, port) = (request.authority(), request.port());
+    let mut bare = request.clone();
+    bare.headers.retain(|(name, _)| name != "host");
+    let authorities = [
+        format!("{authority}:{port}"),
+        format!("{authority}:1"),
+        format!("{authority}."),
+    ];
+    all.extend(
+        authorities
+            .iter()
+            .filter_map(|it| bare.clone().with_header("host", it).ok()),
+    );
+    let headers = [
+        ("x_y", "1"),
+        (
+            "x-forwarded-proto",
+            if request.is_tls { "http" } else { "https" },
+        ),
+    ];
+    all.extend(
+        headers
+            .iter()
+            .filter_map(|(name, value)| request.clone().with_header(name, value).ok()),
+    );
+    all
+}

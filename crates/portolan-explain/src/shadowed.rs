@@ -1,0 +1,155 @@
+//! Routes that no request reaches, because earlier routes take all their requests.
+
+use std::collections::HashSet;
+
+use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
+use portolan_core::{Resource, Snapshot};
+use portolan_types::envoy::config::route::v3::VirtualHost;
+use prost::Message;
+use prost::bytes::Bytes;
+
+use crate::budget::{Budget, CompiledBytes};
+use crate::model::chain::ChainEnd;
+use crate::model::listener::ListenerModel;
+use crate::model::manager::RouteSource;
+use crate::model::table::HostRoutes;
+use crate::model::{FieldPlace, digest};
+use crate::search::{Purpose, RequestSample, Solution, Solver};
+
+/// For one resource. The check runs for each publication that changes the resource.
+const STEPS: u64 = 200_000_000;
+const MAX_NAMED: usize = 3;
+const MAX_REMEMBERED: usize = 100_000;
+
+/// Searches successive resources. It remembers the virtual hosts without a shadowed route, so an edit of one virtual host in
+/// a large route configuration costs little.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct ShadowSearch {
+    clean: HashSet<u64>,
+}
+
+/// A `RouteConfiguration` whose virtual hosts stay encoded.
+#[derive(Clone, PartialEq, Message)]
+struct EncodedHosts {
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    virtual_hosts: Vec<Bytes>,
+    #[prost(bool, tag = "15")]
+    ignores_parameters: bool,
+}
+
+impl ShadowSearch {
+    /// The path of each shadowed route in a resource, with a sentence about it. A last entry without a path says that the
+    /// search has reached its limit.
+    pub fn search(&mut self, resource: &Resource) -> Vec<(String, String)> {
+        let url = resource.type_url();
+        if ![ROUTE, VIRTUAL_HOST, LISTENER].contains(url) {
+            return Vec::new();
+        }
+        let (budget, place) = (
+            Budget::new(STEPS, &CompiledBytes::default()),
+            FieldPlace::of(resource),
+        );
+        let mut found = Vec::new();
+        if *url == ROUTE {
+            let table = EncodedHosts::decode(resource.body()).unwrap_or_default();
+            for (at, host) in table.virtual_hosts.into_iter().enumerate() {
+                let place = || place.field(format_args!("virtual_hosts[{at}]"));
+                self.check_encoded(host, table.ignores_parameters, place, &budget, &mut found);
+            }
+        } else if *url == VIRTUAL_HOST {
+            // Its route configuration may ignore `;` parameters. A proof for that case also holds for the other one.
+            self.check_encoded(resource.body(), true, || place, &budget, &mut found);
+        } else {
+            for chain in &ListenerModel::new(resource).chains {
+                if let ChainEnd::Http(manager) = &chain.content(&Snapshot::empty()).end
+                    && let RouteSource::Inline(table) = &manager.routes
+                {
+                    table
+                        .hosts
+                        .iter()
+                        .for_each(|host| check_host(host, &budget, &mut found));
+                }
+            }
+        }
+        if budget.is_exceeded() {
+            let says = "the search for shadowed routes has reached its limit, and has not checked all routes";
+            found.push((String::new(), says.to_owned()));
+        }
+        found
+    }
+
+    fn check_encoded(
+        &mut self,
+        host: Bytes,
+        ignores_parameters: bool,
+        place: impl FnOnce() -> FieldPlace,
+        budget: &Budget,
+        found: &mut Vec<(String, String)>,
+    ) {
+        let (key, before) = (digest(&(&host, ignores_parameters)), found.len());
+        if self.clean.contains(&key) {
+            return;
+        }
+        let config = VirtualHost::decode(host).unwrap_or_default();
+        check_host(
+            &HostRoutes::new(config, place(), ignores_parameters),
+            budget,
+            found,
+        );
+        if self.clean.len() >= MAX_REMEMBERED {
+            self.clean.clear();
+        }
+        if found.len() == before && !budget.is_exceeded() {
+            self.clean.insert(key);
+        }
+    }
+}
+
+fn check_host(host: &HostRoutes, budget: &Budget, found: &mut Vec<(String, String)>) {
+    if host.routes.len() < 2 {
+        return;
+    }
+    let (index, defaults) = (host.index(), RequestSample::new("x", "http"));
+    let solver = Solver {
+        purpose: Purpose::Proof,
+        defaults: &defaults,
+        avoids_doubt: false,
+        budget,
+    };
+    for (at, rule) in index
+        .rules
+        .iter()
+        .enumerate()
+        .filter(|(_, rule)| rule.never.is_none())
+    {
+        if budget.is_spent() || !index.overlaps_earlier(at) {
+            continue;
+        }
+        let wanted: Vec<_> = rule.clauses.iter().collect();
+        let Solution::Impossible(mut takers) = solver.solve(&wanted, &[(index, at)]) else {
+            continue;
+        };
+        takers.sort_unstable();
+        let names: Vec<_> = takers
+            .iter()
+            .take(MAX_NAMED)
+            .map(|at| format!("{:?}", host.title(*at)))
+            .collect();
+        let takers = match takers.len() {
+            0 => continue,
+            1 => format!("route {} takes", names[0]),
+            2..=MAX_NAMED => format!("routes {} take", names.join(", ")),
+            count => format!(
+                "routes {} and {} more take",
+                names.join(", "),
+                count - MAX_NAMED
+            ),
+        };
+        let says = format!(
+            "the earlier {takers} all requests of route {:?}",
+            host.title(at)
+        );
+        found.push((host.place_of(at).path, says));
+    }
+}

@@ -1,0 +1,14 @@
+//! The results that need no Envoy. `tests/src/bin/explain` compares the rules with a real one.
+
+#![expect(
+    clippy::unwrap_used,
+    reason = "tests and their fixtures fail by panicking"
+)]
+
+mod compare;
+mod evaluate;
+mod expectations;
+mod fixtures;
+mod pieces;
+mod requests;
+mod shadowed;
