@@ -1,8 +1,8 @@
 //! Quarantine of NACKed resources. A [`Probe`] finds the invalid parts on the stream that NACKed, and the node votes against
 //! them. After a quorum of votes, the group gets snapshots that [`withhold`] these parts.
 
-mod addresses;
-mod domains;
+#[cfg(test)]
+mod golden;
 mod part;
 mod probe;
 mod search;
@@ -10,7 +10,6 @@ mod suspects;
 #[cfg(test)]
 mod tests;
 mod units;
-mod withhold;
 
 pub(crate) use self::part::Part;
 pub(crate) use self::probe::Probe;
@@ -18,5 +17,4 @@ pub(crate) use self::search::Progress;
 pub(crate) use self::suspects::{
     Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, SharedQuorum, Suspect, Vote,
 };
-pub(crate) use self::units::Units;
-pub(crate) use self::withhold::withhold;
+pub(crate) use self::units::{Units, withhold};

@@ -21,7 +21,7 @@ use portolan_core::{References, Snapshot, TypeUrl};
 
 use super::part::Part;
 use super::search::{Progress, Search};
-use super::withhold::withhold;
+use super::units::withhold;
 use crate::config::{STEERED, set_of};
 
 /// After this time, a client that does not answer its probes loses its place.

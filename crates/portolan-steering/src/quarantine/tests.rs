@@ -1,13 +1,14 @@
-use portolan_core::Snapshot;
 use portolan_core::well_known::{LISTENER, ROUTE};
+use portolan_core::{Snapshot, TypeUrl};
 use portolan_references::EnvoyReferences;
+use portolan_references::pieces::Piece;
 use portolan_resources::{AddTyped, TypedResource, build};
 use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
 use prost::Message;
 
 use super::part::Part;
 use super::search::{Progress, Search};
-use super::withhold::withhold;
+use super::units::withhold;
 use crate::config::set_of;
 
 /// Virtual hosts with their domains and clusters.
@@ -34,6 +35,10 @@ fn host(name: impl ToString) -> Part {
         name: "routes".to_owned(),
         host: Some(name.to_string()),
     }
+}
+
+fn whole(url: &TypeUrl, name: &str) -> Part {
+    Part::of(&Piece::whole(url, name))
 }
 
 #[track_caller]
@@ -162,12 +167,12 @@ fn a_virtual_host_is_not_divided_from_changed_fields_of_its_route_configuration(
     };
     let old = config(&[("www", "1")], "old-rule");
     let new = config(&[("payroll", "1"), ("www", "2")], "new-rule");
-    let whole = Part::whole(&ROUTE, "routes");
+    let routes = whole(&ROUTE, "routes");
     assert_eq!(
         Part::changed(&set_of(&new, &ROUTE), &set_of(&old, &ROUTE)),
-        std::slice::from_ref(&whole)
+        std::slice::from_ref(&routes)
     );
-    assert_withheld(&old, &new, whole, &old);
+    assert_withheld(&old, &new, routes, &old);
     assert_withheld(&old, &new, host("www"), &old);
 }
 
@@ -190,7 +195,7 @@ fn a_listener_that_takes_connections_from_another_one_is_withheld_with_it() {
         ("other", "0.0.0.0:81", 2),
     ]);
     let expected = config(&[("any", "0.0.0.0:80", 1), ("other", "0.0.0.0:81", 2)]);
-    assert_withheld(&old, &new, Part::whole(&LISTENER, "login"), &expected);
+    assert_withheld(&old, &new, whole(&LISTENER, "login"), &expected);
 }
 
 /// The virtual host that Envoy chooses for a host name. Panics if a domain has two of them.
