@@ -92,7 +92,7 @@ impl Checks {
     }
 
     /// Denies each [error](Severity::Error) whose kind has no [policy](Self::with_policy) of its own. Use it instead of
-    /// [`strict`](Self::strict) if the server has another reader of references.
+    /// [`strict`](Self::strict) if a server outside of a `ControlPlane` has another reader of references.
     #[must_use]
     pub fn with_errors_denied(mut self) -> Self {
         self.errors = Policy::Deny;

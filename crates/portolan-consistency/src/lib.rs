@@ -46,6 +46,7 @@ mod compat;
 mod cycles;
 mod finding;
 mod policy;
+mod reader;
 mod report;
 #[cfg(feature = "schema")]
 pub mod schema;

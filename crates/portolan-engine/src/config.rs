@@ -91,11 +91,19 @@ impl SessionConfig {
 
     /// Sets the reader for references between resources. Default: [`EnvoyReferences`], for Envoy's and gRPC's resources.
     ///
-    /// A reader for types of your own passes Envoy's on to [`EnvoyReferences`] if both are served.
+    /// A reader for types of your own passes Envoy's on to [`EnvoyReferences`] if both are served. In a `ControlPlane`, the checks,
+    /// the publish loop and steering use this reader too.
     #[must_use]
     pub fn with_references(mut self, references: Arc<dyn References>) -> Self {
         self.references = references;
         self
+    }
+
+    /// The reader for references, for the other parts of a control plane.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared_references(&self) -> Arc<dyn References> {
+        Arc::clone(&self.references)
     }
 
     /// Reads no references. Use this if resources do not refer to each other.

@@ -157,6 +157,20 @@ impl XdsServerBuilder {
         self
     }
 
+    /// The settings of the protocol so far.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn session(&self) -> &SessionConfig {
+        &self.session
+    }
+
+    /// Replaces the source, for one that depends on the [settings](Self::session).
+    #[doc(hidden)]
+    pub fn serving(mut self, source: Arc<dyn Source>) -> Self {
+        self.source = source;
+        self
+    }
+
     /// Disables a variant of the protocol. Clients that are configured for it get the status `UNIMPLEMENTED`. Default:
     /// the server serves both variants. You can disable only one; the last call counts.
     pub fn without_variant(mut self, variant: Variant) -> Self {

@@ -148,9 +148,16 @@ impl SteeringBuilder {
     }
 
     /// Sets how references between resources are read. Default: those of Envoy's API. Use the same as for the server, because
-    /// each resource remembers the first result.
+    /// each resource remembers the first result. A `ControlPlane` passes the server's reader on if you have set one.
     pub fn with_references(mut self, references: impl References + 'static) -> Self {
-        self.settings.references = Box::new(references);
+        self.settings.references = Arc::new(references);
+        self
+    }
+
+    /// Replaces the reader of references by the server's.
+    #[doc(hidden)]
+    pub fn with_servers_references(mut self, references: Arc<dyn References>) -> Self {
+        self.settings.references = references;
         self
     }
 

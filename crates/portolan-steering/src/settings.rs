@@ -1,6 +1,7 @@
 //! The settings of a replica, which all other modules read.
 
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::{Node, Peer, References};
@@ -35,7 +36,7 @@ pub(crate) struct Settings {
     pub(crate) quorum: usize,
     pub(crate) sharing: Sharing,
     pub(crate) voter: fn(&Node, &Peer) -> String,
-    pub(crate) references: Box<dyn References>,
+    pub(crate) references: Arc<dyn References>,
     /// Whether the user set a decision store, which other replicas may use.
     pub(crate) is_shared: bool,
     /// A random id of this process.
@@ -78,7 +79,7 @@ impl Default for Settings {
             quorum: 3,
             sharing: Sharing::default(),
             voter: |node, _| node.id().to_owned(),
-            references: Box::new(EnvoyReferences::default()),
+            references: Arc::new(EnvoyReferences::default()),
             is_shared: false,
             replica: RandomState::new().hash_one(()),
             clock: Clock(Instant::now(), SystemTime::now()),

@@ -248,6 +248,7 @@ mod pending_changes;
 mod publish_error;
 mod publish_loop;
 mod publisher;
+mod reader_of_references;
 mod repair;
 mod report;
 mod revision;

@@ -2,7 +2,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_cache::SnapshotCache;
-use portolan_core::{GroupKey, NodeHash, ResourceType, SnapshotWriter, Source, TypeUrl};
+use portolan_core::{
+    GroupKey, NodeHash, References, ResourceType, SnapshotWriter, Source, TypeUrl,
+};
 use portolan_server::{Admission, Callbacks, SessionConfig, XdsServer, XdsServerBuilder};
 use portolan_translator::{
     DeliveryTracker, Gate, GroupWatch, IncrementalTranslator, PublishLoop, PublishLoopBuilder,
@@ -64,8 +66,12 @@ pub struct ControlPlaneBuilder<M, H: NodeHash, D = ()> {
     steering: Option<crate::steering::SteeringBuilder>,
 }
 
-/// The loop's builder needs the cache and the server, which exist only at the start.
-type BuildLoop<M, K, D> = dyn FnOnce(Arc<dyn SnapshotWriter<K>>, WatchedGroups<K>, &XdsServer) -> PublishLoopBuilder<M, K, D>
+/// The loop's builder needs the cache and the server's reader of references, which exist only at the start.
+type BuildLoop<M, K, D> = dyn FnOnce(
+        Arc<dyn SnapshotWriter<K>>,
+        WatchedGroups<K>,
+        Arc<dyn References>,
+    ) -> PublishLoopBuilder<M, K, D>
     + Send;
 
 impl<M: Send + Sync + 'static, H: NodeHash> ControlPlaneBuilder<M, H> {
@@ -84,10 +90,10 @@ impl<M: Send + Sync + 'static, H: NodeHash> ControlPlaneBuilder<M, H> {
         let external = sources.external_types();
         Self {
             cache,
-            publish_loop: Box::new(move |writer, groups, xds| {
+            publish_loop: Box::new(move |writer, groups, references| {
                 with_default_checks(
                     PublishLoop::builder(translator, writer, groups),
-                    xds,
+                    references,
                     &external,
                 )
             }),
@@ -115,8 +121,8 @@ where
         let before = self.publish_loop;
         ControlPlaneBuilder {
             cache: self.cache,
-            publish_loop: Box::new(|writer, groups, xds| {
-                before(writer, groups, xds).with_incremental_translator(incremental)
+            publish_loop: Box::new(|writer, groups, references| {
+                before(writer, groups, references).with_incremental_translator(incremental)
             }),
             server: self.server,
             sources: self.sources,
@@ -257,7 +263,8 @@ where
         + 'static,
     ) -> Self {
         let before = self.publish_loop;
-        self.publish_loop = Box::new(|writer, groups, xds| change(before(writer, groups, xds)));
+        self.publish_loop =
+            Box::new(|writer, groups, references| change(before(writer, groups, references)));
         self
     }
 
@@ -317,14 +324,20 @@ where
         let writer: Arc<dyn SnapshotWriter<H::Key>> = Arc::new(snapshots.clone());
         #[cfg_attr(not(feature = "steering"), allow(clippy::redundant_clone))]
         let source: Arc<dyn Source> = Arc::new(reader.clone());
+        // A resource stores the result of its first reader of references, so all parts must use the server's.
+        let server = XdsServer::builder(Arc::clone(&source));
+        let default = server.session().shared_references();
+        let server = change_server((self.server)(server));
+        let references = server.session().shared_references();
+        let is_users = !Arc::ptr_eq(&default, &references);
         #[cfg(feature = "steering")]
         let (steering, writer, source) = match self.steering {
             Some(steering) => {
-                let cache = Arc::new(
-                    steering
-                        .keeping_histories()
-                        .start(snapshots.clone(), reader),
-                );
+                let mut steering = steering.keeping_histories();
+                if is_users {
+                    steering = steering.with_servers_references(Arc::clone(&references));
+                }
+                let cache = Arc::new(steering.start(snapshots.clone(), reader));
                 (
                     Some(cache.steering().clone()),
                     Arc::clone(&cache) as _,
@@ -333,9 +346,10 @@ where
             }
             None => (None, writer, source),
         };
-        let source = self.sources.around(source);
-        let xds = change_server((self.server)(XdsServer::builder(source))).build();
-        let publish_loop = change_loop((self.publish_loop)(writer, groups, &xds));
+        let xds = server.serving(self.sources.around(source)).build();
+        let publish_loop =
+            change_loop((self.publish_loop)(writer, groups, Arc::clone(&references)))
+                .with_servers_references(references, is_users);
         #[cfg(feature = "metrics")]
         let publish_loop = publish_loop.with_observer(times);
         let (publisher, publish_loop) = publish_loop.with_tracker(tracker).build();
@@ -356,7 +370,7 @@ where
 }
 
 #[cfg(not(feature = "consistency"))]
-fn with_default_checks<B>(publish_loop: B, _: &XdsServer, _: &ExternalTypes) -> B {
+fn with_default_checks<B>(publish_loop: B, _: Arc<dyn References>, _: &ExternalTypes) -> B {
     publish_loop
 }
 

@@ -101,9 +101,14 @@ impl Pieces<'_> {
         // All requests of these pieces are affected, even if the pieces are unchanged.
         let mut wholly = BTreeSet::new();
         if let Some(container) = changed.first().and_then(|it| self.container(it)) {
-            wholly = self
-                .exchanging(&container)
-                .unwrap_or_else(|| [container].into());
+            if changed
+                .iter()
+                .any(|it| self.claims_of(OLD, it) != self.claims_of(NEW, it))
+            {
+                wholly = self
+                    .exchanging(&container)
+                    .unwrap_or_else(|| [container].into());
+            }
         } else if *url == LISTENER {
             wholly.extend(self.partners(resource));
         }
@@ -111,13 +116,16 @@ impl Pieces<'_> {
             if wholly.contains(piece) || !self.compare_routes(piece, &mut affected) {
                 wholly.insert(piece.clone());
             }
-            for (stop, is_caller) in self.above(piece) {
-                let is_user = || self.below(NEW, &stop, Depth::Listener).contains(piece);
-                if *url == EXTENSION_CONFIG && !is_caller && is_user() {
-                    wholly.insert(stop.piece().clone());
-                }
-                affected.above[NEW].extend(self.filter_clusters(&stop));
+        }
+        // The members of a resource have the same pieces above them.
+        for (stop, is_caller) in changed.first().into_iter().flat_map(|it| self.above(it)) {
+            if *url == EXTENSION_CONFIG
+                && !is_caller
+                && self.filters_of(&stop).any(|it| it == *resource)
+            {
+                wholly.insert(stop.piece().clone());
             }
+            affected.above[NEW].extend(self.filter_clusters(&stop));
         }
         affected.is_anywhere |= wholly.iter().any(|piece| self.chooses(piece));
         for side in [OLD, NEW] {
@@ -131,17 +139,7 @@ impl Pieces<'_> {
     /// The clusters that a stop needs itself, or through its extension configurations.
     fn filter_clusters(&self, stop: &Stop) -> Vec<Reference> {
         let mut references = self.references_of(NEW, stop);
-        let mut filters = BTreeSet::new();
-        let to_filters = references
-            .iter()
-            .filter(|to| *to.target() == EXTENSION_CONFIG);
-        self.descend(
-            NEW,
-            to_filters.cloned().collect(),
-            Depth::Listener,
-            &mut filters,
-        );
-        for filter in filters {
+        for filter in self.filters_of(stop) {
             references.extend(self.references_of(NEW, &Stop::Piece(filter)));
         }
         references.retain(|to| *to.target() == CLUSTER && is_needed(to));

@@ -212,24 +212,34 @@ impl Pieces<'_> {
     }
 
     fn claims_if(&self, side: usize, resource: &Piece, counts: impl Fn(&str) -> bool) -> Claims {
-        let (mut claims, versions) = (Claims::default(), self.divided(resource));
-        for (name, members) in versions[side].members.iter().filter(|it| counts(it.0)) {
-            let owner = resource.with_member(name);
-            for member in members {
-                let own = match resource.type_url == LISTENER {
-                    true => of_chain(member),
-                    false => of_host(&member.body),
-                };
-                own.iter().for_each(|claim| claims.add(claim, &owner));
-            }
-        }
+        let versions = self.divided(resource);
+        let inline = versions[side].members.keys().filter(|name| counts(name));
+        let mut owners: Vec<_> = inline.map(|name| resource.with_member(name)).collect();
         if resource.type_url == ROUTE {
-            for host in self.selected(side, &VIRTUAL_HOST, &format!("{}/", resource.name)) {
-                let (own, owner) = (of_host(&host.body()), Piece::of(host));
-                own.iter().for_each(|claim| claims.add(claim, &owner));
-            }
+            let discovered = self.selected(side, &VIRTUAL_HOST, &format!("{}/", resource.name));
+            owners.extend(discovered.into_iter().map(Piece::of));
+        }
+        let mut claims = Claims::default();
+        for owner in &owners {
+            let own = self.claims_of(side, owner);
+            own.iter().for_each(|claim| claims.add(claim, owner));
         }
         claims
+    }
+
+    /// The claims of a member, which can be a discovered virtual host.
+    pub(super) fn claims_of(&self, side: usize, piece: &Piece) -> Vec<Claim> {
+        let Some(name) = &piece.member else {
+            let host = self.resource(side, piece);
+            return host.map(|it| of_host(&it.body())).unwrap_or_default();
+        };
+        let read = |member: &Member| match piece.type_url == LISTENER {
+            true => of_chain(member),
+            false => of_host(&member.body),
+        };
+        let versions = self.divided(piece);
+        let members = versions[side].members.get(name).into_iter().flatten();
+        members.flat_map(read).collect()
     }
 
     fn has_rest_field(&self, listener: &Piece, number: u32) -> bool {
@@ -366,7 +376,7 @@ fn owners_of_moved_places(sides: &[Claims; 2]) -> impl Iterator<Item = Piece> {
 }
 
 /// For each place, one name for each set of claims that can match together. No valid name contains the byte 0.
-fn requests(sides: &[Claims; 2]) -> Option<Vec<(&Place, Vec<Vec<u8>>)>> {
+fn requests(sides: &[Claims; 2]) -> Option<BTreeMap<&Place, Vec<Vec<u8>>>> {
     let mut places = BTreeMap::<_, BTreeSet<_>>::new();
     for (place, names) in sides.iter().flat_map(|side| &side.0) {
         places.entry(place).or_default().extend(names.keys());

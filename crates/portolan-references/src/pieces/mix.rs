@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{CLUSTER, LISTENER};
-use portolan_core::{Name, Resource, ResourceSetEdit, Snapshot, TypeUrl};
+use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, Snapshot, TypeUrl};
 
 use super::claims::Claim;
 use super::divided::{self, Member};
@@ -44,12 +44,11 @@ impl Pieces<'_> {
         let mut entries: BTreeMap<_, _> = entries.collect();
         let mut ahead: Vec<_> = entries.values().flatten().cloned().collect();
         while let Some(referrer) = ahead.pop() {
-            for to in referrer.facts(self.references).references() {
+            for to in self.references(&referrer).iter() {
                 let (url, name) = (to.target(), to.name());
                 // Steering takes endpoints and secrets from the newest model.
                 let is_ours = !self.is_after_nack || decides(url) || *url == CLUSTER;
-                let is_missing =
-                    |set: &portolan_core::ResourceSet| set.identified_by(name).next().is_none();
+                let is_missing = |set: &ResourceSet| set.identified_by(name).next().is_none();
                 if !is_ours || !self.sides[NEW].set(url).is_some_and(is_missing) {
                     continue;
                 }

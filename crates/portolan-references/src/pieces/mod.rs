@@ -20,6 +20,7 @@ mod mix;
 mod piece;
 mod sockets;
 mod units;
+mod unstored;
 mod waiting;
 mod ways;
 
@@ -36,6 +37,7 @@ use portolan_core::{References, Resource, Snapshot, TypeUrl};
 
 use self::divided::Divided;
 pub use self::piece::{Piece, PieceChange};
+pub use self::unstored::{UNSTORED, Unstored};
 
 /// The types that decide about a request before it reaches a cluster.
 pub static DECIDING: [TypeUrl; 6] = [
@@ -72,6 +74,7 @@ pub struct Pieces<'a> {
     sockets: OnceCell<sockets::Sockets>,
     rewiring: OnceCell<units::Rewiring>,
     effects: OnceCell<alike::Effects>,
+    index: OnceCell<unstored::Index<'a>>,
 }
 
 impl<'a> Pieces<'a> {
@@ -86,6 +89,7 @@ impl<'a> Pieces<'a> {
             sockets: OnceCell::new(),
             rewiring: OnceCell::new(),
             effects: OnceCell::new(),
+            index: OnceCell::new(),
         }
     }
 

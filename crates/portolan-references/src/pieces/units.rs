@@ -73,10 +73,10 @@ impl Pieces<'_> {
             let former = former.filter_map(|target| dropped.get(&target)).flatten();
             parents.extend(former.map(|parent| (parent.clone(), true)));
         }
-        self.for_each_referrer(piece, |target, referrer| {
-            let edge = (target.clone(), Piece::of(referrer.resource()));
-            let is_old = (piece.type_url != CLUSTER || is_needed(referrer.reference()))
-                && !added.contains(&edge);
+        self.for_each_referrer(piece, |target, referrer, reference| {
+            let edge = (target.clone(), Piece::of(referrer));
+            let is_old =
+                (piece.type_url != CLUSTER || is_needed(reference)) && !added.contains(&edge);
             parents.push((edge.1, is_old));
         });
         parents

@@ -146,7 +146,7 @@ impl Pieces<'_> {
         // A piece that moves to this route configuration can have the names of the member in its old one.
         let above = self.above(&resource).into_iter();
         let above = above
-            .filter(|(_, is_caller)| !is_caller)
+            .filter(|(stop, is_caller)| !is_caller && self.is_changed(stop.piece()))
             .map(|(stop, _)| stop);
         let moves = |stop: &Stop| {
             let routes = |side| {
@@ -178,8 +178,7 @@ impl Pieces<'_> {
                 found.extend(self.deciding_below(NEW, user));
                 found.push(user.clone());
             } else {
-                let beside = self.below(NEW, &stop, Depth::Listener).into_iter();
-                found.extend(beside.filter(|it| it.type_url == EXTENSION_CONFIG));
+                found.extend(self.filters_of(&stop));
                 if matches!(stop, Stop::Piece(_)) || self.is_rest_changed(user) {
                     found.push(user.clone());
                 }
@@ -206,12 +205,12 @@ impl Pieces<'_> {
     /// reference is more useful than none.
     fn needing(&self, missing: &Piece) -> Vec<Piece> {
         let mut found = Vec::new();
-        self.for_each_referrer(missing, |target, referrer| {
+        self.for_each_referrer(missing, |target, referrer, reference| {
             let url = referrer.type_url();
             let counts = match self.is_after_nack {
                 true => {
                     (decides(url) || *url == CLUSTER)
-                        && referrer.reference().strength() == Strength::Hard
+                        && reference.strength() == Strength::Hard
                         && self.sides[OLD]
                             .set(url)
                             .is_some_and(|it| it.entries_len() > 0)
@@ -222,7 +221,7 @@ impl Pieces<'_> {
             if !counts || names_many {
                 return;
             }
-            let stops = self.stops_to(referrer.resource(), target);
+            let stops = self.stops_to(referrer, target);
             let users: BTreeSet<_> = stops.iter().map(Stop::piece).collect();
             // Without its extension configuration, a filter would run with its default.
             let is_broken = |user: &&Piece| {

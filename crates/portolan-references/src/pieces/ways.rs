@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, VIRTUAL_HOST};
-use portolan_core::{Name, Reference, Referrer, Resource, Strength, TypeUrl};
+use portolan_core::well_known::{
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
+};
+use portolan_core::{Name, Reference, Resource, Strength, TypeUrl};
 
 use super::{NEW, OLD, Piece, Pieces, decides};
 
@@ -51,6 +53,15 @@ impl<'a> Pieces<'a> {
             .collect()
     }
 
+    /// Whether either version of a resource refers to one of this type.
+    #[must_use]
+    pub fn refers_to(&self, resource: &Piece, url: &TypeUrl) -> bool {
+        let mut versions = [OLD, NEW]
+            .into_iter()
+            .filter_map(|side| self.resource(side, resource));
+        versions.any(|it| self.references(it).iter().any(|to| to.target() == url))
+    }
+
     pub(super) fn needs(&self, side: usize, piece: &Piece) -> BTreeSet<Piece> {
         let references = self.references_of(side, &Stop::Piece(piece.clone()));
         let needed = references.iter().filter(|to| {
@@ -78,10 +89,8 @@ impl<'a> Pieces<'a> {
                 .flat_map(read)
                 .collect(),
             (Stop::Piece(_), None) => {
-                let facts = self
-                    .resource(side, piece)
-                    .map(|it| it.facts(self.references));
-                facts.map(|it| it.references().to_vec()).unwrap_or_default()
+                let references = self.resource(side, piece).map(|it| self.references(it));
+                references.unwrap_or_default().into_owned()
             }
         }
     }
@@ -91,6 +100,16 @@ impl<'a> Pieces<'a> {
         let mut found = BTreeSet::new();
         self.descend(side, self.references_of(side, stop), depth, &mut found);
         found
+    }
+
+    /// The extension configurations of a stop in the new version. The walk skips routes, which are large and have none.
+    pub(super) fn filters_of(&self, stop: &Stop) -> impl Iterator<Item = Piece> + use<> {
+        let (mut references, mut found) = (self.references_of(NEW, stop), BTreeSet::new());
+        references.retain(|to| ![ROUTE, SCOPED_ROUTE, VIRTUAL_HOST].contains(to.target()));
+        self.descend(NEW, references, Depth::Listener, &mut found);
+        found
+            .into_iter()
+            .filter(|it| it.type_url == EXTENSION_CONFIG)
     }
 
     /// Adds the resources that these references lead to. The walk ends at resources that `found` already has.
@@ -103,15 +122,21 @@ impl<'a> Pieces<'a> {
         depth: Depth,
         found: &mut BTreeSet<Piece>,
     ) {
+        let is_followed = |to: &Reference| {
+            decides(to.target()) || (depth == Depth::Backends && is_backend(to.target()))
+        };
+        ahead.retain(is_followed);
         while let Some(reference) = ahead.pop() {
             let (url, name) = (reference.target(), reference.name());
-            if !(decides(url) || (depth == Depth::Backends && is_backend(url))) {
-                continue;
-            }
             for resource in self.selected(side, url, name) {
                 if found.insert(Piece::of(resource)) {
-                    let references = resource.facts(self.references).references().iter();
-                    ahead.extend(references.filter(|to| leads_on(url, to.target())).cloned());
+                    let references = self.references(resource);
+                    ahead.extend(
+                        references
+                            .iter()
+                            .filter(|to| is_followed(to) && leads_on(url, to.target()))
+                            .cloned(),
+                    );
                 }
             }
             let target = Piece::target_of(&reference);
@@ -174,23 +199,10 @@ impl<'a> Pieces<'a> {
     /// The stops of the new version that refer to a resource.
     pub(super) fn users(&self, used: &Piece) -> Vec<Stop> {
         let mut users = Vec::new();
-        self.for_each_referrer(used, |target, referrer| {
-            users.extend(self.stops_to(referrer.resource(), target));
+        self.for_each_referrer(used, |target, referrer, _| {
+            users.extend(self.stops_to(referrer, target));
         });
         users
-    }
-
-    /// Visits the referrers of a resource in the new version, with the name that they use for it.
-    pub(super) fn for_each_referrer(
-        &self,
-        used: &Piece,
-        mut visit: impl FnMut(&Piece, Referrer<'_>),
-    ) {
-        for target in self.identifiers(used) {
-            let referrers =
-                self.sides[NEW].referrers(self.references, &target.type_url, &target.name);
-            referrers.for_each(|referrer| visit(&target, referrer));
-        }
     }
 
     /// The names in references that select a resource: its own, its aliases, its glob, `*`, and each prefix that ends in `/`.

@@ -1,5 +1,8 @@
 use std::convert::Infallible;
 use std::marker::PhantomData;
+use std::sync::Arc;
+
+use portolan_core::References;
 
 use crate::past_denial::Selection;
 use crate::tracked::Objection;
@@ -22,6 +25,8 @@ impl<G> Consistency<G> {
     pub(crate) fn check(&self, _: &Proposal<'_, G>, _: &mut Findings) -> Result<(), GateError> {
         Ok(())
     }
+
+    pub(crate) fn share_reader(&self, _: &mut Arc<dyn References>, _: bool) {}
 
     pub(crate) fn forget(&self, _: &G) {}
 

@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use portolan_consistency::{Checker, Checks, Finding, FindingKind, Policy, Report, Severity};
-use portolan_core::GroupKey;
 use portolan_core::internal::lock;
+use portolan_core::{GroupKey, References};
 
 use crate::past_denial::Selection;
 use crate::tracked::Objection;
@@ -34,6 +34,13 @@ impl<G> Consistency<G> {
         Self {
             checks: Some(Arc::new(checks)),
             checkers: Mutex::default(),
+        }
+    }
+
+    /// Replaces the server's reader and that of the checks by one. The server's comes first if the user has set it.
+    pub(crate) fn share_reader(&mut self, servers: &mut Arc<dyn References>, is_users: bool) {
+        if let Some(checks) = &mut self.checks {
+            *servers = Arc::make_mut(checks).read_after(is_users.then(|| Arc::clone(servers)));
         }
     }
 

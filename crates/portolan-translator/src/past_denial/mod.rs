@@ -9,8 +9,8 @@ mod touched;
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
-use portolan_core::{Name, Reference, References as _, Resource, ResourceSet, Snapshot, TypeUrl};
-use portolan_references::EnvoyReferences;
+use portolan_core::{Name, Reference, References, Resource, ResourceSet, Snapshot, TypeUrl};
+use portolan_references::pieces::Pieces;
 
 use crate::difference::Difference;
 use crate::endpoint_loss::{self, ENDPOINT_LIST};
@@ -22,10 +22,11 @@ use crate::{Names, Proposal, TypeDiff, malformed};
 ///
 /// - the new versions of its secrets;
 /// - the new endpoints of a cluster, if the denied snapshot changes neither this cluster nor a virtual host or filter
-///   chain that refers to it, directly or through routes. A missing or emptied assignment is not taken.
+///   chain that refers to it, directly or through routes. A move of other routes in its virtual host does not count. A missing or
+///   emptied assignment is not taken.
 ///
-/// The result must pass all gates. The loop knows the references of Envoy's own messages, but not those in other
-/// extensions, nor the clusters that a route selects by a header.
+/// The result must pass all gates. The loop knows the references that the server's reader finds, but not the clusters that a
+/// route selects by a header.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct PastDenial {
@@ -50,6 +51,7 @@ pub(crate) enum Shrinking {
 pub(crate) struct Selection<'a> {
     previous: &'a Snapshot,
     next: &'a Snapshot,
+    change: Pieces<'a>,
     shrinking: Shrinking,
     /// The new entries by type and name. `None` removes a member of a collection.
     taken: BTreeMap<TypeUrl, BTreeMap<Name, Option<Resource>>>,
@@ -58,10 +60,15 @@ pub(crate) struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     /// `None` if the group has no published snapshot.
-    pub(crate) fn of<G>(denied: &Proposal<'a, G>, shrinking: Shrinking) -> Option<Self> {
+    pub(crate) fn of<G>(
+        denied: &Proposal<'a, G>,
+        shrinking: Shrinking,
+        references: &'a dyn References,
+    ) -> Option<Self> {
         let mut selection = Self {
             previous: denied.previous()?,
             next: denied.next(),
+            change: Pieces::new(denied.previous()?, denied.next(), references),
             shrinking,
             taken: BTreeMap::new(),
             withheld: BTreeSet::new(),
@@ -70,7 +77,7 @@ impl<'a> Selection<'a> {
         if let Some(secrets) = changed(&SECRET) {
             selection.add_secrets(secrets);
         }
-        let blocked = touched::assignments(selection.previous, denied);
+        let blocked = touched::assignments(&selection.change);
         selection.withhold_blocked(&blocked);
         if let Some(assignments) = changed(&ENDPOINT) {
             selection.add_assignments(assignments, &blocked);
@@ -141,7 +148,7 @@ impl<'a> Selection<'a> {
         let mut needed = BTreeSet::new();
         if secrets.upserts().any(|secret| !is_held(secret.name())) {
             let all = self.previous.sets().flat_map(|(_, set)| set.iter());
-            let references = all.flat_map(references_of);
+            let references = all.flat_map(|it| self.change.references(it).into_owned());
             let to_secrets = references.filter(|reference| *reference.target() == SECRET);
             needed.extend(to_secrets.map(|reference| reference.name().clone()));
         }
@@ -204,7 +211,8 @@ impl<'a> Selection<'a> {
             // Another source serves the collection.
             None => false,
         };
-        endpoint_loss::count(assignment) == 0 && collections_of(assignment).all(|to| is_empty(&to))
+        endpoint_loss::count(assignment) == 0
+            && self.collections_of(assignment).all(|to| is_empty(&to))
     }
 
     /// Adds the changes of the collections (LEDS) that only unblocked assignments use.
@@ -215,7 +223,7 @@ impl<'a> Selection<'a> {
         for assignment in next.set(&ENDPOINT).into_iter().flat_map(ResourceSet::iter) {
             let name = assignment.name();
             if !blocked.contains(name) && !self.withheld.contains(&(ENDPOINT, name.clone())) {
-                open.extend(collections_of(assignment).map(key));
+                open.extend(self.collections_of(assignment).map(key));
             }
         }
         for name in blocked {
@@ -224,7 +232,7 @@ impl<'a> Selection<'a> {
                 sides
                     .into_iter()
                     .flatten()
-                    .flat_map(collections_of)
+                    .flat_map(|it| self.collections_of(it))
                     .map(key),
             );
         }
@@ -253,6 +261,14 @@ impl<'a> Selection<'a> {
         }
     }
 
+    /// The collections of endpoints (LEDS) that an assignment uses.
+    fn collections_of(&self, assignment: &Resource) -> impl Iterator<Item = Reference> + use<> {
+        let is_collection =
+            |to: &Reference| [&LOCALITY_ENDPOINT, &ENDPOINT_LIST].contains(&to.target());
+        let references = self.change.references(assignment).into_owned();
+        references.into_iter().filter(is_collection)
+    }
+
     fn take(&mut self, resource: &Resource) {
         let (url, name) = (resource.type_url().clone(), resource.name().clone());
         if malformed::is_malformed(resource) {
@@ -262,20 +278,6 @@ impl<'a> Selection<'a> {
         let taken = self.taken.entry(url).or_default();
         taken.insert(name, Some(resource.clone()));
     }
-}
-
-/// The references of a resource. `Resource::facts` would store the result for the server too, which may have another
-/// reader of references.
-pub(crate) fn references_of(resource: &Resource) -> Vec<Reference> {
-    let facts = EnvoyReferences::default().facts(resource.type_url(), &resource.body());
-    facts.references().to_vec()
-}
-
-/// The collections of endpoints (LEDS) that an assignment uses.
-fn collections_of(assignment: &Resource) -> impl Iterator<Item = Reference> + use<> {
-    let is_collection =
-        |to: &Reference| [&LOCALITY_ENDPOINT, &ENDPOINT_LIST].contains(&to.target());
-    references_of(assignment).into_iter().filter(is_collection)
 }
 
 /// The members of a glob, or the one resource that is a list.

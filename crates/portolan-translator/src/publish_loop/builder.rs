@@ -2,13 +2,14 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::{GroupKey, SnapshotWriter};
+use portolan_core::{GroupKey, References, SnapshotWriter};
 use tokio::sync::watch;
 
 use super::PublishLoop;
 use crate::config::Config;
 use crate::consistency::Consistency;
 use crate::publisher::{Inbox, LastReports};
+use crate::reader_of_references::ReaderOfReferences;
 use crate::stages::Stages;
 use crate::status::Board;
 use crate::translator::{BoxedIncremental, BoxedTranslator};
@@ -28,6 +29,7 @@ pub struct PublishLoopBuilder<M, G: GroupKey, D = ()> {
     groups: WatchedGroups<G>,
     config: Config,
     consistency: Consistency<G>,
+    references: ReaderOfReferences,
     gates: Vec<Box<dyn Gate<G>>>,
     observers: Vec<Box<dyn PublishObserver<G>>>,
     tracker: Option<Arc<DeliveryTracker<G>>>,
@@ -47,6 +49,7 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
             groups,
             config: Config::default(),
             consistency: Consistency::default(),
+            references: ReaderOfReferences::default(),
             gates: Vec::new(),
             observers: Vec::new(),
             tracker: None,
@@ -78,6 +81,7 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
             groups: self.groups,
             config: self.config,
             consistency: self.consistency,
+            references: self.references,
             gates: self.gates,
             observers: self.observers,
             tracker: self.tracker,
@@ -110,6 +114,14 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
     #[cfg(feature = "consistency")]
     pub fn with_checks(mut self, checks: portolan_consistency::Checks) -> Self {
         self.consistency = Consistency::of(checks);
+        self
+    }
+
+    /// Tells the loop how the server reads references, and whether the user has set this reader.
+    #[doc(hidden)]
+    pub fn with_servers_references(mut self, reader: Arc<dyn References>, is_users: bool) -> Self {
+        let reader = Some(reader);
+        self.references = ReaderOfReferences { reader, is_users };
         self
     }
 
@@ -217,7 +229,7 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
 
     /// Builds the loop and its first publisher.
     #[must_use]
-    pub fn build(self) -> (Publisher<M, G, D>, PublishLoop<M, G, D>) {
+    pub fn build(mut self) -> (Publisher<M, G, D>, PublishLoop<M, G, D>) {
         let (inbox, inbox_reader) = watch::channel(Inbox::empty());
         let (settled, flushed) = watch::channel(0);
         let reports = Arc::new(LastReports::new());
@@ -234,6 +246,7 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
             writer: self.writer,
             checks_bodies: self.config.checks_bodies,
             mass_deletion_guard: self.config.mass_deletion_guard.clone(),
+            references: self.references.shared_with(&mut self.consistency),
             consistency: self.consistency,
             gates: self.gates,
             passes_users_gates: self.config.passes_users_gates,

@@ -106,7 +106,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             true => Shrinking::Waits,
             false => Shrinking::Passes,
         };
-        let Some(mut selection) = Selection::of(proposal, shrinking) else {
+        let Some(mut selection) = Selection::of(proposal, shrinking, self.references.get()) else {
             return;
         };
         // The user's gates run last, so they have not seen the snapshot. Their denial must not depend on this order.

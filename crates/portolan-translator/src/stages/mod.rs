@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::gates::Denied;
 use crate::consistency::{Consistency, Findings};
+use crate::reader_of_references::ReaderOfReferences;
 use crate::schedule::{Assignment, DeletionGuard, Publication, Work};
 use crate::tracked::{Assembly, Tracking};
 use crate::translator::{BoxedIncremental, BoxedTranslator};
@@ -33,6 +34,7 @@ pub(crate) struct Stages<M, G: GroupKey, D> {
     pub(crate) checks_bodies: bool,
     pub(crate) mass_deletion_guard: Option<MassDeletionGuard>,
     pub(crate) consistency: Consistency<G>,
+    pub(crate) references: ReaderOfReferences,
     pub(crate) gates: Vec<Box<dyn Gate<G>>>,
     /// Whether endpoints and secrets pass a denial by one of `gates`.
     pub(crate) passes_users_gates: bool,
@@ -371,6 +373,7 @@ mod tests {
             checks_bodies: true,
             mass_deletion_guard: Some(MassDeletionGuard::default()),
             consistency: Consistency::default(),
+            references: ReaderOfReferences::default(),
             gates: Vec::new(),
             passes_users_gates: false,
             reported_names: 16,

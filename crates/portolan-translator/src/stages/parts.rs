@@ -1,7 +1,7 @@
 //! The stages for a tracked translator, in which a denied piece stops only the pieces that depend on it.
 
 use portolan_core::{GroupKey, References, Snapshot};
-use portolan_references::EnvoyReferences;
+
 use tokio::time::Instant;
 
 use super::{Base, Judgement, Progress, Purpose, Stages, Verdict};
@@ -35,7 +35,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         if base.ours.is_none() {
             assembly.reconsider();
         }
-        let references = &EnvoyReferences::default();
+        let references = self.references.get();
         let verdict = self.isolate(group, assignment, base, &mut assembly, references);
         // The checks deny something that no single piece explains, so they deny the snapshot as for any translator.
         let mut verdict = verdict.unwrap_or_else(|| {

@@ -2,7 +2,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::node_hash::group_name;
-use portolan_core::{GroupKey, NoReferences, SnapshotBuilder};
+use portolan_core::{GroupKey, SnapshotBuilder};
+use portolan_references::pieces::UNSTORED;
 
 use super::groups::Root;
 use super::{Assembly, Groups, PartError, Reader, Tables};
@@ -59,8 +60,8 @@ impl<G: GroupKey> Translator<Tables, G> for Tracked<G> {
         );
         groups.advance(model, revision);
         let mut assembly = groups.update(model, revision, group, || group_name(group))?;
-        // A failure ends the call, so no piece is held and no reference matters.
-        let snapshot = assembly.snapshot(None, &NoReferences::default())?;
+        // The caller can have another reader of references, and the resources must not store the result of this one.
+        let snapshot = assembly.snapshot(None, &UNSTORED)?;
         if let Some(failure) = assembly.failures().into_iter().next() {
             return Err(failure.into());
         }

@@ -3,10 +3,10 @@
 mod random;
 mod request;
 
-use portolan_core::{Resource, Snapshot};
+use portolan_core::{NoReferences, Resource, Snapshot};
 
 use super::*;
-use crate::pieces::{Piece, PieceChange, Pieces, STAND_IN};
+use crate::pieces::{Piece, PieceChange, Pieces, STAND_IN, UNSTORED};
 
 type Text = (TypeUrl, String, String);
 
@@ -273,6 +273,20 @@ fn an_internal_listener_waits_with_its_callers() {
     let units =
         Pieces::new(&old, &new, &EnvoyReferences).units(&[front.clone(), inner.clone()], |_| true);
     assert_eq!(units, [[front, inner, host("").resource()]]);
+}
+
+#[test]
+fn a_caller_without_the_servers_reader_stores_no_references() {
+    let old = snapshot(&[routes("r", &[("1", "x", "a")])]);
+    let new = snapshot(&[routes("r", &[("1", "x", "b")]), cluster("b", "")]);
+    let pieces = Pieces::new(&old, &new, &UNSTORED);
+    let waiting = pieces.waiting_with([backend("b")]);
+    assert!(pieces.mix(waiting.keys()).same_content(&old));
+    assert!(!pieces.treats_alike(&backend("a")));
+    for side in [&old, &new] {
+        let routes = side.lookup(&ROUTE, "r").present().unwrap();
+        assert_eq!(routes.facts(&NoReferences::default()).references(), []);
+    }
 }
 
 #[test]

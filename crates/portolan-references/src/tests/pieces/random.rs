@@ -21,7 +21,7 @@ const MATCHERS: [&str; 7] = [
 ];
 const DOMAINS: [&str; 5] = ["*", "*.x", "a.*", "a.x", "b.x"];
 
-/// A configuration. Those of one seed differ in about one of `rarity` choices.
+/// A configuration. Those of one seed differ in one of 4, 8 or 16 choices.
 struct Choices {
     seed: u64,
     version: u64,

@@ -59,7 +59,7 @@ async fn the_default_checks_can_be_removed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_default_checks_read_references_as_the_server_does() {
+async fn all_checks_read_references_as_the_server_does() {
     #[derive(Debug)]
     struct Own;
 
@@ -69,10 +69,13 @@ async fn the_default_checks_read_references_as_the_server_does() {
         }
     }
 
-    let builder = builder().with_session(|session| session.with_references(Arc::new(Own)));
-    let plane = start(builder, Model::services(1, 1000)).await;
-    let findings = plane.publisher().status().findings("edge").unwrap();
-    assert_eq!(findings.findings()[0].value(), "own");
+    let envoys = Checks::new(portolan::resources::EnvoyReferences::default());
+    for builder in [builder(), builder().with_checks(envoys)] {
+        let builder = builder.with_session(|session| session.with_references(Arc::new(Own)));
+        let plane = start(builder, Model::services(1, 1000)).await;
+        let findings = plane.publisher().status().findings("edge").unwrap();
+        assert_eq!(findings.findings()[0].value(), "own");
+    }
 }
 
 #[tokio::test(start_paused = true)]
