@@ -80,6 +80,8 @@ pub use on_demand_cache::{
     Clock, Keep, OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, OnDemandLimits,
     RequestedName, Resolution, Resolutions, Resolver, Step, Ticket,
 };
+#[doc(hidden)]
+pub use snapshot_cache::CONFIGURATION;
 pub use snapshot_cache::{
     PastPublication, SnapshotCache, SnapshotCacheReader, SnapshotCacheWriter,
 };

@@ -8,15 +8,17 @@ use portolan_core::well_known::{
 };
 use portolan_core::{Generation, Publication, Snapshot, TypeUrl};
 
-/// The types of a configuration, as in `portolan-steering`.
-static CONFIGURATION: [TypeUrl; 7] = [
+/// The built-in types of a configuration: clusters, and the types that decide about a request before them. Stored ids of
+/// configurations depend on this order.
+#[doc(hidden)]
+pub static CONFIGURATION: [TypeUrl; 7] = [
     CLUSTER,
     EXTENSION_CONFIG,
-    FILTER_CHAIN,
     LISTENER,
-    ROUTE,
     SCOPED_ROUTE,
+    ROUTE,
     VIRTUAL_HOST,
+    FILTER_CHAIN,
 ];
 
 /// A publication of a group with its time, see [`SnapshotCacheWriter::publications`](super::SnapshotCacheWriter::publications).
