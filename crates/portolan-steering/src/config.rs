@@ -4,23 +4,13 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::well_known::{
-    CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
-};
+use portolan_core::well_known::FILTER_CHAIN;
 use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl, Version};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// The built-in types of a configuration. The quarantine only divides these.
-pub(crate) static STEERED: [TypeUrl; 7] = [
-    CLUSTER,
-    EXTENSION_CONFIG,
-    LISTENER,
-    SCOPED_ROUTE,
-    ROUTE,
-    VIRTUAL_HOST,
-    FILTER_CHAIN,
-];
+pub(crate) use portolan_cache::CONFIGURATION as STEERED;
 
 /// Identifies a [configuration](crate) by its content, so it is equal on all replicas and after a restart. Its text has 16
 /// hexadecimal digits.

@@ -1,8 +1,6 @@
 //! The resources that differ between two snapshots, without their secrets.
 
-use portolan_core::well_known::{
-    CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
-};
+use portolan_cache::CONFIGURATION;
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_files::Printer;
 use portolan_steering::Steering;
@@ -28,17 +26,7 @@ pub(crate) enum Types<'a> {
 
 /// Whether a rollback or a rollout affects this type.
 pub(crate) fn is_configuration(url: &TypeUrl, steering: Option<&Steering>) -> bool {
-    steering.is_some_and(|steering| steering.steers(url))
-        || [
-            CLUSTER,
-            EXTENSION_CONFIG,
-            FILTER_CHAIN,
-            LISTENER,
-            ROUTE,
-            SCOPED_ROUTE,
-            VIRTUAL_HOST,
-        ]
-        .contains(url)
+    steering.is_some_and(|steering| steering.steers(url)) || CONFIGURATION.contains(url)
 }
 
 /// The difference between two snapshots, which have names of type `N`.

@@ -2,7 +2,8 @@
 //!
 //! A change can move a cluster to a private backend and add the filter that protects it. The filter can be anywhere on the way
 //! of a request, so a changed piece affects everything below it. The exception is a virtual host that only changes the clusters
-//! and weights of some routes: its other routes get the same requests as before.
+//! and weights of some routes: its other routes get the same requests as before. Neither do the statistics and logs of a
+//! listener count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +14,8 @@ use portolan_core::{Reference, Resource};
 use super::ways::{Depth, Stop, is_backend, is_needed};
 use super::{DECIDING, NEW, OLD, Piece, Pieces};
 use crate::schema::{
-    CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, INLINE_HOSTS, NAMED_CLUSTERS, ROUTE_ACTION_FIELD, ROUTES,
-    WEIGHT_HEADER,
+    CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, INLINE_HOSTS, LISTENER_TUNING, NAMED_CLUSTERS,
+    ROUTE_ACTION_FIELD, ROUTES, WEIGHT_HEADER,
 };
 use crate::wire;
 
@@ -90,7 +91,12 @@ impl Pieces<'_> {
     fn affected_by(&self, resource: &Piece) -> Affected {
         let (url, mut affected) = (&resource.type_url, Affected::default());
         let mut changed = BTreeSet::new();
-        if self.divides(url) && !self.is_rest_changed(resource) {
+        let is_tuned = self.is_rest_changed(resource) && self.is_only_tuned(resource);
+        if is_tuned {
+            let rest = Stop::Rest(resource.clone());
+            affected.below = [OLD, NEW].map(|side| self.references_of(side, &rest));
+        }
+        if self.divides(url) && (is_tuned || !self.is_rest_changed(resource)) {
             let versions = self.divided(resource);
             let names = versions.iter().flat_map(|side| side.members.keys());
             let members = names.map(|name| resource.with_member(name));
@@ -134,6 +140,16 @@ impl Pieces<'_> {
             }
         }
         affected
+    }
+
+    /// Whether a listener, without its chains, differs at most in its statistics, logs and buffers.
+    fn is_only_tuned(&self, resource: &Piece) -> bool {
+        let tuning = LISTENER_TUNING.map(|at| at.1);
+        let versions = self.divided(resource);
+        let [old, new] = versions
+            .each_ref()
+            .map(|side| Some(take(side.rest.as_ref()?, &tuning)?.0));
+        resource.type_url == LISTENER && old.is_some() && old == new
     }
 
     /// The clusters that a stop needs itself, or through its extension configurations.

@@ -205,6 +205,14 @@ pub(super) const DESTINATION_RANGES: At = At("prefix_ranges", 3);
 pub(super) const SERVER_NAMES: At = At("server_names", 11);
 pub(super) const TRANSPORT_PROTOCOL: At = At("transport_protocol", 9);
 
+/// The fields of a listener that have no effect on where a request goes, or on whether it is allowed.
+pub(super) const LISTENER_TUNING: [At; 4] = [
+    At("stat_prefix", 28),
+    At("access_log", 22),
+    At("per_connection_buffer_limit_bytes", 5),
+    At("tcp_backlog_size", 24),
+];
+
 /// The virtual hosts of a route configuration, their fields, and the action of a route.
 pub(super) const INLINE_HOSTS: At = At("virtual_hosts", 2);
 pub(super) const HOST_NAME: At = At("name", 1);

@@ -177,7 +177,8 @@ fn the_fields_that_pieces_read_match_the_schema() {
         SERVER_NAMES,
         TRANSPORT_PROTOCOL,
     ];
-    let messages: [(&str, &[At]); 10] = [
+    let messages: [(&str, &[At]); 11] = [
+        ("listener.v3.Listener", &LISTENER_TUNING),
         ("listener.v3.Listener", &[DEFAULT_CHAIN, UDP_LISTENER]),
         ("listener.v3.FilterChain", &[CHAIN_MATCH]),
         ("listener.v3.FilterChainMatch", &matchers),

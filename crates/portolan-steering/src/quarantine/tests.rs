@@ -66,7 +66,6 @@ fn a_configuration_consists_of_clusters_and_the_deciding_types() {
     let (first, others) = portolan_cache::CONFIGURATION.split_first().unwrap();
     assert_eq!(*first, portolan_core::well_known::CLUSTER);
     assert_eq!(others, portolan_references::pieces::DECIDING);
-    assert_eq!(crate::config::STEERED, portolan_cache::CONFIGURATION);
 }
 
 #[test]

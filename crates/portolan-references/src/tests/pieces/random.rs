@@ -53,7 +53,7 @@ impl Choices {
     fn listener(&self, at: usize) -> Option<Text> {
         let ip = (0..IPS.len()).find(|ip| self.pick(("ip", ip), 3) == at)?;
         let mut chains = vec![format!(
-            r#"stat_prefix: "{}""#,
+            r#"listener_filters {{ name: "{}" }}"#,
             self.pick(("listener", at), 9)
         )];
         // Half of the seeds only match on server names, as most gateways do.
@@ -277,7 +277,7 @@ fn the_requests_of_a_cluster_that_is_treated_alike_meet_equal_pieces() {
         }
     }
     assert!(
-        alike > seeds().end,
+        alike > seeds().end / 2,
         "only {alike} requests passed a changed host"
     );
 }

@@ -36,7 +36,7 @@ pub(super) struct Way {
 
 impl std::fmt::Display for Way {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let listener = self.listener.as_ref().map(|it| &it.stat_prefix);
+        let listener = self.listener.as_ref().map(|it| &it.listener_filters);
         let chain = self
             .chain
             .as_ref()
