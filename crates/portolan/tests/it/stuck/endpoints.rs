@@ -62,6 +62,15 @@ async fn the_remaining_services_of_a_denied_mass_deletion_get_their_endpoints() 
 #[tokio::test(start_paused = true)]
 async fn endpoints_wait_if_the_denied_model_changes_their_cluster_or_a_part_that_refers_to_it() {
     // `s0` and `s1` are behind virtual hosts, `s2` and `s3` behind filter chains, and `s4` is a member of `all`.
+    // Envoy rejects two chains with one match, and chains without names are known by their matches.
+    let tcp = |clusters: &[&str]| {
+        let mut listener = tcp(clusters);
+        for (chain, cluster) in listener.filter_chains.iter_mut().zip(clusters) {
+            let matchers = chain.filter_chain_match.get_or_insert_default();
+            matchers.server_names = vec![format!("{cluster}.example")];
+        }
+        listener
+    };
     let hosts = || vec![host("s0", "s0"), host("s1", "s1"), host("all", "all")];
     let base = |port| {
         let model = Model::services(5, port)
