@@ -166,6 +166,8 @@ struct Type {
     wildcard: bool,
     nack: Option<Nack>,
     delays: Vec<Delay>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stepped_aside: Option<SteppedAside>,
 }
 
 impl Type {
@@ -191,7 +193,34 @@ impl Type {
             wildcard: ty.is_wildcard(),
             nack: ty.rejection().map(|nack| Nack::of(nack, holdings)),
             delays: Delay::of(ty),
+            stepped_aside: SteppedAside::of(ty),
         }
+    }
+}
+
+/// The number of units that were sent before their clusters were active, and the last of them.
+#[derive(Serialize)]
+struct SteppedAside {
+    count: u64,
+    name: String,
+    cluster: Option<String>,
+    reason: &'static str,
+    cause: Option<String>,
+    #[serde(with = "crate::time")]
+    at: SystemTime,
+}
+
+impl SteppedAside {
+    fn of(ty: &TypeStatus) -> Option<Self> {
+        let last = ty.transition().last_step_aside()?;
+        Some(Self {
+            count: ty.transition().stepped_aside(),
+            name: last.name().to_string(),
+            cluster: last.awaits().map(ToString::to_string),
+            reason: last.reason().as_str(),
+            cause: last.cause().map(ToString::to_string),
+            at: last.at(),
+        })
     }
 }
 

@@ -245,6 +245,9 @@ fn log_progress(event: &Event, suppressed: u64) {
         } => {
             tracing::debug!(type_url = type_url.as_str(), %nonce, %version, "client ACKed response")
         }
+        Event::Resumed { type_url, version } => {
+            tracing::debug!(type_url = type_url.as_str(), %version, "client resumed with the current version");
+        }
         Event::StaleNonce { type_url, nonce } => {
             tracing::debug!(type_url = type_url.as_str(), nonce, "stale nonce");
         }
