@@ -19,8 +19,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use portolan::admin::{Commands, Token};
-use portolan::consistency::Checks;
-use portolan::consistency::schema::Validator;
+use portolan::consistency::schema::RegexLimit;
 use portolan::prelude::*;
 use portolan::server::{SafeTimes, Transitions};
 use portolan::steering::{DiskStore, RolloutPlan, Steering, Step};
@@ -71,6 +70,14 @@ async fn main() -> Result<(), BoxError> {
     // Tenants get their errors even while no proxy is connected.
     plane.publisher().serve_group(&GROUP.to_owned());
 
+    // A controller would write each change to the status of its object.
+    let mut hosts = plane.watch_parts(translate::HOST).with_includes();
+    tokio::spawn(async move {
+        while let Some((host, status)) = hosts.next().await {
+            println!("{host}: {status}");
+        }
+    });
+
     let api = Api::open(plane.publisher().clone(), args.state.join("tenants"))?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.api)).await?;
     println!("the API is at {}", listener.local_addr()?);
@@ -111,11 +118,8 @@ fn start(args: &Args) -> Result<ControlPlane<Tables, String>, BoxError> {
     let times = SafeTimes::default().with_drain_time(seconds(args.drain_seconds));
     let translator = translate::translator(args.settings.clone());
     Ok(ControlPlane::builder(NodeCluster::default(), translator)
-        .with_checks(
-            Checks::strict()
-                .with_schema(Validator::new())
-                .with_errors_denied(),
-        )
+        // `portolan bootstrap` raises Envoy's limit for regular expressions to this value.
+        .with_all_checks(RegexLimit::RAISED)
         .with_session(move |session| session.with_transitions(Transitions::Safe(times)))
         .with_steering(steering)
         .start())

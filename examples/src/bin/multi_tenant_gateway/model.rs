@@ -60,6 +60,7 @@ pub(crate) struct Rule {
 #[derive(Deserialize, PartialEq)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PathMatch {
+    /// Whole segments: `/api` matches `/api/users`, but not `/apis`.
     Prefix(String),
     Exact(String),
     Regex(String),

@@ -4,10 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portolan::consistency::schema::Validator;
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Tables, Tracked};
 use portolan::types::envoy::config::listener::v3::FilterChain;
 use portolan::types::envoy::config::route::v3::{Route, VirtualHost};
+use portolan::types::envoy::extensions::transport_sockets::tls::v3::Secret;
+use portolan::types::prost::{Message as _, Name as _};
 
 use crate::model::{
     ADDRESSES, Action, CERTIFICATES, HEALTH_CHECKS, HOSTS, PathMatch, Rule, SETTINGS, Settings,
@@ -35,8 +38,8 @@ fn gateway(_group: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result
     let settings = model.get(SETTINGS, "").ok_or("there are no settings")?;
     let (mut hosts, mut chains) = (Vec::new(), Vec::new());
     for key in model.keys(HOSTS, "") {
-        // The error is in the status of the host. Returning it here would stop all tenants.
-        if let Ok(site) = model.include_value(HOST, key) {
+        // A host that was never valid is left out, and its status has the error. Returning it here would stop all tenants.
+        if let Ok(site) = model.include_last_good(HOST, key) {
             hosts.push(site.http.clone());
             chains.extend(site.https.clone());
         }
@@ -53,6 +56,9 @@ fn gateway(_group: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result
 fn host(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<Arc<Site>, BoxError> {
     let host = model.get(HOSTS, key).ok_or("there is no such host")?;
     let (tenant, _) = key.split_once('/').ok_or("the key has no tenant")?;
+    // The findings and NACKs of these pieces then appear in the status of this host only.
+    model.name_virtual_host(key);
+    model.name_filter_chain(key);
     let domain = owned_domain(tenant, &host.domain, model)?;
     let routes = host.rules.iter().map(|rule| route(tenant, rule, model));
     let routes = routes.collect::<Result<Vec<_>, _>>()?;
@@ -65,62 +71,54 @@ fn host(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<Arc<Site
     };
 
     let (secret, routes) = (format!("{tenant}/{name}"), format!("https/{key}"));
-    model.include_value(CERTIFICATE, &secret)?;
+    model.include_last_good(CERTIFICATE, &secret)?;
     out.add(&build::route_configuration(&routes, [served]))?;
     let tls = build::downstream_tls(secret).with_alpn(["h2", "http/1.1"]);
+    let chain = chain(&routes).with_name(key);
     Ok(Arc::new(Site {
         http: build::virtual_host(key, [&domain], [build::https_redirect("/")]),
-        https: Some(chain(&routes).with_server_names([&domain]).with_tls(&tls)),
+        https: Some(chain.with_server_names([&domain]).with_tls(&tls)),
     }))
 }
 
 /// The library finds duplicate domains, but only this program knows their owners.
+///
+/// These owners never change. If yours do, check them in `gateway`, because an error here keeps the host's last good result.
 fn owned_domain(tenant: &str, domain: &str, model: &Reader) -> Result<String, BoxError> {
     let settings = model.get(SETTINGS, "").ok_or("there are no settings")?;
     let (domain, own) = (domain.to_lowercase(), format!("{tenant}.{}", settings.zone));
     if domain != own && !domain.ends_with(&format!(".{own}")) {
         return Err(format!("the domain {domain:?} is not {own} or below it").into());
     }
+    // A wildcard would get the requests for a host that is left out, without its rules.
+    if domain.contains('*') {
+        return Err(format!("the domain {domain:?} has a wildcard").into());
+    }
     Ok(domain)
 }
 
 fn chain(routes: &str) -> FilterChain {
-    build::http_filter_chain(&build::http_connection_manager(routes).with_edge_settings())
+    let manager = build::http_connection_manager(routes);
+    build::http_filter_chain(&manager.with_edge_settings().without_host_port())
 }
 
 fn route(tenant: &str, rule: &Rule, model: &Reader) -> Result<Route, BoxError> {
-    use portolan::types::envoy::config::route::v3 as raw;
     let mut route = match &rule.action {
-        Action::Deny => Route {
-            action: Some(raw::route::Action::DirectResponse(
-                raw::DirectResponseAction {
-                    status: 403,
-                    ..Default::default()
-                },
-            )),
-            ..Default::default()
-        },
+        Action::Deny => build::direct_response("/", 403, ""),
         Action::Forward(name) => {
             let cluster = format!("{tenant}/{name}");
             model.include_value(BACKEND, &cluster)?;
             build::prefix_route("/", cluster)
         }
     };
-    use raw::route_match::PathSpecifier;
-    route.r#match.get_or_insert_default().path_specifier = Some(match &rule.path {
-        PathMatch::Prefix(path) => PathSpecifier::Prefix(path.clone()),
-        PathMatch::Exact(path) => PathSpecifier::Path(path.clone()),
-        PathMatch::Regex(regex) => {
-            PathSpecifier::SafeRegex(portolan::types::envoy::r#type::matcher::v3::RegexMatcher {
-                regex: regex.clone(),
-                ..Default::default()
-            })
-        }
-    });
-    let headers = rule.headers.iter();
-    Ok(headers.fold(route, |route, (name, value)| {
-        route.with_request_header(name, value)
-    }))
+    for (name, value) in &rule.headers {
+        route = route.with_request_header(name, value);
+    }
+    Ok(match &rule.path {
+        PathMatch::Prefix(prefix) => route.with_path_segments(prefix),
+        PathMatch::Exact(path) => route.with_exact_path(path),
+        PathMatch::Regex(regex) => route.with_path_regex(regex),
+    })
 }
 
 fn backend(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
@@ -148,14 +146,16 @@ fn endpoints(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(),
     Ok(())
 }
 
+/// Checks the key here, so that an invalid renewal keeps the old certificate, and an invalid first one stops only its host.
 fn certificate(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let pem = model
         .get(CERTIFICATES, key)
         .ok_or("there is no such certificate")?;
-    out.add(&build::tls_certificate(
-        key,
-        pem.chain.clone(),
-        pem.key.clone(),
-    ))?;
+    let secret = build::tls_certificate(key, pem.chain.clone(), pem.key.clone());
+    let violations = Validator::new().validate(&Secret::type_url(), &secret.encode_to_vec());
+    if let Some(violation) = violations.first() {
+        return Err(violation.to_string().into());
+    }
+    out.add(&secret)?;
     Ok(())
 }

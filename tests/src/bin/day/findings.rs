@@ -10,24 +10,18 @@ use crate::script::Incident;
 /// The number of events that a finding shows.
 const LAST_EVENTS: usize = 12;
 
-/// Faults that are not mended yet, each with its cause. Every other finding fails the day.
-fn known(kind: Kind, incident: Incident, setting: Setting) -> Option<&'static str> {
-    use Incident::{DuplicateDomain, HangingHealthCheck, InvalidRegex, LargeRegex, WrongKey};
-    use Kind::{Blamed, FalseAck, FalseFleet, Late, LostInMove, MissingAck, Unreported};
-    Some(match (kind, incident, setting) {
-        (LostInMove, ..) => "a neighbour's new pod ends the wait for a cluster",
-        (Late | Blamed, InvalidRegex | DuplicateDomain, _) => "a denial holds the whole listener",
-        (Late, HangingHealthCheck, _) => "a move waits for a neighbour's cluster",
-        (Late, LargeRegex, Setting::Rollouts) => "a rollout does not use the quarantine",
-        (Blamed, LargeRegex, _) => "a NACK counts for each host of the route configuration",
-        (MissingAck, ..) if incident != Incident::Calm => {
-            "a status waits for the changes of other tenants"
-        }
-        (FalseAck | FalseFleet | Unreported, WrongKey, _) => {
-            "Envoy ACKs a rejected secret the second time"
-        }
-        _ => return None,
-    })
+/// Faults that are not mended yet, each with its cause. Without an incident, the entry applies to all. Every other finding fails the day.
+const KNOWN: &[(Kind, Option<Incident>, &str)] = &[(
+    Kind::Late,
+    Some(Incident::LargeRegex),
+    "constant changes can prolong the search of the quarantine",
+)];
+
+fn known(kind: Kind, incident: Incident) -> Option<&'static str> {
+    let entry = KNOWN
+        .iter()
+        .find(|(of, during, _)| *of == kind && during.is_none_or(|it| it == incident));
+    entry.map(|(.., cause)| *cause)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,7 +142,7 @@ impl Findings {
         self.found
             .get(&(kind, self.incident))
             .is_some_and(|found| found.tenants.contains_key(tenant))
-            && known(kind, self.incident, self.setting).is_none()
+            && known(kind, self.incident).is_none()
     }
 
     /// A line for each known kind, and the details of all others.
@@ -157,7 +151,7 @@ impl Findings {
         for (&(kind, incident), found) in &self.found {
             let (count, tenants) = (found.tenants.values().sum::<usize>(), found.tenants.len());
             let title = format!("{kind:?} during {incident:?}, {count} times in {tenants} tenants");
-            let _ = match known(kind, incident, self.setting).filter(|_| !strict) {
+            let _ = match known(kind, incident).filter(|_| !strict) {
                 Some(cause) => write!(tolerated, "\n  known: {title}: {cause}"),
                 None => write!(
                     failures,

@@ -217,8 +217,15 @@ impl World {
                     ),
                 }
             };
+            let facet = if probe == Probe::Handshake {
+                Facet::Certificate
+            } else {
+                Facet::Routes
+            };
+            let is_first = self.ledger().seen(node, id, facet).is_none();
             self.probe(node, id, probe).await;
-            sleep(PAUSE).await;
+            // The day waits until a new node has shown all tenants.
+            sleep(if is_first { PAUSE / 10 } else { PAUSE }).await;
         }
     }
 

@@ -1,0 +1,95 @@
+//! The API of the example `multi_tenant_gateway`. `cargo xtask day` runs the example with Envoy.
+
+use std::fs;
+
+use portolan_harness::{Program, exchange};
+use serde_json::Value;
+use tempfile::TempDir;
+
+const SHOP: &str = include_str!("../../tenant.json");
+
+struct Gateway {
+    api: String,
+    _program: Program,
+}
+
+impl Gateway {
+    fn start(state: &TempDir) -> Self {
+        fs::write(state.path().join("token"), "the-token-of-the-operators").unwrap();
+        let state = state.path().to_str().unwrap();
+        let args = ["--xds=127.0.0.1:0", "--admin=0", "--api=0", state];
+        let mut program = Program::start(env!("CARGO_BIN_EXE_multi_tenant_gateway"), args);
+        let line = program.expect("the API is at");
+        Self {
+            api: line.rsplit(' ').next().unwrap().to_owned(),
+            _program: program,
+        }
+    }
+
+    /// The status code and the body.
+    fn call(&self, method: &str, tenant: &str, body: &str) -> (u16, String) {
+        let response = exchange(&self.api, &format!("{method} /tenants/{tenant}"), &[], body);
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        (head[9..12].parse().unwrap(), body.to_owned())
+    }
+
+    /// The status of the host `www`.
+    fn host(&self, tenant: &str) -> Value {
+        let status: Value = serde_json::from_str(&self.call("GET", tenant, "").1).unwrap();
+        status["hosts"]["www"].clone()
+    }
+}
+
+#[test]
+fn a_mistake_appears_only_in_the_status_of_its_tenant() {
+    let state = TempDir::new().unwrap();
+    let gateway = Gateway::start(&state);
+    assert_eq!(gateway.call("PUT", "shop", SHOP).0, 202);
+    let blog = SHOP.replace("shop.example", "blog.example");
+    for (valid, invalid, error) in [
+        (
+            "blog.example",
+            "shop.example",
+            "is not blog.example or below",
+        ),
+        ("blog.example", "*.blog.example", "has a wildcard"),
+        (
+            r#""forward": "web""#,
+            r#""forward": "../shop/web""#,
+            "no such backend",
+        ),
+        (
+            r#""prefix": "/admin""#,
+            r#""regex": "/(""#,
+            "unclosed group",
+        ),
+    ] {
+        assert_eq!(
+            gateway.call("PUT", "blog", &blog.replace(valid, invalid)).0,
+            202
+        );
+        let (blog, shop) = (gateway.host("blog"), gateway.host("shop"));
+        assert!(blog["text"].as_str().unwrap().contains(error), "{blog}");
+        assert_eq!(shop["text"], "ACKed by 0 of 0 nodes");
+    }
+}
+
+#[test]
+fn tenants_survive_a_restart_and_the_last_one_can_leave() {
+    let state = TempDir::new().unwrap();
+    let gateway = Gateway::start(&state);
+    assert_eq!(gateway.call("PUT", "shop", SHOP).0, 202);
+    assert_eq!(gateway.call("PUT", "shop", r#"{"host": {}}"#).0, 400);
+    assert_eq!(gateway.call("PUT", "..%2Fshop", SHOP).0, 400);
+    drop(gateway);
+
+    let gateway = Gateway::start(&state);
+    assert_eq!(gateway.host("shop")["text"], "ACKed by 0 of 0 nodes");
+    assert_eq!(gateway.call("DELETE", "shop", "").0, 202);
+    assert_eq!(gateway.call("DELETE", "shop", "").0, 404);
+    assert_eq!(gateway.host("shop"), Value::Null);
+    // The guard would deny each model without the last cluster, and so this host too.
+    let host = r#"{"hosts": {"www": {"domain": "blog.example", "rules": []}}}"#;
+    assert_eq!(gateway.call("PUT", "blog", host).0, 202);
+    assert_eq!(gateway.host("blog")["text"], "ACKed by 0 of 0 nodes");
+}
