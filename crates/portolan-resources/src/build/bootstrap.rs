@@ -39,7 +39,7 @@ pub const RAISED_REGEX_LIMIT: u32 = 32_768;
 /// A load balancer in front of the control plane may route by `:authority`. Envoy sends the DNS name that it verifies with TLS,
 /// or else the host of the first endpoint, and the port unless it is the default. [`AuthorityExt`] sets another value.
 ///
-/// The runtime has a static layer `portolan` and the admin layer `admin`. The static layer raises the size limit of regular
+/// The runtime has one static layer, `portolan`. It raises the size limit of regular
 /// expressions from 100 to 32,768, because Envoy otherwise rejects an expression such as `[a-zA-Z0-9_-]{1,32}`.
 ///
 /// Envoy reads the encoded message from a file that ends with `.pb`. The crate `portolan-files` writes it as YAML.
@@ -91,17 +91,10 @@ pub fn bootstrap(node: Node, server: Cluster) -> Bootstrap {
 #[doc(hidden)]
 #[must_use]
 pub fn default_runtime() -> LayeredRuntime {
-    let mut runtime = admin_runtime();
+    let mut runtime = LayeredRuntime::default();
     let limit = value::Kind::NumberValue(RAISED_REGEX_LIMIT.into());
     set_flag(&mut runtime, "re2.max_program_size.error_level", limit);
     runtime
-}
-
-/// The runtime of an Envoy whose bootstrap has none.
-fn admin_runtime() -> LayeredRuntime {
-    LayeredRuntime {
-        layers: vec![layer("admin", LayerSpecifier::AdminLayer(AdminLayer {}))],
-    }
 }
 
 /// Sets a value in the last static layer, or in a new first layer.
@@ -217,7 +210,12 @@ impl BootstrapExt for Bootstrap {
     }
 
     fn with_unified_mux(mut self, enabled: bool) -> Self {
-        let runtime = self.layered_runtime.get_or_insert_with(admin_runtime);
+        let runtime = self.layered_runtime.get_or_insert_default();
+        // A caller without layers of its own gets the admin layer, so that `/runtime_modify` works.
+        if runtime.layers.is_empty() || *runtime == default_runtime() {
+            let admin = layer("admin", LayerSpecifier::AdminLayer(AdminLayer {}));
+            runtime.layers.push(admin);
+        }
         set_flag(runtime, UNIFIED_MUX, value::Kind::BoolValue(enabled));
         self
     }
