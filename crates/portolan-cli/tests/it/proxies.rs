@@ -83,6 +83,8 @@ fn a_bootstrap_keeps_the_sections_and_the_needed_clusters_of_a_static_file() {
     assert_eq!(code, 0, "{output}");
     let (notes, yaml) = output.split_at(output.find("node:").unwrap());
     assert_eq!(notes.matches("stays static").count(), 2, "{notes}");
+    // Envoy would read 150.0 as a string.
+    assert!(yaml.contains("error_level: 150\n"), "{yaml}");
     let content = portolan_files::Reader::new().read("out.yaml", yaml.as_bytes());
     let bootstrap = content.unwrap().bootstrap().unwrap();
     let node = bootstrap.node.unwrap();
