@@ -1,10 +1,6 @@
-use std::iter::from_fn;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
-use der::{Decode as _, Tag, Tagged as _};
+use portolan_consistency::certificates::validities;
 use portolan_core::Resource;
 use portolan_core::well_known::SECRET;
 use portolan_types::envoy::config::core::v3::DataSource;
@@ -36,7 +32,11 @@ impl SecretSummary {
             None => ("empty", None),
         };
         let validities = certificates.and_then(inline).map(validities);
-        let expires = validities.into_iter().flatten().map(|(_, end)| end).min();
+        let expires = validities
+            .into_iter()
+            .flatten()
+            .map(|it| it.not_after)
+            .min();
         Some(Self {
             kind,
             expires_at: expires.map(crate::time::text),
@@ -70,7 +70,10 @@ impl Lifetime {
     }
 
     fn all(pem: &[u8]) -> impl Iterator<Item = Self> + use<> {
-        validities(pem).into_iter().map(|(start, end)| Self {
+        let ends = validities(pem)
+            .into_iter()
+            .map(|it| (it.not_before, it.not_after));
+        ends.map(|(start, end)| Self {
             last_tenth: end - end.duration_since(start).unwrap_or_default() / 10,
             end,
         })
@@ -83,45 +86,6 @@ fn inline(source: &DataSource) -> Option<&[u8]> {
         Specifier::InlineString(text) => Some(text.as_bytes()),
         _ => None,
     }
-}
-
-/// The start and the end of each certificate's validity.
-fn validities(pem: &[u8]) -> Vec<(SystemTime, SystemTime)> {
-    let pem = String::from_utf8_lossy(pem);
-    let blocks = pem.split("-----BEGIN ").skip(1);
-    let validities = blocks.filter_map(|block| {
-        // The parts are the label, the content, and the rest.
-        let content = block.split("-----").nth(1)?;
-        let content: String = content.split_whitespace().collect();
-        validity(&STANDARD.decode(content).ok()?)
-    });
-    validities.collect()
-}
-
-/// A certificate's validity (RFC 5280, section 4.1). Returns `None` for other structures, such
-/// as keys. A complete X.509 parser would add about 20 crates for this one field.
-fn validity(certificate: &[u8]) -> Option<(SystemTime, SystemTime)> {
-    let (certificate, _) = AnyRef::from_der_partial(certificate).ok()?;
-    let signed = elements(certificate).next()?;
-    // The validity follows the optional version, the serial number, the algorithm and the issuer.
-    let mut fields = elements(signed).skip_while(|field| field.tag().is_context_specific());
-    let mut times = elements(fields.nth(3)?).map(|time| {
-        UNIX_EPOCH.checked_add(match time.tag() {
-            Tag::UtcTime => time.decode_as::<UtcTime>().ok()?.to_unix_duration(),
-            _ => time.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
-        })
-    });
-    Some((times.next()?.unwrap_or(UNIX_EPOCH), times.next()??))
-}
-
-/// The elements of a sequence, up to the first invalid one.
-fn elements(sequence: AnyRef<'_>) -> impl Iterator<Item = AnyRef<'_>> {
-    let mut rest = sequence.value();
-    from_fn(move || {
-        let (element, after) = AnyRef::from_der_partial(rest).ok()?;
-        rest = after;
-        Some(element)
-    })
 }
 
 #[cfg(test)]
