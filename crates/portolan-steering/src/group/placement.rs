@@ -102,7 +102,7 @@ impl Group {
                 id: config.id,
                 periods_ago,
                 // Earlier releases stored no answers.
-                has_ack: answers.map_or(periods_ago.is_some(), |it| it.has_ack),
+                has_ack: answers.map_or_else(|| periods_ago.is_some(), |it| it.has_ack),
                 has_nack: answers.is_some_and(|it| it.has_nack),
             }
         });
