@@ -164,6 +164,8 @@ pub(crate) fn digest(fields: impl IntoIterator<Item = impl AsRef<[u8]>>) -> u64 
 
 #[cfg(test)]
 mod tests {
+    use portolan_core::Resource;
+
     use super::*;
 
     #[test]
