@@ -42,7 +42,8 @@ fn translate(fleet: &Fleet, name: &String, out: &mut SnapshotBuilder) -> Result<
     for (service, address) in &region.services {
         out.add(&build::static_cluster(*service, [*address]))?;
     }
-    let routes = region.routes.iter();
+    // Envoy takes the first route that matches, so `/cart` must come before `/`.
+    let routes = region.routes.iter().rev();
     let routes = routes.map(|(prefix, service)| build::prefix_route(*prefix, *service));
     let all = build::virtual_host("all", ["*"], routes);
     let everywhere = ([0, 0, 0, 0], 8080).into();
