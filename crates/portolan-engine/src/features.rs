@@ -170,11 +170,15 @@ mod tests {
             let with = |node: Node, feature: &&str| node.with_client_feature(*feature);
             let features = ClientFeatures::of(&announced.iter().fold(node, with));
             let (ttl, wrapper, heartbeats) = can;
-            let expected = ClientFeatures::default()
-                .with_ttl(ttl)
-                .with_wrapper(wrapper)
-                .with_sotw_heartbeats(heartbeats)
-                .with_legacy_wildcard(agent == "envoy");
+            let skips_repeats = agent == "envoy";
+            let expected = ClientFeatures {
+                skips_repeats,
+                ..ClientFeatures::default()
+            }
+            .with_ttl(ttl)
+            .with_wrapper(wrapper)
+            .with_sotw_heartbeats(heartbeats)
+            .with_legacy_wildcard(agent == "envoy");
             assert_eq!(features, expected, "{agent} {announced:?}");
             assert_eq!(
                 (
