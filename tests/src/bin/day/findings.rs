@@ -11,23 +11,7 @@ use crate::script::Incident;
 const LAST_EVENTS: usize = 12;
 
 /// Faults that are not mended yet, each with its cause. Without an incident, the entry applies to all. Every other finding fails the day.
-const KNOWN: &[(Kind, Option<Incident>, &str)] = &[
-    (
-        Kind::Late,
-        Some(Incident::LargeRegex),
-        "constant changes can prolong the search of the quarantine",
-    ),
-    (
-        Kind::Lost,
-        Some(Incident::LargeRegex),
-        "a node can lose a new filter chain again during that search",
-    ),
-    (
-        Kind::LostInMove,
-        Some(Incident::Restarts),
-        "just after a restart, a neighbour's new pod can end the wait for a cluster",
-    ),
-];
+const KNOWN: &[(Kind, Option<Incident>, &str)] = &[];
 
 fn known(kind: Kind, incident: Incident) -> Option<&'static str> {
     let entry = KNOWN
