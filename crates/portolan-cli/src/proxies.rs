@@ -1,4 +1,4 @@
-//! What the proxies have beside the served resources: `--external` and `--bootstrap`.
+//! The resources and limits that the proxies have from elsewhere: `--external` and `--bootstrap`.
 
 use std::path::Path;
 use std::sync::Arc;

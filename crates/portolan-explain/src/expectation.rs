@@ -89,7 +89,7 @@ impl Expectation {
         self.with(Demand::Path(path.into()))
     }
 
-    /// The HTTP filter or network filter of this name is active. That says nothing about its rules.
+    /// The HTTP filter or network filter of this name is active. Its rules are not evaluated.
     #[must_use]
     pub fn with_filter(self, name: impl Into<String>) -> Self {
         self.with(Demand::Filter(name.into()))

@@ -39,7 +39,7 @@ struct EncodedHosts {
 }
 
 impl ShadowSearch {
-    /// The path of each shadowed route in a resource, with a sentence about it. A last entry without a path says that the
+    /// The path of each shadowed route in a resource, with a sentence about it. A last entry without a path means that the
     /// search has reached its limit.
     pub fn search(&mut self, resource: &Resource) -> Vec<(String, String)> {
         let url = resource.type_url();

@@ -50,6 +50,7 @@ export function explainSection(name) {
   /** @type {(tag: string, name: string, label: string, more: object) => HTMLElement} */
   const field = (tag, name, label, more) =>
     h(tag, { name, placeholder: label, "aria-label": label, spellcheck: "false", ...more });
+  const error = /** @type {Error | null} */ (answer.error);
   return h(
     "section",
     { "data-key": `explain ${name}` },
@@ -62,7 +63,7 @@ export function explainSection(name) {
       field("input", "connect_to", "Listener, as :::8443", { size: 18 }),
       h("button", "Explain"),
     ),
-    answer.error ? h("p.empty", answer.error.message) : answer.data && steps(answer.data),
+    error ? h("p.empty", error.message) : answer.data && steps(answer.data),
   );
 }
 

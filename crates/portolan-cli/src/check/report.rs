@@ -68,7 +68,7 @@ impl Report {
                 "no file has a {kind}; not checked: references to this type ({references})"
             ));
         }
-        // Without folders, the summary says it all.
+        // Without folders, the summary is enough.
         for group in self.groups.iter().filter(|_| self.groups.len() > 1) {
             let nodes = match &group.folder {
                 Some(name) => format!("folder {}", escape(name)),

@@ -21,7 +21,7 @@ const INCOMPLETE: u8 = 3;
 ///
 /// The search derives requests from the domains and matchers of both configurations, so an empty list is no proof. It lists at
 /// most 200 requests. For each group, it stops after two billion steps, which are some seconds, or 64 MiB of regular
-/// expressions, and says so.
+/// expressions, and reports that.
 ///
 /// Exit code: 0 if no change was found, 1 for a change, 2 if the files are invalid, 3 if no change was found but the search has
 /// left something out.

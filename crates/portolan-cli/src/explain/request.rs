@@ -167,7 +167,7 @@ fn describe(explanation: &Value, shows_all: bool) -> String {
     let steps = list(explanation, "steps");
     let count = |label: &str| steps.iter().filter(|step| step["label"] == label).count();
     let (near, other) = (count("near miss"), count("skipped"));
-    // The routes whose path matches say most, so the others yield to them.
+    // The routes whose path matches are the most useful, so the others yield to them.
     let (mut near_left, mut other_left) = match near + other {
         _ if shows_all => (near, other),
         ..=MAX_SKIPPED => (near, other),

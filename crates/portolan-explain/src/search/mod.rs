@@ -135,7 +135,7 @@ impl Solver<'_> {
     }
 
     /// A sample that meets the wanted clauses, and for each obstacle fails one of its clauses. Without a sample, the flag
-    /// says whether the search was exhaustive.
+    /// shows whether the search was exhaustive.
     fn avoid(
         &self,
         wanted: &[&Clause],

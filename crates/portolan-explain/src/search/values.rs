@@ -51,7 +51,7 @@ impl Solver<'_> {
             .collect()
     }
 
-    /// Values for each combination of results of the clauses, of which the first `wanted` must hold. The flag says
+    /// Values for each combination of results of the clauses, of which the first `wanted` must hold. The flag shows
     /// whether no combination is missing.
     pub(super) fn all_values(
         &self,
