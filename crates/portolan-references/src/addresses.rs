@@ -58,6 +58,12 @@ pub(super) fn of_listener(listener: &[u8]) -> Result<Vec<Socket>, Malformed> {
     addresses.into_iter().flatten().map(socket).collect()
 }
 
+/// Whether an encoded listener has an address. Unlike `References::addresses`, this includes one with port 0.
+#[must_use]
+pub fn has_socket(listener: &[u8]) -> bool {
+    of_listener(listener).is_ok_and(|sockets| !sockets.is_empty())
+}
+
 /// The ports and pipes, without port 0.
 pub(super) fn keys(sockets: &[Socket]) -> Vec<String> {
     let keys = sockets.iter().map(|socket| socket.key.clone());

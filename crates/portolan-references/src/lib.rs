@@ -21,6 +21,8 @@ use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 
 #[doc(hidden)]
+pub use self::addresses::has_socket;
+#[doc(hidden)]
 pub use self::subsets::loses_subset;
 
 /// Finds the references of Envoy's resources, and the conditions under which they are ready.

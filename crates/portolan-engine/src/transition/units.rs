@@ -6,6 +6,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use portolan_core::{Draining, Resource, ResponseSplit, Snapshot, TypeUrl, Version};
+use portolan_references::has_socket;
 use portolan_references::pieces::{Piece, Pieces};
 
 use super::changes::Change;
@@ -91,7 +92,8 @@ fn is_internal(cx: &Context<'_>, changes: &[Change<'_>], piece: &Piece) -> bool 
     let old = changes.iter().filter(|of| *of.url() == piece.type_url);
     let sets = old.map(|of| &of.from).chain(cx.target.set(&piece.type_url));
     let mut versions = sets.filter_map(|set| set.get(&piece.name));
-    versions.any(|listener| cx.addresses(listener).is_some_and(|all| all.is_empty()))
+    // The reader leaves out port 0, which collides with no other.
+    versions.any(|of| cx.addresses(of).is_some_and(|all| all.is_empty()) && !has_socket(&of.body()))
 }
 
 impl Unit {

@@ -10,7 +10,7 @@ use portolan_testkit::fixture::FixtureReferences;
 use super::probe::{Key, PATHS, is_bad, values};
 
 /// A field with a string or message of less than 16 KiB.
-fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
+pub(super) fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
     let value = value.as_ref();
     let [low, high] = [value.len() & 127, value.len() >> 7].map(|part| part as u8);
     let len = if high == 0 {
@@ -55,7 +55,7 @@ pub(super) fn encode((url, name): &Key, words: &str) -> Bytes {
 /// Also reads `internal`, the listener behind a cluster, and `own`, a route configuration on a stream of its own.
 #[derive(Debug, Default)]
 pub(super) struct JudgeReferences {
-    envoy: SessionConfig,
+    pub(super) envoy: SessionConfig,
     fixtures: FixtureReferences,
 }
 

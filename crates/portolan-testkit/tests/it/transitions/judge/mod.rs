@@ -20,6 +20,7 @@ mod known;
 mod limits;
 mod probe;
 mod reconnects;
+mod sockets;
 mod verdict;
 
 use std::time::Duration;
