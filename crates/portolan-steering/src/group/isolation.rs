@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use portolan_core::{Name, Snapshot, TypeUrl};
 
-use super::probing::Probing;
+use super::probing::{Probing, with_acks};
 use super::state::{Group, notice};
 use super::stream::Stream;
 use super::subscriptions::Subscriptions;
@@ -83,14 +83,15 @@ impl Group {
         let probing = self
             .fallback(stream, &assigned, url)
             .and_then(|(fallback, received)| {
-                let changed = Some(changed_parts(stream, url, &assigned.snapshot, &fallback))
+                let acked = with_acks(&fallback, url, answer, &stream.subscriptions);
+                let changed = Some(changed_parts(stream, url, &assigned.snapshot, &acked))
                     .filter(|changed| !changed.is_empty())?;
                 let others = nacked.filter(|other| *other != url);
                 let postponed = others
-                    .flat_map(|url| suspicious(stream, url, &assigned.snapshot, &fallback))
+                    .flat_map(|url| suspicious(stream, url, &assigned.snapshot, &acked))
                     .collect();
-                let probe = Probe::new(url.clone(), fallback, changed, is_likely, postponed, now);
-                Some(Probing::new(probe, received, assigned.clone()))
+                let probe = Probe::new(url.clone(), acked, changed, is_likely, postponed, now);
+                Some(Probing::new(probe, fallback, received, assigned.clone()))
             });
         let stream = self.streams.get_mut(&id)?;
         stream.searched = Some(assigned.content);
@@ -170,7 +171,8 @@ impl Group {
             if error.is_some() && remaining.removals().iter().any(is_withheld) {
                 return Some(());
             }
-            stream.probing.as_mut()?.answered(error.as_deref());
+            let (answer, probing) = (answer.clone(), stream.probing.as_mut()?);
+            probing.answered(&answer, error.as_deref(), &stream.subscriptions);
         };
         let is_silent = |stream: &Stream| {
             stream.is_steered() && stream.answer.is_none() && stream.searched.is_none()
@@ -188,7 +190,7 @@ impl Group {
         let fallback = self
             .settings
             .types
-            .config(probing.probe.fallback.clone(), self.settings.clock.time());
+            .config(probing.fallback.clone(), self.settings.clock.time());
         let units = Units::new(&config, &fallback.snapshot, &*self.settings.references);
         let vote = |(part, error): &(Part, String)| {
             let replacement = part.version(&fallback.snapshot);

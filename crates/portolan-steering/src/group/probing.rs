@@ -1,7 +1,9 @@
 use std::sync::Arc;
 
+use portolan_core::well_known::{CLUSTER, LISTENER};
 use portolan_core::{Resource, Snapshot, TypeUrl};
 
+use super::stream::Answer;
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
 use crate::archive::Archive;
@@ -13,6 +15,8 @@ use crate::settings::Settings;
 #[derive(Debug)]
 pub(super) struct Probing {
     pub(super) probe: Probe,
+    /// The last whole configuration that the client ACKed before the search. Its votes propose the replacements from it.
+    pub(super) fallback: Snapshot,
     /// The resources of the fallback that the client received.
     received: Arc<Subscriptions>,
     /// The variant that the stream gets after the search.
@@ -22,9 +26,15 @@ pub(super) struct Probing {
 }
 
 impl Probing {
-    pub(super) fn new(probe: Probe, received: Arc<Subscriptions>, assigned: Variant) -> Self {
+    pub(super) fn new(
+        probe: Probe,
+        fallback: Snapshot,
+        received: Arc<Subscriptions>,
+        assigned: Variant,
+    ) -> Self {
         Self {
             probe,
+            fallback,
             received,
             assigned,
             variant: None,
@@ -59,14 +69,22 @@ impl Probing {
         self.variant.clone()
     }
 
-    pub(super) fn answered(&mut self, error: Option<&str>) {
-        self.probe.answered(error);
+    pub(super) fn answered(
+        &mut self,
+        answer: &Answer,
+        error: Option<&str>,
+        subscriptions: &Subscriptions,
+    ) {
+        let url = self.probe.url.clone();
+        self.probe.acked = with_acks(&self.probe.acked, &url, answer, subscriptions);
+        self.probe
+            .answered(error, |part| answer.rejects(&url, &part.name));
         self.variant = None;
     }
 
     /// Whether the fallback has a version of this resource that the client never got.
     pub(super) fn is_unreceived(&self, url: &TypeUrl, name: &str) -> bool {
-        let old = self.probe.fallback.lookup(url, name).present();
+        let old = self.fallback.lookup(url, name).present();
         old.is_some_and(|old| !self.received.includes(old))
     }
 
@@ -94,4 +112,36 @@ impl Probing {
             Some((url.clone(), edit.finish()))
         }))
     }
+}
+
+/// Adds the resources that an answer ACKs to `acked`, so that no later probe takes them away.
+///
+/// Envoy applies the valid clusters and listeners of a NACKed response. A probe can revert these, and must then revert the
+/// resources that rely on them. After such a NACK, only the ACKs of the `searched` type therefore count.
+pub(super) fn with_acks(
+    acked: &Snapshot,
+    searched: &TypeUrl,
+    answer: &Answer,
+    subscriptions: &Subscriptions,
+) -> Snapshot {
+    let is_half_applied = answer.nacked.contains(&CLUSTER) || answer.nacked.contains(&LISTENER);
+    let types = STEERED
+        .iter()
+        .filter(|url| !is_half_applied || *url == searched);
+    acked.with_sets(types.filter_map(|url| {
+        let (sent, old) = (answer.permitted.set(url)?, set_of(acked, url));
+        let (diff, mut edit) = (sent.diff_from(&old), old.edit());
+        for new in diff.upserts().iter().filter(|it| it.is_resource()) {
+            if subscriptions.includes(new) && !answer.rejects(url, new.name()) {
+                edit.upsert(new.clone());
+            }
+        }
+        // The old version of a NACKed resource may need the removed ones.
+        for name in diff.removals() {
+            if answer.nacked.is_empty() && !sent.is_pending(name) {
+                edit.remove(name);
+            }
+        }
+        Some((url.clone(), edit.finish()))
+    }))
 }

@@ -1,11 +1,11 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
 use portolan_core::internal::text::cut;
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
+use portolan_core::{Name, Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
 
 use super::probing::Probing;
 use super::subscriptions::Subscriptions;
@@ -84,10 +84,12 @@ pub(super) struct Acked {
 }
 
 /// A client has answered all responses. The lists contain steered types.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Answer {
     pub(super) permitted: Snapshot,
     pub(super) nacked: Vec<TypeUrl>,
+    /// The NACKed resources. For clusters and listeners, these are all of a NACKed response.
+    pub(super) rejected: BTreeMap<TypeUrl, BTreeSet<Name>>,
     /// The types with updates that a transition delays.
     pub(super) delayed: Vec<TypeUrl>,
 }
@@ -96,6 +98,11 @@ impl Answer {
     /// The first type that the client NACKed in the version that it should get.
     pub(super) fn first_nacked(&self) -> Option<&TypeUrl> {
         self.nacked.iter().find(|url| !self.delayed.contains(url))
+    }
+
+    /// Whether the client NACKed a resource. If the session names none of a NACKed type, each one counts.
+    pub(super) fn rejects(&self, url: &TypeUrl, name: &str) -> bool {
+        self.nacked.contains(url) && self.rejected.get(url).is_none_or(|it| it.contains(name))
     }
 }
 
@@ -240,9 +247,17 @@ impl Stream {
                 .filter(|before| before.content != content)
                 .or_else(|| self.acked_before.take());
         }
+        let mut rejected = BTreeMap::<_, BTreeSet<_>>::new();
+        for (url, name, _) in turn.rejected.iter().filter(|it| nacked.contains(&it.0)) {
+            rejected
+                .entry(url.clone())
+                .or_default()
+                .insert(name.clone());
+        }
         Some(self.answer.insert(Answer {
             permitted: turn.permitted.clone(),
             nacked,
+            rejected,
             delayed,
         }))
     }

@@ -9,7 +9,9 @@
 //! | NACK of several added parts | `Continues`, with the first half of them |
 //! | NACK of one added part | `Continues`; the part is invalid |
 //! | NACK without an added part, or after 16 invalid parts | `Failed` |
-//! | the target changes a withheld part | `Failed`; the next NACK starts a new search |
+//! | the target changes an invalid or postponed part, or the fields around a withheld virtual host | `Failed`; the next NACK starts a new search |
+//! | the target changes an untried part | `Continues`; its new version is tried |
+//! | the target changes a virtual host beside the searched ones | `Continues`; it waits for the end of the search |
 //! | the target changes other parts | `Continues`; the current probe includes them |
 //! | 3 minutes have passed | `Failed` |
 //!
@@ -31,8 +33,8 @@ const MAX_SEARCH: Duration = Duration::from_secs(180);
 pub(crate) struct Probe {
     /// The NACKed type.
     pub(crate) url: TypeUrl,
-    /// The configuration that this client ACKed last. A probe only has parts of it, and parts of the target.
-    pub(crate) fallback: Snapshot,
+    /// The resources as this client ACKed them last. A probe only has parts of them, and parts of the target.
+    pub(crate) acked: Snapshot,
     pub(crate) began: Duration,
     state: Progress,
     search: Search,
@@ -44,7 +46,7 @@ impl Probe {
     /// Starts a search among the `changed` parts of a type.
     pub(crate) fn new(
         url: TypeUrl,
-        fallback: Snapshot,
+        acked: Snapshot,
         changed: Vec<Part>,
         is_likely: impl Fn(&Part) -> bool,
         postponed: Vec<Part>,
@@ -52,7 +54,7 @@ impl Probe {
     ) -> Self {
         Self {
             url,
-            fallback,
+            acked,
             began: now,
             state: Progress::Continues,
             search: Search::new(changed, is_likely),
@@ -66,7 +68,7 @@ impl Probe {
 
     /// The configuration of the current probe.
     pub(crate) fn config(&self, target: &Snapshot, references: &dyn References) -> Snapshot {
-        withhold(target, &self.fallback, self.withheld(), references)
+        withhold(target, &self.acked, self.withheld(), references)
     }
 
     /// The invalid parts, with the errors of their NACKs.
@@ -75,8 +77,9 @@ impl Probe {
     }
 
     /// The client ACKed the current probe, or NACKed it with this error.
-    pub(crate) fn answered(&mut self, error: Option<&str>) {
+    pub(crate) fn answered(&mut self, error: Option<&str>, is_nacked: impl Fn(&Part) -> bool) {
         if self.state == Progress::Continues {
+            self.search.narrow(is_nacked);
             self.state = self.search.answered(error);
         }
     }
@@ -85,7 +88,15 @@ impl Probe {
         let changed = |url, from, to| Part::changed(&set_of(to, url), &set_of(from, url));
         let mut replaced = STEERED.iter().flat_map(|url| changed(url, new, old));
         let withheld = self.withheld();
-        if replaced.any(|replaced| withheld.iter().any(|part| part.overlaps(&replaced))) {
+        let ends_search = |replaced: Part| {
+            let invalid = self.invalid().iter().map(|(part, _)| part);
+            let is_inside = |part: &Part| *part != replaced && replaced.contains(part);
+            invalid
+                .chain(&self.postponed)
+                .any(|part| part.overlaps(&replaced))
+                || withheld.iter().any(is_inside)
+        };
+        if replaced.any(ends_search) {
             self.state = Progress::Failed;
         }
         self.search.add(changed(&self.url, old, new));

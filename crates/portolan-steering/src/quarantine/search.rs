@@ -5,14 +5,16 @@ use super::suspects::MAX_PER_NODE;
 
 /// Finds the invalid parts among the changed ones, by halves.
 ///
-/// Each probe consists of the parts that the client ACKed and some more. The client therefore never loses a change that it
-/// ACKed. One invalid part among n costs about 2·log2(n) probes, or three if it is among the likely ones.
+/// Each probe consists of the parts that the client ACKed and some more. One invalid part among n costs about 2·log2(n) probes,
+/// or three if it is among the likely ones.
 #[derive(Debug)]
 pub(super) struct Search {
     /// The parts that the current probe adds. If there are none, the client must ACK it.
     trying: Vec<Part>,
     /// The last batch is the next one.
     untried: Vec<Vec<Part>>,
+    /// Virtual hosts that changed beside the searched ones. If they joined the probes, the invalid one might never be alone.
+    late: Vec<Part>,
     /// With the errors of their NACKs.
     pub(super) invalid: Vec<(Part, String)>,
 }
@@ -39,6 +41,7 @@ impl Search {
         Self {
             trying,
             untried: vec![untried],
+            late: Vec::new(),
             invalid: Vec::new(),
         }
     }
@@ -48,15 +51,34 @@ impl Search {
         let invalid = self.invalid.iter().map(|(part, _)| part);
         invalid
             .chain(self.untried.iter().flatten())
+            .chain(&self.late)
             .cloned()
             .collect()
     }
 
-    /// Adds parts that changed during the search to the current probe.
-    pub(super) fn add(&mut self, changed: Vec<Part>) {
-        self.trying.extend(changed);
+    /// Notes parts that changed during the search. A part that already has a place keeps it, and is tried in its new version.
+    pub(super) fn add(&mut self, mut changed: Vec<Part>) {
+        let withheld = self.withheld();
+        changed.retain(|part| {
+            !self.trying.contains(part) && !withheld.iter().any(|it| it.contains(part))
+        });
+        let is_late = |part: &Part| {
+            let open = self.trying.iter().chain(self.untried.iter().flatten());
+            let mut beside = open.filter(|it| it.name == part.name).peekable();
+            part.host.is_some() && beside.peek().is_some() && beside.all(|it| it.host.is_some())
+        };
+        let (late, others): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_late);
+        self.late.extend(late);
+        self.trying.extend(others);
         self.trying.sort();
-        self.trying.dedup();
+    }
+
+    /// Before a NACK is counted, drops the added parts that it does not concern.
+    pub(super) fn narrow(&mut self, is_nacked: impl Fn(&Part) -> bool) {
+        // Otherwise the NACK concerns another member of their units.
+        if self.trying.iter().any(&is_nacked) {
+            self.trying.retain(is_nacked);
+        }
     }
 
     /// The client ACKed the current probe, or NACKed it with this error.

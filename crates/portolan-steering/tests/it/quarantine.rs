@@ -1,7 +1,9 @@
+use std::time::Duration;
+
 use portolan_core::{Node, Snapshot};
 use portolan_steering::EventKind::{QuarantineEnded, Quarantined};
 use portolan_steering::{HoldCause, MemoryStore, Steering, SteeringBuilder};
-use portolan_testkit::{EnvoyMux, fixture};
+use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, Setup, fixture};
 
 use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run, with};
 
@@ -106,6 +108,53 @@ async fn an_invalid_cluster_is_found_while_other_resources_change_every_second()
         run(&mut fleet, 1).await;
     }
     assert_eq!(replica.events(), [Quarantined]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_search_leaves_a_node_the_tenant_that_it_has_got_beside_an_invalid_route() {
+    const STEP: Duration = Duration::from_millis(50);
+    let tls = fixture::listener("tls", "first");
+    let valid = with(&model("a"), [tls.clone(), fixture::route("first", ["a"])]);
+    let invalid = with(&valid, [fixture::route("r", ["a"]).bad()]);
+    let tenant = [
+        tls.uses_routes("tenant").uses_secret("key"),
+        fixture::route("tenant", ["a"]),
+        fixture::secret("key"),
+    ];
+    let joined = with(&invalid, tenant);
+    for (mux, arrival) in EnvoyMux::ALL
+        .into_iter()
+        .flat_map(|mux| (0..16).map(move |at| (mux, at)))
+    {
+        let replica = Replica::start(quarantining().with_quorum(1));
+        replica.publish(&valid);
+        let setup = Setup::default().with_latency(2 * STEP);
+        let mut fleet = [Pair::open(EnvoyClient::new(mux), &replica.0, setup)];
+        run(&mut fleet, 3).await;
+        replica.publish(&invalid);
+        let ([envoy], mut had_tenant) = (&mut fleet, false);
+        for step in 0..100 {
+            if step == arrival {
+                replica.publish(&joined);
+            }
+            tokio::time::sleep(STEP).await;
+            envoy.advance(STEP);
+            let has_tenant = envoy.client.listeners()["tls"].contains("tenant")
+                && envoy.client.routes().contains_key("tenant");
+            assert!(
+                has_tenant || !had_tenant,
+                "{mux:?}, step {arrival}:\n{}",
+                envoy.transcript()
+            );
+            had_tenant = has_tenant;
+        }
+        assert!(
+            had_tenant,
+            "{mux:?}, step {arrival}:\n{}",
+            envoy.transcript()
+        );
+        assert_eq!(replica.events(), [Quarantined], "{mux:?}, step {arrival}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

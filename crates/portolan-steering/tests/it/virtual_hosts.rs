@@ -1,4 +1,4 @@
-//! The search for an invalid virtual host on a node that has not ACKed a configuration yet.
+//! The search for an invalid virtual host on a new node, and beside neighbours that change.
 
 use std::time::Duration;
 
@@ -15,10 +15,14 @@ const HOSTS: [&str; 3] = ["one", "two", "three"];
 const INVALID: &str = "/invalid";
 
 fn routes(prefix: &str, invalid: &str) -> Snapshot {
-    let hosts = HOSTS.map(|name| {
-        let prefix = if name == invalid { INVALID } else { prefix };
-        build::virtual_host(name, [name], [build::https_redirect(prefix)])
-    });
+    with_prefixes(HOSTS.map(|name| if name == invalid { INVALID } else { prefix }))
+}
+
+fn with_prefixes(prefixes: [&str; 3]) -> Snapshot {
+    let hosts = HOSTS
+        .into_iter()
+        .zip(prefixes)
+        .map(|(name, prefix)| build::virtual_host(name, [name], [build::https_redirect(prefix)]));
     let mut out = Snapshot::builder();
     out.add(&build::route_configuration("r", hosts)).unwrap();
     out.build()
@@ -54,4 +58,37 @@ async fn a_node_keeps_its_virtual_hosts_if_an_invalid_change_overtakes_its_first
     pass(&mut clients, 30).await;
     assert!(replica.status().quarantine.is_empty());
     assert_eq!(clients[0].client.received().len(), 2, "the node got probes");
+}
+
+/// A round trip takes 1.4 s, so a change overtakes each probe.
+#[tokio::test(start_paused = true)]
+async fn neighbours_that_change_constantly_do_not_prolong_the_search_or_lose_an_acked_version() {
+    for (invalid, in_turns) in (0..3).flat_map(|at| [(at, false), (at, true)]) {
+        let (replica, mut clients) = start(&routes("/v00", ""));
+        pass(&mut clients, 5).await;
+        let mut prefixes = HOSTS.map(|_| "/v00".to_owned());
+        INVALID.clone_into(&mut prefixes[invalid]);
+        for round in 1..=8 {
+            let neighbour = invalid + 1 + usize::from(in_turns) * (round % 2);
+            prefixes[neighbour % 3] = format!("/v{round:02}");
+            replica.publish(&with_prefixes(prefixes.each_ref().map(String::as_str)));
+            pass(&mut clients, 2).await;
+        }
+        let hosts = replica.status().quarantine.into_iter();
+        let hosts: Vec<_> = hosts.filter_map(|it| it.virtual_host).collect();
+        assert_eq!(hosts, [HOSTS[invalid]], "in turns: {in_turns}");
+
+        let responses = clients[0].client.received().iter();
+        let bodies = responses.flat_map(|it| it.resources.iter());
+        let bodies = bodies.map(|it| String::from_utf8_lossy(&it.body()).into_owned());
+        let acked: Vec<_> = bodies.filter(|it| !it.contains(INVALID)).collect();
+        for host in HOSTS {
+            let versions = acked.iter().map(|body| {
+                let (_, rest) = body.split_once(host).unwrap();
+                rest.split_once("/v").unwrap().1[..2].to_owned()
+            });
+            let versions = Vec::from_iter(versions);
+            assert!(versions.is_sorted(), "{host}: {versions:?}");
+        }
+    }
 }
