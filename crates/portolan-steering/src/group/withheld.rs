@@ -3,7 +3,7 @@
 use portolan_core::Withheld;
 
 use super::Group;
-use crate::{Hold, HoldCause};
+use crate::hold::{Hold, HoldCause};
 
 impl Group {
     /// `None` without a hold, because a node then only lags behind the model.
