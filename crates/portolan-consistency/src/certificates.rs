@@ -48,6 +48,13 @@ pub(crate) enum PublicKey {
 const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01];
 const ELLIPTIC: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
 
+/// P-256, P-384 and P-521.
+const CURVES: [&[u8]; 3] = [
+    &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07],
+    &[0x2b, 0x81, 0x04, 0x00, 0x22],
+    &[0x2b, 0x81, 0x04, 0x00, 0x23],
+];
+
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new()
@@ -100,6 +107,17 @@ impl Block {
         })
     }
 
+    /// Whether a certificate names a curve for its key that Envoy does not support.
+    pub(crate) fn has_unsupported_curve(&self) -> bool {
+        let curve = self.der.as_ref().and_then(|der| {
+            let info = elements(signed_fields(der)?.nth(5)?.value()).next()?;
+            let mut algorithm = elements(info.value());
+            algorithm.next().filter(|it| it.value() == ELLIPTIC)?;
+            algorithm.next()
+        });
+        curve.is_some_and(|it| it.tag() == Tag::ObjectIdentifier && !CURVES.contains(&it.value()))
+    }
+
     /// The public half of a private key in PKCS #1, SEC 1 or PKCS #8. `None` if the block is damaged.
     pub(crate) fn private_key(&self) -> Option<PublicKey> {
         let der = self.der.as_ref()?;
@@ -128,6 +146,14 @@ impl Block {
 }
 
 impl PublicKey {
+    /// The size of an RSA key.
+    pub(crate) fn rsa_bits(&self) -> Option<usize> {
+        let Self::Rsa(modulus) = self else {
+            return None;
+        };
+        Some(modulus.len() * 8 - modulus.first()?.leading_zeros() as usize)
+    }
+
     /// Whether the two are certainly different keys.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
         match (self, other) {

@@ -356,6 +356,23 @@ fn a_certificate_must_be_readable_and_match_its_key() {
 }
 
 #[test]
+fn envoy_supports_only_some_keys_for_its_own_certificate() {
+    let certificates = include_str!("keys.txt").split("\n# ").skip(1);
+    let certificates: Vec<_> = certificates.collect();
+    assert_eq!(certificates.len(), 9);
+    let (own, key) = issued(2020, 2999);
+    for certificate in certificates {
+        let (title, pem) = certificate.split_once('\n').unwrap();
+        let as_own = secret(pem, "[redacted]");
+        match title.split_once(": ") {
+            Some((_, cause)) => assert_one(&errors(&as_own), cause),
+            None => assert_valid(&as_own),
+        }
+        assert_valid(&secret(&format!("{own}{pem}"), &key));
+    }
+}
+
+#[test]
 fn the_dates_of_a_certificate_cause_only_warnings() {
     for (from, until, cause) in [
         (2020, 2021, "expired at 2021-02-03"),

@@ -18,6 +18,8 @@ pub(super) const CUSTOM_VALIDATOR: Field = Field("custom_validator_config", 12);
 /// A config dump has this text in place of a key. The readers of dumps report it.
 const REDACTED: &[u8] = b"[redacted]";
 
+const MIN_RSA_BITS: usize = 2048;
+
 const USE_PEM: &str = "use the PEM text with its line breaks, not indented and not encoded again";
 
 pub(super) fn certificate(secret: Body<'_>, reporter: &mut Reporter<'_>) {
@@ -36,6 +38,9 @@ pub(super) fn certificate(secret: Body<'_>, reporter: &mut Reporter<'_>) {
     }
     let chain = secret.message(CERTIFICATE_CHAIN).and_then(inline);
     let certified = chain.and_then(|chain| first_certificate(chain, CERTIFICATE_CHAIN, reporter));
+    if let Some((chain, key)) = chain.zip(certified.as_ref()) {
+        strength(chain, key, reporter);
+    }
     if let Some(chain) = chain.filter(|_| reporter.warns) {
         dates(chain, reporter);
     }
@@ -112,6 +117,24 @@ fn first_certificate(pem: &[u8], field: Field, reporter: &mut Reporter<'_>) -> O
         );
     }
     keys.into_iter().next()?
+}
+
+/// Envoy has these rules only for its own certificate, and not for issuers or authorities.
+fn strength(chain: &[u8], key: &PublicKey, reporter: &mut Reporter<'_>) {
+    let has_unsupported_curve = || {
+        let own = blocks(chain).into_iter().find(Block::is_certificate);
+        own.is_some_and(|own| own.has_unsupported_curve())
+    };
+    let says = match key.rsa_bits() {
+        Some(bits) if bits < MIN_RSA_BITS => format!("has an RSA key of only {bits} bits"),
+        None if has_unsupported_curve() => "has a key on an unsupported curve".to_owned(),
+        _ => return,
+    };
+    reporter.envoy(
+        CERTIFICATE_CHAIN.0,
+        says,
+        "issue the certificate for an RSA key of at least 2048 bits, or for a key on P-256, P-384 or P-521",
+    );
 }
 
 /// Envoy accepts such a certificate, and its peers do not. They can often do without an expired issuer.
