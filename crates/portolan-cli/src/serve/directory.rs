@@ -14,14 +14,17 @@ use portolan::core::internal::lock;
 use portolan::core::internal::text::cut_chars;
 use portolan::core::{Snapshot, SnapshotBuilder};
 use portolan::server::XdsServer;
+use portolan::steering::DiskStore;
 use portolan::translator::{
     BoxError, Change, Feed, Follower, MassDeletionGuard, ModelSource, PartlyInvalid, Publisher,
     Withheld,
 };
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::monitoring::Readiness;
 use super::protection::{Protected, Translated};
+use super::remembered::RememberedFolders;
 use crate::files::FileOptions;
 use crate::findings::{Found, some_of};
 use crate::folders::{Folders, Group, Listing, Scope, Settling, Verdict};
@@ -97,9 +100,19 @@ impl Following {
 pub(super) async fn follow(
     args: DirectoryArgs,
     plane: &ControlPlane<Resources, String>,
-    has_store: bool,
+    disk: Option<DiskStore>,
     readiness: Readiness,
 ) -> Result<Following, String> {
+    let has_store = disk.is_some();
+    let protected = watch::Sender::<Arc<Protected>>::default();
+    if let Some((disk, steering)) = disk
+        .zip(plane.steering())
+        .filter(|_| !args.allow_mass_deletion)
+    {
+        let remembered = RememberedFolders::load(disk, steering.clone()).await;
+        protected.send_replace(Arc::new(Protected::restored(remembered.snapshots())));
+        tokio::spawn(remembered.follow(protected.subscribe()));
+    }
     let publisher = plane.publisher();
     let flags = Arc::<Flags>::default();
     let poller = Poller {
@@ -109,7 +122,7 @@ pub(super) async fn follow(
         readiness,
         has_store,
         is_guarded: !args.allow_mass_deletion,
-        protected: Arc::default(),
+        protected,
         flags: Arc::clone(&flags),
         settling: Settling::default(),
         result: None,
@@ -246,7 +259,7 @@ struct Poller {
     readiness: Readiness,
     has_store: bool,
     is_guarded: bool,
-    protected: Arc<Protected>,
+    protected: watch::Sender<Arc<Protected>>,
     flags: Arc<Flags>,
     settling: Settling,
     /// The result that the status of the model source has. `None` before the first read.
@@ -384,17 +397,15 @@ impl Poller {
         if !self.is_guarded {
             return;
         }
-        let next = self.protected.next(&self.folders, self.has_store);
-        for name in next
-            .vanished()
-            .filter(|name| !self.protected.has_vanished(name))
-        {
+        let previous = Arc::clone(&self.protected.borrow());
+        let next = previous.next(&self.folders, self.has_store);
+        for name in next.vanished().filter(|name| !previous.has_vanished(name)) {
             let message = "the folder has vanished, and its nodes keep its resources";
             let hint = "restore the folder, or let `portolan confirm` delete them".to_owned();
             let found = Found::new(Severity::Warning, "vanished", message).with_hint(hint);
             complain(found.in_file(&self.folders.path().join(name)));
         }
-        self.protected = Arc::new(next);
+        self.protected.send_replace(Arc::new(next));
     }
 
     /// Publishes the groups if one has changed. At the start, errors without any valid group publish nothing.
@@ -440,13 +451,18 @@ impl Poller {
             let known = served.map(|(name, _)| name).chain(&published.deleted);
             deleted.extend(known.filter(|name| !groups.contains_key(*name)).cloned());
         }
+        let protected = Arc::clone(&self.protected.borrow());
+        // A directory without any file may be a late mount, and its groups get their stored snapshots.
+        if shared.verdict() == Verdict::Blank && !groups.is_empty() {
+            deleted.extend(protected.vanished().cloned());
+        }
         let unmatched = self.published.as_ref().map(|it| Arc::clone(&it.unmatched));
         Resources {
             directory: self.folders.path().to_owned(),
             common: offer(shared),
             groups,
             deleted,
-            protected: Arc::clone(&self.protected),
+            protected,
             has_secrets: self.folders.groups().any(|(_, group)| group.has_secrets()),
             unmatched: unmatched.unwrap_or_default(),
         }

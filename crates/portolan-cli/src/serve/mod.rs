@@ -6,6 +6,7 @@ mod log;
 mod monitoring;
 mod page;
 mod protection;
+mod remembered;
 mod steering;
 
 use std::error::Error;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use portolan::envoy_gate::{EnvoyGate, Verdict};
 use portolan::prelude::*;
 use portolan::server::transport::{Serve, Tls, TlsFiles};
+use portolan::steering::DiskStore;
 use portolan::translator::SourceState;
 
 use self::binding::{Binding, GroupBy, Pattern};
@@ -129,7 +131,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     // From here on, SIGHUP no longer ends the process.
     #[cfg(unix)]
     let mut hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
-    let (has_commands, has_store) = (args.page.has_commands(), args.steering.has_store());
+    let has_commands = args.page.has_commands();
     let (tls, page) = (args.tls.load()?, args.page.load()?);
     let gate = args
         .envoy
@@ -157,7 +159,8 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     if !binding.patterns.is_empty() {
         builder = builder.with_admission(binding);
     }
-    if let Some(steering) = args.steering.builder(has_commands)? {
+    let disk = args.steering.open_store()?;
+    if let Some(steering) = args.steering.builder(has_commands, disk.clone()) {
         builder = builder.with_steering(steering);
     }
     if let Some(path) = args.expect {
@@ -172,7 +175,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
             .with_publish_loop(|publish_loop| publish_loop.with_deadline(DEADLINE_WITH_ENVOY));
     }
     let plane = builder.start();
-    let following = load(args.directory, &plane, has_store, &readiness).await?;
+    let following = load(args.directory, &plane, disk, &readiness).await?;
     warning.give_if(|| following.has_secrets());
 
     let incoming = Incoming::bind(args.listen)
@@ -203,17 +206,17 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
 async fn load(
     args: DirectoryArgs,
     plane: &ControlPlane<Resources, String>,
-    has_store: bool,
+    disk: Option<DiskStore>,
     readiness: &Readiness,
 ) -> Result<Following, String> {
     let path = args.path().display().to_string();
-    let stored = plane.steering().filter(|_| has_store);
+    let stored = plane.steering().filter(|_| disk.is_some());
     let stored = stored.map(|steering| steering.statuses().count());
     plane.xds().set_empty();
     if stored.is_some_and(|groups| groups > 0) {
         readiness.fill(plane.xds());
     }
-    let following = directory::follow(args, plane, has_store, readiness.clone()).await?;
+    let following = directory::follow(args, plane, disk, readiness.clone()).await?;
     let first = following
         .follower()
         .wait_for(|status| *status.state() != SourceState::Loading)

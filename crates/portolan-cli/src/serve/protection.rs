@@ -17,7 +17,8 @@ use crate::folders::{Folders, Scope, Verdict};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Protected {
     by_scope: BTreeMap<Scope, Option<Arc<Kept>>>,
-    /// The own resources of each folder when it was last served, also of those that have vanished.
+    /// The own resources of each folder when it was last served, also of those that have vanished. Before a folder is
+    /// first served, all stored resources of its group count as its own.
     served: BTreeMap<String, Snapshot>,
 }
 
@@ -35,6 +36,14 @@ enum Kept {
 }
 
 impl Protected {
+    /// The state before the first read, with the stored resources of the groups that had a folder.
+    pub(super) fn restored(served: BTreeMap<String, Snapshot>) -> Self {
+        Self {
+            by_scope: BTreeMap::new(),
+            served,
+        }
+    }
+
     /// The protection after a change of the directory.
     pub(super) fn next(&self, folders: &Folders, has_store: bool) -> Self {
         let mut next = Self {
@@ -64,8 +73,13 @@ impl Protected {
             });
             next.by_scope.insert(scope, kept);
         }
-        for (name, own) in &next.served {
-            let kept = || Some(Arc::new(Kept::Folder(own.clone())));
+        for (name, own) in &mut next.served {
+            let kept = || {
+                if let Some(shared) = folders.shared().last_served() {
+                    *own = without(own, shared);
+                }
+                Some(Arc::new(Kept::Folder(own.clone())))
+            };
             next.by_scope.entry(Some(name.clone())).or_insert_with(kept);
         }
         next
@@ -76,8 +90,20 @@ impl Protected {
         matches!(kept.and_then(Option::as_deref), Some(Kept::Folder(_)))
     }
 
+    /// The folders that have been served, also those that have vanished.
+    pub(super) fn folders(&self) -> impl Iterator<Item = &String> {
+        self.served.keys()
+    }
+
     pub(super) fn vanished(&self) -> impl Iterator<Item = &String> {
-        self.served.keys().filter(|name| self.has_vanished(name))
+        self.folders().filter(|name| self.has_vanished(name))
+    }
+
+    /// Whether a snapshot has one of the resources of a folder.
+    pub(super) fn has_own_resource(&self, folder: &str, snapshot: &Snapshot) -> bool {
+        let sets = self.served.get(folder).into_iter().flat_map(Snapshot::sets);
+        sets.flat_map(|(_, set)| set.iter())
+            .any(|resource| has(snapshot, resource))
     }
 
     /// Whether both protect the same groups.
@@ -131,6 +157,22 @@ impl Protection for Translated {
             }
         }
     }
+}
+
+/// The resources of `own` that `shared` does not have in the same version.
+fn without(own: &Snapshot, shared: &Snapshot) -> Snapshot {
+    let mut rest = own.edit();
+    let resources = own.sets().flat_map(|(_, set)| set.iter());
+    for resource in resources.filter(|resource| has(shared, resource)) {
+        rest.remove(resource.type_url(), resource.name());
+    }
+    rest.build()
+}
+
+fn has(snapshot: &Snapshot, resource: &Resource) -> bool {
+    let set = snapshot.set(resource.type_url());
+    let found = set.and_then(|set| set.get(resource.name()));
+    found.is_some_and(|found| found.version() == resource.version())
 }
 
 fn key(resource: &Resource) -> (TypeUrl, Name) {

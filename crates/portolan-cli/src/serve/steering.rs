@@ -50,19 +50,24 @@ pub(super) struct SteeringArgs {
 }
 
 impl SteeringArgs {
-    pub(super) fn has_store(&self) -> bool {
-        self.store.is_some()
+    pub(super) fn open_store(&self) -> Result<Option<DiskStore>, String> {
+        let open = |file: &PathBuf| {
+            DiskStore::open(file).map_err(|error| format!("--store {}: {error}", file.display()))
+        };
+        self.store.as_ref().map(open).transpose()
     }
 
     /// `None` if nothing needs steering. Commands need it for rollbacks.
-    pub(super) fn builder(&self, has_commands: bool) -> Result<Option<SteeringBuilder>, String> {
-        if !(has_commands || self.has_store() || self.quarantine || !self.rollout.is_empty()) {
-            return Ok(None);
+    pub(super) fn builder(
+        &self,
+        has_commands: bool,
+        disk: Option<DiskStore>,
+    ) -> Option<SteeringBuilder> {
+        if !(has_commands || disk.is_some() || self.quarantine || !self.rollout.is_empty()) {
+            return None;
         }
         let mut steering = Steering::builder().with_quorum(self.quorum.into());
-        if let Some(file) = &self.store {
-            let disk = DiskStore::open(file)
-                .map_err(|error| format!("--store {}: {error}", file.display()))?;
+        if let Some(disk) = disk {
             steering = steering.with_disk(disk);
         }
         if self.store_secrets {
@@ -77,7 +82,7 @@ impl SteeringArgs {
         if self.quarantine {
             steering = steering.with_quarantine();
         }
-        Ok(Some(steering))
+        Some(steering)
     }
 
     /// Adds the load reporting service if the rollouts need it.

@@ -2,7 +2,9 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
+use portolan::steering::{DecisionStore as _, DiskStore};
 use tempfile::TempDir;
 
 use crate::operate::{eventually, portolan, serve};
@@ -112,4 +114,90 @@ async fn a_restart_with_a_store_keeps_the_resources_of_a_blank_file() {
     assert_eq!(client.accept_names().await, ["more"]);
     write(directory.path(), "all.yaml", &["shared"]);
     assert_eq!(client.accept().await.unwrap().removed_resources, ["more"]);
+}
+
+/// Waits until the store has these names of folders.
+async fn await_folders(store: &Path, names: &str) {
+    let disk = DiskStore::open(store).unwrap();
+    let wait = async {
+        while disk
+            .get("serve/folders")
+            .await
+            .unwrap()
+            .unwrap_or_default()
+            .1
+            != names.as_bytes()
+        {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let result = tokio::time::timeout(Duration::from_secs(60), wait).await;
+    result.expect(names);
+}
+
+/// Serves the group "edge" until the store has it and these folders, and then removes its folder.
+async fn store_and_remove_folder(directory: &Path, store: &Path, folders: &str) {
+    let (server, url) = serve(directory, &["--store", store.to_str().unwrap()]);
+    server.client("edge").await.accept_names().await;
+    eventually(&url, &["history", "edge"], "served");
+    await_folders(store, folders).await;
+    drop(server);
+    fs::remove_dir_all(directory.join("edge")).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_that_is_missing_at_a_restart_needs_one_confirmation() {
+    let (directory, state) = (with_folder(), TempDir::new().unwrap());
+    let store = state.path().join("state.db");
+    let options = ["--store", store.to_str().unwrap()];
+    store_and_remove_folder(directory.path(), &store, r#"["edge"]"#).await;
+
+    // A further restart is no confirmation.
+    let (server, url) = serve(directory.path(), &options);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["own", "shared"]);
+    eventually(&url, &["status"], "portolan confirm");
+    drop(server);
+
+    let (server, url) = serve(directory.path(), &options);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["own", "shared"]);
+    confirm(&url, "1 of 2 envoy.config.cluster.v3.Cluster (own)");
+    assert_eq!(client.accept().await.unwrap().removed_resources, ["own"]);
+    write(directory.path(), "all.yaml", &["more"]);
+    assert_eq!(client.accept_names().await, ["more"]);
+    await_folders(&store, "[]").await;
+    drop(server);
+
+    // A group without a folder follows the changes that are made during a restart.
+    write(directory.path(), "all.yaml", &["last"]);
+    let (server, _) = serve(directory.path(), &options);
+    assert_eq!(server.client("edge").await.accept_names().await, ["last"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_that_is_missing_at_a_restart_is_kept_without_shared_files() {
+    let (directory, state) = (with_folder(), TempDir::new().unwrap());
+    let (path, store) = (directory.path(), state.path().join("state.db"));
+    fs::create_dir(path.join("inner")).unwrap();
+    fs::rename(path.join("all.yaml"), path.join("inner/all.yaml")).unwrap();
+    store_and_remove_folder(path, &store, r#"["edge","inner"]"#).await;
+
+    let (server, url) = serve(path, &["--store", store.to_str().unwrap()]);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["own"]);
+    eventually(&url, &["status"], "portolan confirm");
+    fs::create_dir(path.join("edge")).unwrap();
+    write(path, "edge/own.yaml", &["own", "more"]);
+    assert_eq!(client.accept_names().await, ["more"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn allow_mass_deletion_lets_a_folder_be_missing_at_a_restart() {
+    let (directory, state) = (with_folder(), TempDir::new().unwrap());
+    let store = state.path().join("state.db");
+    store_and_remove_folder(directory.path(), &store, r#"["edge"]"#).await;
+    let options = ["--store", store.to_str().unwrap(), "--allow-mass-deletion"];
+    let (server, _) = serve(directory.path(), &options);
+    assert_eq!(server.client("edge").await.accept_names().await, ["shared"]);
 }
