@@ -5,8 +5,9 @@ use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 
 use portolan::consistency::{Finding, FindingKind, Severity};
-use portolan::core::well_known::CLUSTER;
-use portolan::core::{Snapshot, TypeUrl};
+use portolan::core::well_known::{CLUSTER, SECRET};
+use portolan::core::{Resource, Snapshot, TypeUrl};
+use portolan::types::prost::Message;
 use portolan_files::{Content, LocalReference, Place, ReadError};
 
 use crate::print::short;
@@ -155,18 +156,7 @@ pub(crate) fn of_file(content: &Content, proxies: &Proxies) -> Vec<Found> {
     let local = local.map(|(place, reference)| of_local(reference).at(place));
     // A dump has the static clusters too.
     let resources = content.resources().iter().filter(|_| !content.is_dump());
-    let ignored = resources
-        .filter(|(_, it)| *it.type_url() == CLUSTER && proxies.have_static_cluster(it.name()));
-    let ignored = ignored.map(|(place, cluster)| {
-        let name = cluster.name();
-        let message = format!(
-            "Envoy ignores Cluster {name:?}, because its bootstrap has a cluster of this name"
-        );
-        let hint = "rename it, or remove it if the bootstrap has the same cluster".to_owned();
-        Found::new(Severity::Warning, "static", message)
-            .at(place)
-            .with_hint(hint)
-    });
+    let ignored = resources.filter_map(|(place, it)| Some(of_static(it, proxies)?.at(place)));
     let placeholders = content.placeholders().iter();
     let placeholders =
         placeholders.map(|it| Found::new(Severity::Warning, "redacted", it.text()).at(it.place()));
@@ -175,6 +165,35 @@ pub(crate) fn of_file(content: &Content, proxies: &Proxies) -> Vec<Found> {
         .chain(ignored)
         .chain(placeholders)
         .collect()
+}
+
+/// The warning for a resource that the bootstrap of the proxies has too.
+fn of_static(resource: &Resource, proxies: &Proxies) -> Option<Found> {
+    let (url, name) = (resource.type_url(), resource.name());
+    let (message, hint) = if *url == CLUSTER && proxies.have_static_cluster(name) {
+        (
+            format!(
+                "Envoy ignores Cluster {name:?}, because its bootstrap has a cluster of this name"
+            ),
+            "rename it, or remove it if the bootstrap has the same cluster",
+        )
+    } else if *url == SECRET {
+        // `serve` prints a message once, so an edit must change it.
+        let own = proxies.static_secret(name)?;
+        let what = match Message::decode(&*resource.body()).ok().as_ref() == Some(own) {
+            true => "a secret",
+            false => "a different secret",
+        };
+        (
+            format!(
+                "for references without sds_config, Envoy ignores Secret {name:?}, because its bootstrap has {what} of this name"
+            ),
+            "to serve it, add `sds_config: {ads: {}}` to each reference, and remove it from the bootstrap; otherwise remove it here",
+        )
+    } else {
+        return None;
+    };
+    Some(Found::new(Severity::Warning, "static", message).with_hint(hint.to_owned()))
 }
 
 fn of_local(reference: &LocalReference) -> Found {

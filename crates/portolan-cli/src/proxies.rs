@@ -11,6 +11,7 @@ use portolan::envoy_gate::EnvoyGate;
 use portolan::resources::EnvoyReferences;
 use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan::types::envoy::config::bootstrap::v3::runtime_layer::LayerSpecifier;
+use portolan::types::envoy::extensions::transport_sockets::tls::v3::Secret;
 use portolan::types::prost_types::Struct;
 use portolan::types::prost_types::value::Kind;
 use portolan_files::{Content, Reader};
@@ -81,6 +82,12 @@ impl Proxies {
             .iter()
             .flat_map(|it| &it.clusters);
         clusters.any(|cluster| cluster.name == name)
+    }
+
+    /// The secret of this name in the bootstrap. Envoy uses it for each reference without `sds_config`.
+    pub(crate) fn static_secret(&self, name: &str) -> Option<&Secret> {
+        let own = self.bootstrap.as_ref()?.static_resources.as_ref()?;
+        own.secrets.iter().find(|secret| secret.name == name)
     }
 
     /// The checks that `check`, `serve` and `export` share.

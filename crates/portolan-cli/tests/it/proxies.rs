@@ -107,6 +107,35 @@ fn a_bootstrap_keeps_the_sections_and_the_needed_clusters_of_a_static_file() {
 }
 
 #[test]
+fn a_secret_that_stays_static_gets_a_warning_and_its_edit_another() {
+    let text =
+        "static_resources: {secrets: [{name: key, generic_secret: {secret: {filename: old}}}]}";
+    let files = directory(&[
+        ("envoy.yaml", text),
+        ("edited.yaml", &text.replace("old", "new")),
+        ("other.yaml", &text.replace("key", "other")),
+    ]);
+    let (_, bootstrap) = run(&files, "bootstrap --id a --from envoy.yaml", "");
+    std::fs::write(files.path().join("own.yaml"), bootstrap).unwrap();
+    let warning = r#"warning[static]: for references without sds_config, Envoy ignores Secret "key", because its bootstrap has"#;
+    for (file, part) in [
+        ("envoy", format!("{warning} a secret")),
+        ("edited", format!("{warning} a different secret")),
+        ("other", "0 errors, 0 warnings".to_owned()),
+    ] {
+        let result = run(
+            &files,
+            &format!("check {file}.yaml --bootstrap own.yaml"),
+            "",
+        );
+        assert!(
+            result.0 == 0 && result.1.contains(&part),
+            "{file}: {result:?}"
+        );
+    }
+}
+
+#[test]
 fn a_placeholder_in_a_sensitive_field_is_checked_but_never_served() {
     let secret = |value: &str| {
         let url = portolan::core::well_known::SECRET;
