@@ -1,6 +1,6 @@
 //! Remembers in the store which groups have a folder, so that a folder that is missing at a restart counts as vanished.
 //!
-//! A stored snapshot does not tell: that of a group without a folder also differs from the files if they changed during the restart.
+//! The stored snapshot is not enough: that of a group without a folder also differs from files that changed during the restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
