@@ -9,6 +9,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 
+use crate::own_process;
+
 const GROUP: &str = "fleet";
 
 /// Many more resources than fit into one chunk.
@@ -62,9 +64,12 @@ fn fill(out: &mut SnapshotBuilder, revision: usize) -> Result<(), TestError> {
     Ok(())
 }
 
-/// One test, because it counts what the whole process encodes.
+/// One test in a process of its own, because it counts what the whole process encodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_streams_converge_and_share_one_encoding() -> Result<(), TestError> {
+    if own_process::has_run("fan_out::all_streams_converge_and_share_one_encoding") {
+        return Ok(());
+    }
     let plane = TestControlPlane::start(GROUP).await?;
     plane.publish(|out| fill(out, 0))?;
 
