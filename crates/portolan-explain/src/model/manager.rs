@@ -5,7 +5,7 @@ use portolan_types::envoy::config::core::v3::http_protocol_options::HeadersWithU
 use portolan_types::envoy::config::core::v3::scheme_header_transformation::Transformation;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::{
-    PathWithEscapedSlashesAction as EscapedSlashes, RouteSpecifier, StripPortMode,
+    CodecType, PathWithEscapedSlashesAction as EscapedSlashes, RouteSpecifier, StripPortMode,
 };
 
 use super::filters::ChainedFilter;
@@ -109,6 +109,10 @@ impl ManagerModel {
         let has_router = filters.pop_if(|it| it.is_router).is_some();
         let doubts = [
             (!has_router, "the last HTTP filter is not the router"),
+            (
+                !matches!(config.codec_type(), CodecType::Auto | CodecType::Http1),
+                "the codec_type of the connection manager excludes HTTP/1.1",
+            ),
             (
                 !config.early_header_mutation_extensions.is_empty(),
                 "an early header mutation can change the request",

@@ -186,3 +186,12 @@ fn merged_slashes_keep_a_path_of_only_slashes() {
         assert_eq!(explain(&snapshot, sent).path(), Some(merged));
     }
 }
+
+#[test]
+fn a_codec_without_http1_makes_the_outcome_unknown() {
+    let outcomes = ["AUTO", "HTTP1", "HTTP2", "HTTP3"].map(|codec| {
+        let shop = shop_with_manager(&json!({"codec_type": codec}), &[to("a", "/")]);
+        explain(&shop, "/").outcome()
+    });
+    assert_eq!(outcomes, [Forward, Forward, Unknown, Unknown]);
+}

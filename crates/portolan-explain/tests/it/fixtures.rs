@@ -74,3 +74,12 @@ pub(crate) fn get(path: &str) -> HttpRequest {
 pub(crate) fn explain(snapshot: &Snapshot, path: &str) -> Explanation {
     Evaluator::new(snapshot).explain(&get(path))
 }
+
+/// A shop whose connection manager has these further fields.
+pub(crate) fn shop_with_manager(fields: &Value, routes: &[Value]) -> Snapshot {
+    let mut chain = chain("routes", &[]);
+    for (name, value) in fields.as_object().unwrap() {
+        chain["filters"][0]["typed_config"][name] = value.clone();
+    }
+    snapshot(&[listener(&[chain]), table("routes", &[host("shop", routes)])])
+}
