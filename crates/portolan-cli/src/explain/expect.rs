@@ -81,7 +81,7 @@ impl ExpectationFile {
     /// The broken expectations of a directory. A row without a group is for each folder.
     pub(crate) fn check_folders(&self, folders: &Folders, external: &[External]) -> Vec<Found> {
         let names: Vec<_> = folders.groups().filter_map(|(name, _)| name).collect();
-        let mut found = Vec::new();
+        let mut found = self.without_folder(&names);
         for (folder, group) in folders
             .groups()
             .filter(|(_, group)| group.verdict() != Verdict::Invalid)
@@ -99,6 +99,21 @@ impl ExpectationFile {
             }
         }
         found
+    }
+
+    /// Only warnings, because nodes can have a group without a folder.
+    fn without_folder(&self, folders: &[&str]) -> Vec<Found> {
+        let warning = |(at, row): &((u32, u32), Expectation)| {
+            let group = row.group().filter(|it| !folders.contains(it))?;
+            let message =
+                format!("the group {group:?} has no folder, so this row protects no folder");
+            let found = Found::new(Severity::Warning, "expectation", message);
+            Some(Found {
+                position: Some(*at),
+                ..found.in_file(&self.path)
+            })
+        };
+        self.rows.iter().filter_map(warning).collect()
     }
 
     /// The broken expectations among those whose group is meant.

@@ -170,6 +170,21 @@ fn check_reports_a_broken_or_invalid_expectation_with_its_line() {
     }
 }
 
+#[test]
+fn check_warns_of_an_expectation_whose_group_has_no_folder() {
+    let root = gateway("", "");
+    fs::create_dir(root.path().join("old/edge")).unwrap();
+    fs::write(root.path().join("old/edge/own.yaml"), "resources: []").unwrap();
+    let check = |group: &str| {
+        let table = EXPECTED.replace("[web]", &format!("[web], group: {group}"));
+        fs::write(root.path().join("expect.yaml"), table).unwrap();
+        run(&root, "check old --expect expect.yaml").1
+    };
+    let warning = r#"expect.yaml:2:3: warning[expectation]: the group "egde" has no folder"#;
+    assert!(check("egde").contains(warning), "{}", check("egde"));
+    assert!(!check("edge").contains("[expectation]"));
+}
+
 #[tokio::test]
 async fn serve_denies_a_change_until_its_expectation_changes_too() {
     let root = gateway("", "");
