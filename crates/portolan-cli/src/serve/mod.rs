@@ -60,8 +60,8 @@ pub(crate) struct Args {
     /// exist on this machine too.
     #[arg(long, value_name = "PATH")]
     envoy: Option<PathBuf>,
-    /// Deny each change that breaks an expectation in this file, which is read again for each change. Endpoints and secrets
-    /// still follow the files.
+    /// Deny each change that breaks an expectation in this file, which is read again for each change. Secrets still follow
+    /// the files. So do endpoints, except those of the clusters whose requests the denied change affects.
     #[arg(long, value_name = "FILE")]
     expect: Option<PathBuf>,
     /// Serve /metrics for Prometheus, /livez and /readyz on this address, or on this port of the loopback interface. They need
