@@ -8,7 +8,7 @@ use portolan::consistency::Severity;
 use portolan::core::Snapshot;
 use portolan::explain::{Expectation, Expectations, keeps_all_outcomes};
 use portolan::translator::{Gate, GateError, Proposal};
-use serde_saphyr::Spanned;
+use serde_saphyr::{Spanned, UserMessageFormatter};
 
 use super::source::{evaluator, external_clusters, serves_without_folder};
 use crate::files::External;
@@ -53,7 +53,9 @@ impl ExpectationFile {
                     error.location().and_then(position),
                     format!(
                         "expected a list of expectations: {}",
-                        error.without_snippet()
+                        error
+                            .without_snippet()
+                            .render_with_formatter(&UserMessageFormatter)
                     ),
                 )
             })?;

@@ -163,6 +163,14 @@ fn check_reports_a_broken_or_invalid_expectation_with_its_line() {
         ),
         ("- {".to_owned(), "expect.yaml:1:"),
         (String::new(), "expect.yaml"),
+        (
+            EXPECTED.replace("[web]", "[web], clusters: []"),
+            "key: clusters not allowed here",
+        ),
+        (
+            format!("{EXPECTED}---\n{EXPECTED}"),
+            "only single YAML document expected",
+        ),
     ] {
         fs::write(root.path().join("expect.yaml"), table).unwrap();
         let (code, text) = run(&root, "check old --expect expect.yaml");
