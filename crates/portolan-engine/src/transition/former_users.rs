@@ -5,9 +5,11 @@ use core::time::Duration;
 
 use portolan_core::{Draining, Name, ResourceSet, TypeUrl};
 
+use super::ClientState;
 use super::changes::Change;
 use super::context::Context;
 use super::plan::Key;
+use crate::Variant;
 
 /// The references that permitted changes dropped.
 #[derive(Debug, Default)]
@@ -16,6 +18,14 @@ pub(super) struct FormerUsers {
     users: BTreeMap<(Option<Key>, Key), User>,
     /// When the next entry can change: at any time while the client has not ACKed a change.
     review_at: Duration,
+    /// Since when the server waits for the answers that confirm the [doubtful](has_doubtful_version) versions of a reconnect.
+    unconfirmed: Option<Duration>,
+}
+
+/// Whether the version of a type can cover resources that the client NACKed. A SotW response to names need not have all of
+/// them, but its ACK makes the client report the version of the whole set.
+fn has_doubtful_version(client: &dyn ClientState) -> bool {
+    client.subscription().variant() == Variant::Sotw && !client.is_wildcard()
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -117,6 +127,32 @@ impl FormerUsers {
         self.insert(cx, None, (url.clone(), "*".into()), true);
     }
 
+    /// Notes that the client has referrers of this type from an earlier stream.
+    pub(super) fn add_resumed(&mut self, cx: &Context<'_>, client: &dyn ClientState) {
+        if has_doubtful_version(client) {
+            self.unconfirmed.get_or_insert(cx.now);
+        }
+    }
+
+    /// Follows the answers to the first responses of a reconnect. If the client NACKs a resource there, it uses a version
+    /// with unknown references. Returns whether the last answer has arrived.
+    fn confirm(&mut self, cx: &Context<'_>) -> bool {
+        let mut is_answered = true;
+        for client in cx.referrers().filter(|of| has_doubtful_version(*of)) {
+            for name in client.unreplaced().names() {
+                let referrer = (None, (client.url().clone(), name.clone()));
+                if client.uses_previous(&name) && !self.users.contains_key(&referrer) {
+                    let drains = client.resource_type().draining() == Draining::KeepsVersion;
+                    self.insert(cx, None, referrer.1, drains);
+                }
+            }
+            let is_due =
+                client.delivered().base().is_none() && cx.target.set(client.url()).is_some();
+            is_answered &= !is_due && client.oldest_in_flight().is_none();
+        }
+        self.unconfirmed.take_if(|_| is_answered).is_some()
+    }
+
     fn insert(&mut self, cx: &Context<'_>, target: Option<Key>, referrer: Key, drains: bool) {
         let (stage, since) = (Stage::Unsent, cx.now);
         self.users.insert(
@@ -131,7 +167,7 @@ impl FormerUsers {
     }
 
     pub(super) fn needs_review(&self, now: Duration) -> bool {
-        !self.users.is_empty() && self.review_at <= now
+        self.unconfirmed.is_some() || (!self.users.is_empty() && self.review_at <= now)
     }
 
     /// Follows the client's answers, and forgets users whose time is over. `is_sent` is set if all permitted changes were
@@ -140,7 +176,8 @@ impl FormerUsers {
         if !self.needs_review(cx.now) {
             return false;
         }
-        let (mut review_at, mut has_ack) = (Duration::MAX, false);
+        let mut has_ack = self.unconfirmed.is_some() && self.confirm(cx);
+        let mut review_at = Duration::MAX;
         self.users.retain(|(_, (url, name)), user| {
             let stage = match (user.stage, cx.requested(url)) {
                 (Stage::Acked, _) => Stage::Acked,
@@ -169,6 +206,9 @@ impl FormerUsers {
 
     /// Sums up the users of a resource, or with `None` those with unknown references.
     pub(super) fn usage(&self, cx: &Context<'_>, target: Option<Key>, mut usage: Usage) -> Usage {
+        if target.is_none() {
+            usage.unanswered = usage.unanswered.max(self.unconfirmed);
+        }
         let first = (target, (TypeUrl::from_static(""), Name::from("")));
         let users = self.users.range(&first..);
         for (_, user) in users.take_while(|((target, _), _)| *target == first.0) {

@@ -55,6 +55,8 @@ impl Planner {
             } else if cx.is_referrer(client.resource_type()) {
                 if set.is_none() {
                     self.users.add_unknown(cx, client.url());
+                } else if has_any {
+                    self.users.add_resumed(cx, client);
                 }
                 // Unknown resources are replaced now, and so were those of a unit that did not wait. The new type may have
                 // other parts of their units. A client without any resource of a type has a listener that waits for them.

@@ -7,6 +7,7 @@ mod discovered;
 mod events;
 mod grpc_model;
 mod harness;
+mod hidden_nacks;
 mod judge;
 mod known_versions;
 mod model;
