@@ -70,6 +70,20 @@ impl Way<'_> {
             }
             _ => self.doubt("the evaluator does not model the action of the route"),
         }
+        let is_computed = match self.out.outcome {
+            RequestOutcome::Forward => self.out.path.is_some(),
+            RequestOutcome::Redirect => self.out.location.is_some() && !routed.manager.maps_replies,
+            _ => true,
+        };
+        // `settings` leaves rewrites and redirects out, because their result usually shows a change.
+        if let Some(action) = &route.action
+            && !is_computed
+            && self.detail == Detail::Settings
+        {
+            let mut bytes = Vec::new();
+            action.encode(&mut bytes);
+            self.out.settings = digest(&(self.out.settings, bytes));
+        }
     }
 
     fn forward(&mut self, routed: &Routed<'_>, action: &RouteAction) {
@@ -295,9 +309,13 @@ fn settings(routed: &Routed<'_>) -> u64 {
         typed_per_filter_config: BTreeMap::new(),
         ..cluster.clone()
     });
-    let of_clusters: Vec<_> = of_clusters.flat_map(|it| it.encode_to_vec()).collect();
+    let mut of_clusters: Vec<_> = of_clusters.flat_map(|it| it.encode_to_vec()).collect();
     match &mut route.action {
         Some(Action::Route(action)) => {
+            if let Some(ClusterSpecifier::WeightedClusters(all)) = &mut action.cluster_specifier {
+                all.clusters.clear();
+                of_clusters.extend(all.encode_to_vec());
+            }
             (
                 action.cluster_specifier,
                 action.regex_rewrite,
@@ -318,5 +336,24 @@ fn settings(routed: &Routed<'_>) -> u64 {
         of_clusters,
         host.encode_to_vec(),
         routed.table.settings,
+        other_overrides(routed),
     ))
+}
+
+/// The overrides for filters that are not in `http_filters`, such as those of an upgrade or of a cluster.
+fn other_overrides(routed: &Routed<'_>) -> u64 {
+    let route = &routed.host.routes[routed.at];
+    let levels = weighted(route)
+        .map(|it| &it.typed_per_filter_config)
+        .chain([
+            &route.typed_per_filter_config,
+            &routed.host.config.typed_per_filter_config,
+            &routed.table.config.typed_per_filter_config,
+        ]);
+    let filters = &routed.manager.filters;
+    let others = levels
+        .flatten()
+        .filter(|(name, _)| filters.iter().all(|it| it.name != **name));
+    let others = others.map(|(name, it)| (name, &it.type_url, &it.value));
+    digest(&others.collect::<Vec<_>>())
 }

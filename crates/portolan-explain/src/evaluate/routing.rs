@@ -209,7 +209,10 @@ impl<'a> Way<'a> {
             }
             match active.len() {
                 0 => {}
-                count if count < alternatives.len() => varies = true,
+                count if count < alternatives.len() => {
+                    varies = true;
+                    self.out.settings = crate::model::digest(&(self.out.settings, &active));
+                }
                 _ => {
                     let mut configs: Vec<_> = active.iter().map(|it| it.config).collect();
                     configs.dedup();

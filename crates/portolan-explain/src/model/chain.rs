@@ -13,6 +13,7 @@ use portolan_types::envoy::extensions::transport_sockets::tls::v3::DownstreamTls
 
 use super::filters::{ActiveFilter, discovered};
 use super::manager::ManagerModel;
+use super::unmodelled::UnmodelledFields;
 use super::{FieldPlace, digest, extension_type};
 
 /// The packages of the network filters that can close a connection, but do not choose its destination.
@@ -39,6 +40,7 @@ pub(crate) struct ChainContent {
     pub(crate) filters: Vec<ActiveFilter>,
     pub(crate) doubt: Option<String>,
     pub(crate) end: ChainEnd,
+    pub(crate) other_fields: UnmodelledFields,
 }
 
 #[derive(Debug)]
@@ -79,7 +81,9 @@ impl ListenerChain {
             filters: Vec::new(),
             doubt: None,
             end: ChainEnd::Closed,
+            other_fields: UnmodelledFields::default(),
         };
+        content.other_fields.add_chain(&self.config);
         if let Some(socket) = &self.config.transport_socket {
             let config = socket
                 .config_type
@@ -92,6 +96,7 @@ impl ListenerChain {
                 content
                     .filters
                     .extend(is_required.then_some(ActiveFilter { name, config: 0 }));
+                content.other_fields.add_tls(tls);
             } else if config.map(extension_type)
                 != Some("transport_sockets.raw_buffer.v3.RawBuffer")
             {
@@ -117,7 +122,7 @@ impl ListenerChain {
                 let place = self
                     .place
                     .field(format_args!("filters[{at}].http_connection_manager"));
-                content.end = end(&config, place, snapshot)
+                content.end = end(&config, place, snapshot, &mut content.other_fields)
                     .unwrap_or_else(|| ChainEnd::Unmodelled(unmodelled()));
                 break;
             }
@@ -137,20 +142,26 @@ impl ListenerChain {
     }
 }
 
-fn end(config: &Any, place: FieldPlace, snapshot: &Snapshot) -> Option<ChainEnd> {
-    if let Ok(manager) = config.unpack::<HttpConnectionManager>() {
+fn end(
+    config: &Any,
+    place: FieldPlace,
+    snapshot: &Snapshot,
+    other_fields: &mut UnmodelledFields,
+) -> Option<ChainEnd> {
+    if let Ok(mut manager) = config.unpack::<HttpConnectionManager>() {
+        other_fields.add_manager(&mut manager, snapshot);
         return Some(ChainEnd::Http(Box::new(ManagerModel::new(
             manager, &place, snapshot,
         ))));
     }
-    Some(ChainEnd::Tcp(
-        match config.unpack::<TcpProxy>().ok()?.cluster_specifier? {
-            ClusterSpecifier::Cluster(name) => vec![(name, 1)],
-            ClusterSpecifier::WeightedClusters(all) => all
-                .clusters
-                .into_iter()
-                .map(|it| (it.name, it.weight))
-                .collect(),
-        },
-    ))
+    let proxy = config.unpack::<TcpProxy>().ok()?;
+    other_fields.add_tcp_proxy(proxy.clone());
+    Some(ChainEnd::Tcp(match proxy.cluster_specifier? {
+        ClusterSpecifier::Cluster(name) => vec![(name, 1)],
+        ClusterSpecifier::WeightedClusters(all) => all
+            .clusters
+            .into_iter()
+            .map(|it| (it.name, it.weight))
+            .collect(),
+    }))
 }

@@ -59,7 +59,7 @@ pub(crate) struct ChainedFilter {
     pub(crate) is_router: bool,
     pub(crate) keeps_the_route: bool,
     is_disabled: bool,
-    config: u64,
+    pub(crate) config: u64,
 }
 
 /// A filter that a request passes, with the digest of its configuration for this request.

@@ -12,6 +12,7 @@ use prost::Message as _;
 
 use super::chain::ListenerChain;
 use super::filters::ActiveFilter;
+use super::unmodelled::UnmodelledFields;
 use super::{FieldPlace, digest, extension_type};
 use crate::HttpRequest;
 
@@ -28,6 +29,7 @@ pub(crate) struct ListenerModel {
     pub(crate) filters: Vec<ActiveFilter>,
     /// The reason why the choice of a chain is unknown for all connections.
     pub(crate) unmodelled: Option<&'static str>,
+    pub(crate) other_fields: UnmodelledFields,
     has_default: bool,
     inspects_tls: bool,
     inspects_http: bool,
@@ -71,6 +73,7 @@ impl ListenerModel {
             filters: Vec::new(),
             unmodelled: (listener.filter_chain_matcher.is_some() || listener.fcds_config.is_some())
                 .then_some("the listener has filter_chain_matcher or fcds_config"),
+            other_fields: UnmodelledFields::default(),
             place,
             has_default,
             inspects_tls: false,
@@ -79,7 +82,8 @@ impl ListenerModel {
         for filter in &listener.listener_filters {
             let kind = match &filter.config_type {
                 Some(ConfigType::TypedConfig(config)) => extension_type(config),
-                _ => filter.name.strip_prefix("envoy.").unwrap_or_default(),
+                Some(ConfigType::ConfigDiscovery(_)) => "",
+                None => filter.name.strip_prefix("envoy.").unwrap_or_default(),
             };
             let package = kind
                 .strip_prefix("filters.listener.")
@@ -99,6 +103,9 @@ impl ListenerModel {
                 _ => model.unmodelled = Some("the evaluator does not model a listener filter"),
             }
         }
+        let is_listed = |name: &str| model.filters.iter().any(|it| it.name == name);
+        listener.listener_filters.retain(|it| !is_listed(&it.name));
+        model.other_fields.add_listener(listener);
         model
     }
 

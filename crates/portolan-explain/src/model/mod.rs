@@ -10,6 +10,7 @@ pub(crate) mod rule;
 pub(crate) mod scopes;
 pub(crate) mod table;
 pub(crate) mod text;
+pub(crate) mod unmodelled;
 
 use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher as _};

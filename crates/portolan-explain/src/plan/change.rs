@@ -64,7 +64,11 @@ impl RequestChange {
                 (RequestChangeKind::Unknown, new.to_string())
             }
             (Unknown, _) | (_, Unknown) => (RequestChangeKind::Unknown, format!("{old} → {new}")),
-            _ => difference(old, new)?,
+            _ => difference(old, new).or_else(|| {
+                // Only one side has a doubt.
+                (is_suspect && before.outcome != after.outcome)
+                    .then(|| (RequestChangeKind::Unknown, format!("{old} → {new}")))
+            })?,
         };
         let doubted = [&after, &before]
             .into_iter()
@@ -154,6 +158,10 @@ fn difference(old: &Explanation, new: &Explanation) -> Option<(RequestChangeKind
         (false, true) => both(Kind::Lost),
         (true, false) if is_absent(old) => both(Kind::Gained),
         (true, false) => both(Kind::Opened),
+        (true, true) if is_same_end && old.settings != new.settings => Some((
+            Kind::Settings,
+            format!("{new}, with other settings of the route"),
+        )),
         (true, true) if is_same_end => (old.filters != new.filters)
             .then(|| (Kind::Settings, format!("{new}, with other filters"))),
         (true, true) => both(Kind::Response),

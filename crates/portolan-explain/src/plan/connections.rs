@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::ImpactSearch;
 use crate::evaluate::ListenerChoice;
-use crate::model::chain::{ChainContent, ChainEnd};
+use crate::model::chain::{ChainContent, ChainEnd, ListenerChain};
 use crate::model::listener::ListenerModel;
 use crate::request::{default_port, is_host};
 use crate::{Evaluator, HttpRequest};
@@ -15,6 +15,8 @@ pub(super) const OTHER_NAME: &str = "other.invalid";
 
 /// The positions of a listener and of its chain.
 type ChainId = (usize, usize);
+
+type ReachedChain<'a> = (&'a ListenerModel, &'a ListenerChain, &'a ChainContent);
 
 impl<'a> ImpactSearch<'a> {
     pub(super) fn compare_connections(&mut self) {
@@ -66,6 +68,7 @@ impl<'a> ImpactSearch<'a> {
             ))
         };
         let chains = [chain(0), chain(1)];
+        self.note_unmodelled(chains);
         let usable = chains.map(|it| it.filter(|(_, _, content)| content.is_tls == request.is_tls));
         let manager = |content: &'a ChainContent| match &content.end {
             ChainEnd::Http(manager) => Some(&**manager),
@@ -93,6 +96,38 @@ impl<'a> ImpactSearch<'a> {
             )))
         });
         self.compare_managers(request, managers, surroundings);
+    }
+
+    fn note_unmodelled(&mut self, chains: [Option<ReachedChain<'_>>; 2]) {
+        let title = |(listener, chain, _): ReachedChain<'_>| {
+            format!(
+                "filter chain {} of listener {}",
+                chain.title(),
+                listener.place.name
+            )
+        };
+        for chain in chains.into_iter().flatten() {
+            if let ChainEnd::Unmodelled(reason) = &chain.2.end {
+                self.gap(format!(
+                    "{} is not searched, because {reason}",
+                    title(chain)
+                ));
+            }
+        }
+        let [Some(old), Some(new)] = chains else {
+            return;
+        };
+        let of_listener = old.0.other_fields.changed(&new.0.other_fields);
+        let of_chain = old.2.other_fields.changed(&new.2.other_fields);
+        let listener = format!("listener {}", new.0.place.name);
+        for (place, fields) in [(listener, of_listener), (title(new), of_chain)] {
+            if !fields.is_empty() {
+                let fields = fields.join(", ");
+                self.gap(format!(
+                    "{place} has a change whose effect is not compared: {fields}"
+                ));
+            }
+        }
     }
 
     /// `None` if the address does not matter.

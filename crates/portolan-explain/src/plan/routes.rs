@@ -7,11 +7,13 @@ use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::config::route::v3::route_action::{
     ClusterSpecifier, HostRewriteSpecifier,
 };
+use portolan_types::envoy::config::route::v3::route_match::PathSpecifier;
 use portolan_types::envoy::config::route::v3::{Route, RouteMatch};
 use prost::Message as _;
 
 use super::ImpactSearch;
-use crate::model::rule::{Clause, Subject};
+use crate::model::manager::METHODS;
+use crate::model::rule::{Clause, RouteRule, Subject};
 use crate::model::table::{HostRoutes, RuleIndex};
 use crate::model::text::TextTest;
 use crate::search::{Purpose, RequestSample, Solution, Solver};
@@ -104,6 +106,11 @@ impl ImpactSearch<'_> {
         positions: RoutePair,
     ) {
         let rules = [0, 1].map(|side| indexes[side].rules.get(positions[side]));
+        if routes.into_iter().flatten().any(is_for_connect)
+            || rules.iter().flatten().any(|it| self.needs_other_method(it))
+        {
+            return self.leave_out(pair, "because one is for CONNECT or a rare method");
+        }
         if rules.iter().flatten().any(|rule| rule.never.is_some()) {
             return;
         }
@@ -132,13 +139,7 @@ impl ImpactSearch<'_> {
             Solution::Found(sample) => vec![sample],
             Solution::Impossible(_) => return,
             Solution::Undecided | Solution::OverLimit => {
-                let host = pair
-                    .hosts
-                    .iter()
-                    .flatten()
-                    .next_back()
-                    .map_or("", |it| &it.name);
-                return self.gap(format!("the search has left out a pair of routes of virtual host {host}, whose matchers are too complex"));
+                return self.leave_out(pair, "whose matchers are too complex");
             }
         };
         // A rewrite has an effect only on the paths that its regex matches.
@@ -158,7 +159,7 @@ impl ImpactSearch<'_> {
             .filter_map(|sample| request_of(sample, &defaults, &pair.request));
         let mut requests: Vec<_> = requests.collect();
         let Some(first) = requests.first().cloned() else {
-            return;
+            return self.leave_out(pair, "for which it has no request");
         };
         // Variants can meet other routes. They are tried only if the plain requests show nothing.
         if requests
@@ -171,6 +172,22 @@ impl ImpactSearch<'_> {
         if pair.reads_differently {
             self.probe(spellings(&first), false);
         }
+    }
+
+    fn needs_other_method(&self, rule: &RouteRule) -> bool {
+        rule.clauses.iter().any(|clause| {
+            let fails = |method: &&str| clause.holds(&[*method], self.budget) == Some(false);
+            matches!(&clause.subject, Subject::Header(name) if name == ":method")
+                && METHODS.iter().all(fails)
+        })
+    }
+
+    fn leave_out(&mut self, pair: &HostPair<'_>, reason: &str) {
+        let host = pair.hosts.iter().flatten().next_back();
+        let host = host.map_or("", |it| &it.name);
+        self.gap(format!(
+            "the search has left out a pair of routes of virtual host {host}, {reason}"
+        ));
     }
 
     fn uses_changed_cluster(&self, route: &Route) -> bool {
@@ -213,6 +230,14 @@ fn align(routes: [&[Route]; 2]) -> Vec<RoutePair> {
     let mut run: Vec<_> = run.map(|at| pairs[at]).collect();
     run.reverse();
     run
+}
+
+fn is_for_connect(route: &Route) -> bool {
+    let path = route
+        .r#match
+        .as_ref()
+        .and_then(|it| it.path_specifier.as_ref());
+    matches!(path, Some(PathSpecifier::ConnectMatcher(_)))
 }
 
 fn rewrite_regexes(route: &Route) -> Vec<&str> {

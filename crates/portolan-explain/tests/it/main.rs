@@ -12,3 +12,4 @@ mod fixtures;
 mod pieces;
 mod requests;
 mod shadowed;
+mod unmodelled;

@@ -1,0 +1,167 @@
+//! The fields before the routes whose effect the evaluator does not compute. `plan` reports their changes as gaps.
+//!
+//! Each function removes the fields that are modelled or that no request notices, and keeps the rest. So a new field of
+//! Envoy counts without a line here.
+
+use std::hash::Hash;
+use std::mem::take;
+
+use portolan_core::Snapshot;
+use portolan_types::envoy::config::core::v3::{Address, address};
+use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
+use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
+use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::RouteSpecifier;
+use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::TcpProxy;
+use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::tcp_proxy::ClusterSpecifier;
+use portolan_types::envoy::extensions::transport_sockets::tls::v3::DownstreamTlsContext;
+use prost::Message as _;
+
+use super::digest;
+use super::filters::ChainedFilter;
+
+/// Digests, each with the name of its part for the user.
+#[derive(Debug, Default)]
+pub(crate) struct UnmodelledFields(Vec<(&'static str, u64)>);
+
+/// Moves fields out of a message, so that a gap can name them.
+macro_rules! name_fields {
+    ($all:ident, $message:ident as $type:ident: $($field:ident),+) => {$(
+        let alone = $type { $field: take(&mut $message.$field), ..$type::default() };
+        $all.add(stringify!($field), &alone.encode_to_vec());
+    )+};
+}
+
+impl UnmodelledFields {
+    pub(crate) fn add(&mut self, name: &'static str, value: &impl Hash) {
+        self.0.push((name, digest(value)));
+    }
+
+    /// The parts that both have, with different content. A part that only one has changes the modelled way too.
+    pub(crate) fn changed(&self, new: &Self) -> Vec<&'static str> {
+        let differs =
+            |(name, old): &&(&str, u64)| new.0.iter().any(|it| it.0 == *name && it.1 != *old);
+        self.0.iter().filter(differs).map(|it| it.0).collect()
+    }
+
+    /// The listener has no chains any more, and of its filters only the inspectors.
+    pub(crate) fn add_listener(&mut self, mut listener: Listener) {
+        let mut options = address_options(listener.address.take());
+        for mut further in take(&mut listener.additional_addresses) {
+            options.extend(address_options(further.address.take()));
+            options.extend(further.encode_to_vec());
+        }
+        self.add("the options of an address", &options);
+        name_fields!(self, listener as Listener: listener_filters, use_original_dst);
+        let rest = Listener {
+            name: String::new(),
+            bind_to_port: None,
+            stat_prefix: String::new(),
+            stats_matcher: None,
+            access_log: Vec::new(),
+            ..listener
+        };
+        self.add("the listener's settings", &rest.encode_to_vec());
+    }
+
+    #[expect(deprecated, reason = "Envoy still reads this field")]
+    pub(crate) fn add_chain(&mut self, chain: &FilterChain) {
+        let rest = FilterChain {
+            name: String::new(),
+            filter_chain_match: None,
+            filters: Vec::new(),
+            transport_socket: None,
+            use_proxy_proto: chain.use_proxy_proto,
+            metadata: chain.metadata.clone(),
+            transport_socket_connect_timeout: chain.transport_socket_connect_timeout,
+        };
+        self.add("the chain's settings", &rest.encode_to_vec());
+    }
+
+    pub(crate) fn add_tls(&mut self, mut tls: DownstreamTlsContext) {
+        tls.require_client_certificate = None;
+        let mut common = tls.common_tls_context.take().unwrap_or_default();
+        let mut validation = Vec::new();
+        if let Some(context) = common.validation_context_type.take() {
+            context.encode(&mut validation);
+        }
+        self.add("the validation of client certificates", &validation);
+        let rest = (tls.encode_to_vec(), common.encode_to_vec());
+        self.add("the certificates or settings of TLS", &rest);
+    }
+
+    pub(crate) fn add_tcp_proxy(&mut self, mut proxy: TcpProxy) {
+        let mut subsets = Vec::new();
+        if let Some(ClusterSpecifier::WeightedClusters(all)) = proxy.cluster_specifier.take() {
+            let all = all.clusters.into_iter();
+            subsets
+                .extend(all.filter_map(|it| Some((it.name, it.metadata_match?.encode_to_vec()))));
+        }
+        proxy.stat_prefix.clear();
+        proxy.access_log.clear();
+        self.add(
+            "the TCP proxy's settings",
+            &(proxy.encode_to_vec(), subsets),
+        );
+    }
+
+    pub(crate) fn add_manager(&mut self, config: &mut HttpConnectionManager, snapshot: &Snapshot) {
+        // Inline routes are too large for a copy.
+        let routes = config.route_specifier.take();
+        let mut rest = config.clone();
+        let source = match &routes {
+            Some(RouteSpecifier::Rds(rds)) => rds.config_source.as_ref(),
+            Some(RouteSpecifier::ScopedRoutes(scopes)) => scopes.rds_config_source.as_ref(),
+            _ => None,
+        };
+        if let Some(source) = source {
+            self.add("the source of the routes", &source.encode_to_vec());
+        }
+        config.route_specifier = routes;
+
+        let filter = |it| ChainedFilter::new(it, snapshot);
+        let router = config
+            .http_filters
+            .last()
+            .map(filter)
+            .filter(|it| it.is_router);
+        self.add("the router's settings", &router.map(|it| it.config));
+        // The filters of an upgrade can come from ECDS.
+        let upgrades = config.upgrade_configs.iter().map(|it| {
+            let filters: Vec<_> = it.filters.iter().map(filter).collect();
+            (it.encode_to_vec(), filters)
+        });
+        self.add("upgrade_configs", &upgrades.collect::<Vec<_>>());
+        name_fields!(self, rest as HttpConnectionManager:
+            codec_type, common_http_protocol_options, http_protocol_options, http2_protocol_options,
+            max_request_headers_kb, stream_idle_timeout, request_timeout, use_remote_address,
+            xff_num_trusted_hops, original_ip_detection_extensions, early_header_mutation_extensions,
+            internal_address_config, forward_client_cert_details, local_reply_config, tracing);
+        let rest = HttpConnectionManager {
+            http_filters: Vec::new(),
+            upgrade_configs: Vec::new(),
+            normalize_path: None,
+            merge_slashes: false,
+            path_with_escaped_slashes_action: 0,
+            strip_matching_host_port: false,
+            strip_port_mode: None,
+            strip_trailing_host_dot: false,
+            stat_prefix: String::new(),
+            access_log: Vec::new(),
+            access_log_options: None,
+            ..rest
+        };
+        self.add("the connection manager's settings", &rest.encode_to_vec());
+    }
+}
+
+/// Empty for a plain TCP address.
+fn address_options(address: Option<Address>) -> Vec<u8> {
+    match address.and_then(|it| it.address) {
+        Some(address::Address::SocketAddress(mut socket)) => {
+            socket.address.clear();
+            socket.port_specifier = None;
+            socket.encode_to_vec()
+        }
+        address => Address { address }.encode_to_vec(),
+    }
+}
