@@ -44,7 +44,7 @@ pub struct Explanation {
     pub(crate) authority: Option<String>,
     /// For an unknown outcome: the result if the unknown part has no effect.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) otherwise: Option<Box<Explanation>>,
+    pub(crate) otherwise: Option<Box<Self>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) steps: Vec<WayStep>,
     /// The HTTP filters that run with each of the weighted clusters.

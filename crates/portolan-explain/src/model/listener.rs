@@ -129,7 +129,7 @@ impl ListenerModel {
         }
         let is_inspected = self.inspects_tls && request.is_tls;
         let name = Some(request.server_name()).filter(|_| is_inspected);
-        chains.keep(|it| name_rank(&it.server_names, &name.as_deref().unwrap_or_default()));
+        chains.keep(|it| name_rank(&it.server_names, name.as_deref().unwrap_or_default()));
         let transport = if is_inspected { "tls" } else { "raw_buffer" };
         chains.keep(|it| match it.transport_protocol.as_str() {
             "" => Some(0),
