@@ -172,6 +172,7 @@ impl Steering {
         let driver = self.driver(group)?;
         let (target, model) = {
             let mut state = driver.group();
+            let to = state.stand_in(to).unwrap_or(to);
             let model = state
                 .archive
                 .model()
@@ -214,6 +215,9 @@ impl Steering {
     /// If a later model returns to the configuration of the current one, the nodes do not get it. A group remembers 64 such
     /// configurations. To freeze a group, roll it back to its model until it is released.
     ///
+    /// If the nodes had the configuration without parts whose quarantine has ended since, they get back what they had. The
+    /// [served](GroupStatus::served) configuration then has another id than `to`.
+    ///
     /// A configuration with an inline credential that the model no longer has is sent nevertheless. The log and the reason of the
     /// rollback then have a warning, and [`preview_rollback`](Self::preview_rollback) reports it beforehand. The same
     /// holds for changed runtime layers and undeclared types, which the rollback [leaves alone](RollbackPreview::left_alone).
@@ -226,6 +230,8 @@ impl Steering {
         to: ConfigId,
         until: Until,
     ) -> Result<(), SteeringError> {
+        let stand_in = self.driver(group)?.group().stand_in(to);
+        let to = stand_in.unwrap_or(to);
         let preview = self.preview_rollback(group, to)?;
         let credentials = preview.inline_credentials;
         let warning = (!credentials.is_empty()).then(|| {

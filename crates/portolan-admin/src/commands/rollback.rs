@@ -7,6 +7,7 @@ use super::plan::{Plan, nothing_to_do};
 use super::request::{Arguments, Signature};
 use super::steering::problem;
 use crate::api::AffectedGroup;
+use crate::history::Entry;
 use crate::reply::Problem;
 
 impl Desk {
@@ -17,8 +18,13 @@ impl Desk {
             return self.plan_rollback_of_fleet(arguments);
         };
         let (steering, history) = (self.steering()?, self.histories.of(&group)?);
-        let target = history.find(arguments.to.as_deref().unwrap_or("previous"))?;
-        let (to, title, name) = (target.json.id, target.title(), arguments.describe_target());
+        let named = history.find(arguments.to.as_deref().unwrap_or("previous"))?;
+        let stand_in = named.as_nodes_had_it(&group);
+        let (target, name) = (
+            stand_in.as_ref().unwrap_or(named),
+            arguments.describe_target(),
+        );
+        let (to, title) = (target.json.id, title(named, target));
         let status = steering
             .status(&group)
             .ok_or_else(|| Problem::unknown_group(&group))?;
@@ -48,17 +54,8 @@ impl Desk {
             (status.model == to)
                 .then(|| format!("{to} is the newest model, so this only freezes the group")),
         );
-        warnings.extend(
-            target
-                .reception
-                .and_then(|it| match (it.has_ack, it.has_nack) {
-                    (_, true) => Some(format!("nodes have NACKed {to}")),
-                    (false, _) => Some(format!("no node on this replica has ever had {to}")),
-                    _ if it.periods_ago.is_none() => Some(format!("only canaries have had {to}")),
-                    _ => None,
-                }),
-        );
-        warnings.extend(history.updates_since(target).map(|updates| {
+        warnings.extend(doubt(target));
+        warnings.extend(history.updates_since(named).map(|updates| {
             format!("a rollback does not restore {updates}, which changed later; revert them in the source")
         }));
         let effect = match &status.rollout {
@@ -147,7 +144,9 @@ impl Desk {
             ] => {
                 let history = self.histories.of(group)?;
                 let [from, to] = [from, to].map(|id| history.find(&id.to_string()).ok());
-                from.zip(to).map(|(from, to)| from.preview_to(to))
+                let stand_in = to.and_then(|to| to.as_nodes_had_it(group));
+                let ends = from.zip(stand_in.as_ref().or(to));
+                ends.map(|(from, to)| from.preview_to(to))
             }
             _ => None,
         };
@@ -163,6 +162,28 @@ impl Desk {
         let mut plan = self.new_plan(summary, groups.collect(), action);
         (plan.report.warnings, plan.report.diff) = (warnings, diff);
         Ok(plan)
+    }
+}
+
+fn title(named: &Entry, sent: &Entry) -> String {
+    match named.json.id == sent.json.id {
+        true => named.title(),
+        false => format!(
+            "{}, which is {} without the changes that were quarantined",
+            sent.json.id,
+            named.title()
+        ),
+    }
+}
+
+/// The reason why a target may not work on all nodes.
+fn doubt(target: &Entry) -> Option<String> {
+    let (to, reception) = (target.json.id, target.reception?);
+    match (reception.has_ack, reception.has_nack) {
+        (_, true) => Some(format!("nodes have NACKed {to}")),
+        (false, _) => Some(format!("no node on this replica has ever had {to}")),
+        _ if reception.periods_ago.is_none() => Some(format!("only canaries have had {to}")),
+        _ => None,
     }
 }
 

@@ -106,7 +106,12 @@ impl History {
                 .iter()
                 .find(|entry| entry.json.id.to_string() == name)
         };
-        if let Some(entry) = by_role.or_else(by_id) {
+        let by_stand_in = || {
+            let is_meant = |id: ConfigId| id.to_string() == name;
+            let mut entries = self.entries.iter();
+            entries.find(|entry| entry.stand_in().is_some_and(is_meant))
+        };
+        if let Some(entry) = by_role.or_else(by_id).or_else(by_stand_in) {
             return Ok(entry);
         }
         let is_meant = |entry: &&Entry| {
@@ -142,7 +147,9 @@ impl History {
         let served = older.iter().find(|entry| entry.json.served);
         // A node that NACKs all recent configurations must not send the group back to the time before them.
         let is_nack_lasting = self.model().reception.is_some_and(|it| it.has_nack);
-        let candidates = older.iter().filter(|entry| !entry.json.denied);
+        // For the nodes, the removal of a quarantined change from the source changes nothing.
+        let is_same = |entry: &Entry| entry.stand_in() == Some(self.model().json.id);
+        let candidates = older.iter().filter(|it| !it.json.denied && !is_same(it));
         let ranked = candidates.filter_map(|entry| {
             let Some(reception) = entry.reception else {
                 return Some(((false, false, 0), entry));
@@ -243,6 +250,25 @@ impl Entry {
             });
         }
         entries
+    }
+
+    fn stand_in(&self) -> Option<ConfigId> {
+        self.reception?.stand_in
+    }
+
+    /// What a rollback to this entry sends, if the nodes had it without quarantined parts.
+    pub(crate) fn as_nodes_had_it(&self, group: &str) -> Option<Self> {
+        let (id, steering) = (self.stand_in()?, self.steering.clone()?);
+        Some(Self {
+            json: ConfigurationJson {
+                id,
+                label: None,
+                ..self.json.clone()
+            },
+            snapshot: steering.configuration(group, id)?,
+            reception: self.reception,
+            steering: Some(steering),
+        })
     }
 
     /// The id and the label, for a sentence.

@@ -10,6 +10,7 @@ mod compare;
 mod fleet;
 mod groups;
 mod history;
+mod incidents;
 mod on_call;
 mod operators;
 mod page;

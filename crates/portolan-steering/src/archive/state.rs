@@ -19,7 +19,7 @@ const MAX_PERIODS: usize = 64;
 pub(crate) struct Archive {
     /// The distinct configurations of the last models, oldest first.
     pub(crate) history: Vec<Config>,
-    /// The configurations that decisions refer to.
+    /// The configurations that decisions refer to, and the [stand-ins](Answers::stand_in) of the history.
     pub(crate) copies: Vec<Config>,
     /// The sets that streams sent last, oldest first. A SotW client reconnects with the version of such a set.
     pub(crate) sent: Vec<(TypeUrl, ResourceSet)>,
@@ -97,11 +97,15 @@ impl Archive {
         if let Some(same) = self.model().filter(|previous| previous.id == model.id) {
             (model.since, model.label) = (same.since, same.label.clone().or(model.label));
         }
-        if self.config(model.id).is_none() {
+        let stood_in = self.answers.iter().any(|it| it.stand_in == Some(model.id));
+        if self.config(model.id).is_none() || (stood_in && self.answers_to(model.id).is_none()) {
+            self.answers.retain(|it| it.config != model.id);
             self.answers.push(Answers {
                 config: model.id,
-                has_ack: false,
+                has_ack: stood_in,
                 has_nack: false,
+                stand_in: None,
+                last_nacked: None,
             });
         }
         self.history.retain(|config| config.id != model.id);
@@ -113,11 +117,31 @@ impl Archive {
     }
 
     /// The next write stores the answer. After a restart, the nodes repeat it.
-    pub(crate) fn note_answer(&mut self, config: ConfigId, is_nack: bool) {
+    pub(crate) fn note_answer(&mut self, config: ConfigId, content: ConfigId, is_nack: bool) {
         if let Some(answers) = self.answers.iter_mut().find(|it| it.config == config) {
             answers.has_ack |= !is_nack;
             answers.has_nack |= is_nack;
+            answers.last_nacked = is_nack.then_some(content).or(answers.last_nacked);
         }
+    }
+
+    pub(crate) fn answers_to(&self, config: ConfigId) -> Option<&Answers> {
+        self.answers.iter().find(|it| it.config == config)
+    }
+
+    /// The nodes get `stand_in` for this configuration, or else all of it. Returns whether that is news.
+    pub(crate) fn note_stand_in(&mut self, config: ConfigId, stand_in: Option<Config>) -> bool {
+        let id = stand_in.as_ref().map(|it| it.id);
+        let mut answers = self.answers.iter_mut();
+        let Some(answers) = answers.find(|it| it.config == config && it.stand_in != id) else {
+            return false;
+        };
+        // After the release of a quarantine, the nodes answer the whole configuration anew.
+        answers.has_nack &= id.is_some();
+        answers.stand_in = id;
+        self.copies.extend(stand_in);
+        self.update_copies();
+        true
     }
 
     fn forget_answers(&mut self) {
@@ -139,11 +163,16 @@ impl Archive {
         self.history.splice(..0, earlier.history);
         self.history.drain(..self.history.len().saturating_sub(max));
         self.timeline = earlier.timeline;
+        self.copies.append(&mut earlier.copies);
+        self.update_copies();
         self.forget_answers();
     }
 
     pub(crate) fn update_copies(&mut self) {
-        let needed = self.ledger.configs().into_iter();
+        let mut needed = self.ledger.configs();
+        let stand_in = |it: &Config| self.answers_to(it.id)?.stand_in;
+        needed.extend(self.history.iter().filter_map(stand_in));
+        let needed = needed.into_iter();
         self.copies = needed.filter_map(|id| self.config(id).cloned()).collect();
     }
 

@@ -24,6 +24,22 @@ pub(crate) struct Answers {
     pub(crate) config: ConfigId,
     pub(crate) has_ack: bool,
     pub(crate) has_nack: bool,
+    /// What the nodes got instead when the configuration was last served, because parts of it were quarantined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stand_in: Option<ConfigId>,
+    /// The content of the last NACK, which differs from `config` if parts were withheld.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last_nacked: Option<ConfigId>,
+}
+
+impl Answers {
+    /// The NACKs that led to a quarantine do not count against the rest of the configuration.
+    pub(crate) fn is_nacked(&self) -> bool {
+        match self.stand_in {
+            Some(_) => self.last_nacked == self.stand_in,
+            None => self.has_nack,
+        }
+    }
 }
 
 impl Period {

@@ -26,6 +26,7 @@ impl Group {
             self.follow_quorums(&view);
             if let Some(served) = self.served().filter(|_| self.knows_decisions()) {
                 self.is_unsaved |= self.archive.note_served(served, self.settings.clock.time());
+                self.note_stand_in(served);
             }
         }
         self.announce(&view);
@@ -70,6 +71,7 @@ impl Group {
         if self.archive.config(to).is_none() {
             return Err(format!("configuration {to} is no longer in the history"));
         }
+        let to = self.stand_in(to).unwrap_or(to);
         self.missing_secret(to).map_or(Ok(to), Err)
     }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use super::state::Group;
-use crate::config::ConfigId;
+use crate::config::{Config, ConfigId};
 use crate::decisions::Until;
 use crate::plan::Step;
 
@@ -53,8 +53,10 @@ pub struct Reception {
     pub periods_ago: Option<usize>,
     /// Whether a node of this replica ACKed it.
     pub has_ack: bool,
-    /// Whether a node of this replica NACKed it.
+    /// Whether a node of this replica NACKed it, apart from its quarantined parts.
     pub has_nack: bool,
+    /// What the nodes had instead, if parts of it were in a quarantine that has ended. A rollback to it sends this configuration.
+    pub stand_in: Option<ConfigId>,
 }
 
 impl Group {
@@ -92,21 +94,59 @@ impl Group {
         nodes.collect()
     }
 
-    pub(crate) fn receptions(&self) -> Vec<Reception> {
-        let archive = &self.archive;
-        let receptions = archive.configs().map(|config| {
-            let mut periods = archive.timeline.iter().rev();
-            let periods_ago = periods.position(|it| it.config == config.id);
-            let answers = archive.answers.iter().find(|it| it.config == config.id);
+    pub(crate) fn receptions(&mut self) -> Vec<Reception> {
+        let ids = Vec::from_iter(self.archive.configs().map(|config| config.id));
+        let receptions = ids.into_iter().map(|id| {
+            let (stand_in, answers) = (self.stand_in(id), self.archive.answers_to(id));
+            let mut periods = self.archive.timeline.iter().rev().map(|it| it.config);
+            // A rollback to the configuration has a period of its stand-in.
+            let is_listed = |id| self.archive.history.iter().any(|it| it.id == id);
+            let alias = stand_in.filter(|it| !is_listed(*it));
+            let periods_ago = periods.position(|it| it == id || Some(it) == alias);
             Reception {
-                id: config.id,
+                id,
                 periods_ago,
                 // Earlier releases stored no answers.
                 has_ack: answers.map_or_else(|| periods_ago.is_some(), |it| it.has_ack),
-                has_nack: answers.is_some_and(|it| it.has_nack),
+                has_nack: answers.is_some_and(|it| it.is_nacked()),
+                stand_in,
             }
         });
         receptions.collect()
+    }
+
+    /// What the nodes had for a configuration, if they would now get something else for it. The end of a quarantine forgets the
+    /// replacements. A return to the invalid parts would be NACKed, and the nodes would keep the newer parts that they should lose.
+    pub(crate) fn stand_in(&mut self, id: ConfigId) -> Option<ConfigId> {
+        let had = self.archive.answers_to(id)?.stand_in?;
+        self.archive.config(had)?;
+        let is_in_use = self.served() == Some(id) || self.variant_of(id, "")?.content == had;
+        (!is_in_use).then_some(had)
+    }
+
+    /// Keeps the served configuration without its quarantined parts for a later rollback.
+    pub(super) fn note_stand_in(&mut self, served: ConfigId) -> Option<()> {
+        let known = self.archive.answers_to(served)?.stand_in;
+        let has_quarantine = self.decisions().quarantine.fallbacks().next().is_some();
+        let variant = match has_quarantine {
+            true => Some(self.variant_of(served, "")?).filter(|it| it.content != served),
+            false => None,
+        };
+        if variant.as_ref().map(|it| it.content) == known {
+            return None;
+        }
+        // The content also differs if a store left resources out.
+        let (types, whole) = (&self.settings.types, self.archive.filled(served)?);
+        if variant.is_some() && types.id(&whole) != served {
+            return None;
+        }
+        let since = self.archive.config(served)?.since;
+        let stand_in = variant.map(|it| Config {
+            label: None,
+            ..types.config(it.snapshot, since)
+        });
+        self.is_unsaved |= self.archive.note_stand_in(served, stand_in);
+        Some(())
     }
 }
 

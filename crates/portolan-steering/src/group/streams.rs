@@ -96,7 +96,8 @@ impl Group {
             .as_ref()
             .filter(|_| stream.is_steered() && !stream.has_probe)
         {
-            self.archive.note_answer(loaded.origin, is_nacking);
+            self.archive
+                .note_answer(loaded.origin, loaded.content, is_nacking);
         }
         let content = stream.loaded.as_ref().map(|loaded| loaded.content);
         let needs_search = self.settings.quarantines

@@ -1,0 +1,223 @@
+//! Commands and the history after a quarantine, in a shared rollout, and after an absence of all nodes.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use axum::body::Body;
+use http::Request;
+use portolan_admin::{Admin, Commands};
+use portolan_cache::SnapshotCache;
+use portolan_core::node_hash::NodeCluster;
+use portolan_core::well_known::CLUSTER;
+use portolan_core::{ResourceError, SnapshotBuilder};
+use portolan_resources::{AddTyped as _, build};
+use portolan_server::XdsServer;
+use portolan_steering::{DiskStore, RolloutPlan, Steering, SteeringBuilder, Step};
+use portolan_translator::{GroupWatch, PublishLoop, Publisher};
+use portolan_types::envoy::config::cluster::v3::Cluster;
+use prost::Message as _;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::bed::{Bed, connect, json};
+
+/// The versions of the clusters `a` and `b`. Nodes NACK the version `!`.
+type Model = &'static str;
+
+fn translate(
+    model: &Model,
+    group: &String,
+    out: &mut SnapshotBuilder,
+) -> Result<(), ResourceError> {
+    for (name, version) in ["a", "b"].into_iter().zip(model.chars()) {
+        out.add(&Cluster {
+            alt_stat_name: format!("{version}{group}"),
+            ..build::static_cluster(name, [])
+        })?;
+    }
+    Ok(())
+}
+
+fn in_steps() -> SteeringBuilder {
+    let canary = Step::nodes(|node| node.id().ends_with("canary"));
+    let plan = RolloutPlan::new([canary.with_soak_time(Duration::from_secs(10))]);
+    Steering::builder().with_rollout(plan).keeping_histories()
+}
+
+struct Plane {
+    bed: Bed,
+    publisher: Publisher<Model, String>,
+    nodes: JoinSet<()>,
+    /// The version of each cluster of each node.
+    versions: Arc<Mutex<BTreeMap<(String, String), char>>>,
+}
+
+impl Plane {
+    /// Each group has a canary and another node.
+    async fn start(steering: SteeringBuilder, model: Model, groups: &[&str]) -> Self {
+        let (watch, watched) = GroupWatch::channel();
+        let cache =
+            SnapshotCache::new(NodeCluster::default()).with_publications(3, SystemTime::now);
+        let (snapshots, reader) = cache.with_observer(Arc::new(watch)).split();
+        let steered = Arc::new(steering.start(snapshots.clone(), reader));
+        let xds = XdsServer::builder(Arc::<_>::clone(&steered) as _).build();
+        let (publisher, publish_loop) =
+            PublishLoop::builder(translate, Arc::clone(&steered) as _, watched).build();
+        publish_loop.spawn();
+        let routes = Admin::new(&xds)
+            .with_groups(&snapshots)
+            .with_steering(steered.steering())
+            .with_commands(Commands::for_hook(|_| Ok("ada".to_owned())))
+            .routes();
+        let mut plane = Self {
+            bed: Bed {
+                snapshots,
+                xds,
+                routes,
+            },
+            publisher,
+            nodes: JoinSet::new(),
+            versions: Arc::default(),
+        };
+        plane.commit(model, 1).await;
+        for group in groups {
+            plane.connect(group, "canary").await;
+            plane.connect(group, "other").await;
+        }
+        plane
+    }
+
+    async fn connect(&mut self, group: &str, role: &str) {
+        let (id, versions) = (format!("{group}-{role}"), Arc::clone(&self.versions));
+        let mut client = connect(&self.bed.xds, &id, group).await;
+        client.subscribe(&CLUSTER, &["*"]);
+        self.nodes.spawn(async move {
+            while let Ok(Some(response)) = client.responses.message().await {
+                let clusters = response.resources.iter().map(|it| {
+                    let cluster = Cluster::decode(&*it.resource.as_ref().unwrap().value).unwrap();
+                    let version = cluster.alt_stat_name.chars().next().unwrap();
+                    ((id.clone(), cluster.name), version)
+                });
+                let clusters: Vec<_> = clusters.collect();
+                if clusters.iter().any(|(_, version)| *version == '!') {
+                    client.nack(&response, "cluster a is invalid");
+                } else {
+                    versions.lock().unwrap().extend(clusters);
+                    client.ack(&response);
+                }
+            }
+        });
+        sleep(Duration::from_secs(1)).await;
+    }
+
+    fn versions(&self) -> String {
+        self.versions.lock().unwrap().values().collect()
+    }
+
+    async fn commit(&self, model: Model, seconds: u64) {
+        self.publisher.publish(model).await.unwrap();
+        sleep(Duration::from_secs(seconds)).await;
+    }
+
+    async fn give(&self, command: &str, mut body: Value) -> Value {
+        body["reason"] = "test".into();
+        let request = Request::post(format!("/api/v1/commands/{command}"));
+        let request = request.header("content-type", "application/json");
+        let request = request.body(Body::from(body.to_string())).unwrap();
+        let answer = json(self.bed.send(request).await).await;
+        assert!(answer["error"].is_null(), "{answer}");
+        sleep(Duration::from_secs(5)).await;
+        answer
+    }
+
+    /// Like the command line. Returns the preview.
+    async fn roll_back(&self) -> Value {
+        let preview = json!({ "group": "edge", "dry_run": true });
+        let preview = self.give("rollback", preview).await;
+        let body = json!({ "group": "edge", "to": preview["to"] });
+        self.give("rollback", body).await;
+        let progress = self.bed.json("/api/v1/progress?group=edge").await;
+        assert_eq!(progress["configuration"], preview["to"]);
+        preview
+    }
+
+    async fn reached(&self) -> Vec<Value> {
+        let history = self.bed.json("/api/v1/groups/edge/history").await;
+        let entries = history["entries"].as_array().unwrap().iter();
+        entries.map(|it| it["reached"].clone()).collect()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_returns_to_what_the_nodes_had_during_a_quarantine() {
+    for steering in [in_steps, Steering::builder] {
+        for commits in [&["!2"][..], &["!2", "!3"]] {
+            let steering = steering().with_quarantine().with_quorum(2);
+            let plane = Plane::start(steering, "11", &["edge"]).await;
+            for model in commits {
+                plane.commit(model, 60).await;
+            }
+            let had = plane.versions();
+            assert_eq!(had, commits.last().unwrap().replace('!', "1").repeat(2));
+            plane.commit("44", 60).await;
+            assert_eq!(plane.versions(), "4444");
+            assert_eq!(plane.reached().await, vec!["all"; commits.len() + 2]);
+
+            let preview = plane.roll_back().await;
+            assert_eq!(plane.versions(), had);
+            assert_eq!(preview["warnings"], json!([]));
+            assert!(!preview["diff"].to_string().contains("!edge"), "{preview}");
+            let status = plane.bed.json("/api/v1/steering/edge").await;
+            assert_eq!(status["quarantine"], json!([]));
+
+            plane.commit("55", 5).await;
+            plane.give("release", json!({ "group": "edge" })).await;
+            sleep(Duration::from_secs(60)).await;
+            assert_eq!(plane.versions(), "5555");
+            plane.roll_back().await;
+            assert_eq!(plane.versions(), had);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_after_the_revert_of_a_quarantined_commit_changes_the_nodes() {
+    let steering = in_steps().with_quarantine().with_quorum(2);
+    let plane = Plane::start(steering, "11", &["edge"]).await;
+    for model in ["!2", "12"] {
+        plane.commit(model, 60).await;
+    }
+    assert_eq!(plane.reached().await, ["all"; 3]);
+    plane.roll_back().await;
+    assert_eq!(plane.versions(), "1111");
+}
+
+#[test]
+fn what_the_nodes_had_during_a_quarantine_survives_a_restart() {
+    async fn start(store: &Path, model: Model) -> Plane {
+        let steering = in_steps().with_quarantine().with_quorum(2);
+        let disk = DiskStore::open(store).unwrap();
+        Plane::start(steering.with_disk(disk), model, &["edge"]).await
+    }
+    let runtime = || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().start_paused(true).build().unwrap()
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let store = directory.path().join("store");
+    runtime().block_on(async {
+        let plane = start(&store, "11").await;
+        for model in ["!2", "44"] {
+            plane.commit(model, 60).await;
+        }
+    });
+    runtime().block_on(async {
+        let plane = start(&store, "44").await;
+        sleep(Duration::from_secs(60)).await;
+        plane.roll_back().await;
+        assert_eq!(plane.versions(), "1212");
+    });
+}
