@@ -90,7 +90,8 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
         let lease = self.lease(group);
         lease.clear_if(Removal::Unused, |_| true);
         if lease.group().is_only_history() {
-            self.steering.groups.note_absent(&lease.name);
+            let is_unchanged = lease.group().archive.history.len() == 1;
+            self.steering.groups.note_absent(&lease.name, is_unchanged);
         }
     }
 

@@ -50,8 +50,8 @@ struct State {
     entries: BTreeMap<String, Entry>,
     /// The groups with decisions in the store; `None` until it has answered. Other groups need not wait for it.
     listed: Option<Arc<BTreeMap<String, u64>>>,
-    /// The groups that lost their last node and kept their history, oldest first.
-    absent: VecDeque<String>,
+    /// The groups that lost their last node and kept their history, oldest first, and whether that has only one configuration.
+    absent: VecDeque<(String, bool)>,
     tasks: JoinSet<()>,
 }
 
@@ -234,14 +234,17 @@ impl Groups {
     }
 
     /// Notes a group that only remains for its history, and deletes the oldest such group above the limit.
-    pub(crate) fn note_absent(&self, name: &str) {
+    ///
+    /// Groups with one configuration go first. A client can create a group, but only a change of the model gives it a second one.
+    pub(crate) fn note_absent(&self, name: &str, is_unchanged: bool) {
         let oldest = {
             let absent = &mut lock(&self.state).absent;
-            absent.retain(|other| other != name);
-            absent.push_back(name.to_owned());
-            (absent.len() > MAX_ABSENT).then(|| absent.pop_front())
+            absent.retain(|(other, _)| other != name);
+            absent.push_back((name.to_owned(), is_unchanged));
+            let first = absent.iter().position(|(_, is_unchanged)| *is_unchanged);
+            (absent.len() > MAX_ABSENT).then(|| absent.remove(first.unwrap_or_default()))
         };
-        if let Some(driver) = oldest.flatten().and_then(|name| self.get(&name)) {
+        if let Some(driver) = oldest.flatten().and_then(|(name, _)| self.get(&name)) {
             driver.clear_if(Removal::Unused, Group::is_only_history);
             lock(&self.state).remove_if_unused(&driver.name);
         }

@@ -221,3 +221,16 @@ fn what_the_nodes_had_during_a_quarantine_survives_a_restart() {
         assert_eq!(plane.versions(), "1212");
     });
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_change_has_its_steps_after_an_absence_of_all_nodes() {
+    let mut plane = Plane::start(in_steps(), "11", &["edge"]).await;
+    plane.nodes.shutdown().await;
+    sleep(Duration::from_secs(90)).await;
+    plane.commit("22", 2).await;
+    plane.connect("edge", "other").await;
+    plane.connect("edge", "canary").await;
+    assert_eq!(plane.versions(), "2211");
+    plane.roll_back().await;
+    assert_eq!(plane.versions(), "1111");
+}

@@ -338,9 +338,7 @@ async fn live(store: &Path, world: &Shared, random: &mut impl FnMut(u64) -> u64)
             "commit" | "typo" => world.commit(step == "typo"),
             "wait" => sleep(Duration::from_secs(45)).await,
             "rollback" => process.roll_back().await,
-            // A group with one configuration has no history to keep.
-            "absence" if world.with(|it| it.entries > 1) => process.leave_and_return().await,
-            "absence" => {}
+            "absence" => process.leave_and_return().await,
             command => {
                 if random(2) == 0 {
                     world.commit(false);

@@ -42,9 +42,9 @@ impl Group {
         self.is_parked() && !self.has_only_copy()
     }
 
-    /// A client can create a group, but only a change of the model gives it a second configuration.
+    /// Even a single configuration is the base of the next rollout, and the target of its rollback.
     fn keeps_history(&self) -> bool {
-        self.settings.keeps_histories && self.archive.history.len() > 1
+        self.settings.keeps_histories && self.archive.model().is_some()
     }
 
     /// The publisher serves the group again. After the end of its hold, the node may have had newer configurations elsewhere.
