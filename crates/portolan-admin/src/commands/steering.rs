@@ -118,7 +118,7 @@ impl Desk {
             let (name, effect) = (status.name.clone(), effect(command, &status)?);
             Some((status, AffectedGroup { name, effect }))
         });
-        let (statuses, groups): (Vec<_>, Vec<_>) = selected.unzip();
+        let (statuses, mut groups): (Vec<_>, Vec<_>) = selected.unzip();
         let lack = match command {
             Command::Release => "rollback",
             Command::ReleaseQuarantine => "quarantine",
@@ -138,6 +138,9 @@ impl Desk {
             return Err(nothing);
         }
         let shared = statuses.first().and_then(|status| shared(command, status));
+        if let Some(status) = statuses.first().filter(|_| !is_for_all) {
+            groups.extend(companions(&steering, command, status));
+        }
         let shared = fleet
             .rollouts
             .iter()
@@ -218,6 +221,22 @@ fn shared(command: Command, status: &GroupStatus) -> Option<ConfigId> {
         Command::ReleaseQuarantine => None,
         _ => status.rollout.as_ref()?.shared,
     }
+}
+
+/// The other groups on this replica that a command for this group changes, because they share its rollout.
+fn companions(steering: &Steering, command: Command, own: &GroupStatus) -> Vec<AffectedGroup> {
+    let Some(id) = shared(command, own) else {
+        return Vec::new();
+    };
+    let is_companion = |it: &GroupStatus| it.name != own.name && shared(command, it) == Some(id);
+    let groups = steering
+        .statuses()
+        .filter(is_companion)
+        .filter_map(|status| {
+            let (effect, name) = (effect(command, &status)?, status.name);
+            Some(AffectedGroup { name, effect })
+        });
+    groups.collect()
 }
 
 /// Returns whether anything happened.

@@ -234,3 +234,20 @@ async fn the_first_change_has_its_steps_after_an_absence_of_all_nodes() {
     plane.roll_back().await;
     assert_eq!(plane.versions(), "1111");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_preview_counts_all_groups_of_a_shared_rollout() {
+    let plane = Plane::start(in_steps(), "11", &["edge", "shop"]).await;
+    plane.commit("22", 3).await;
+    for (command, versions) in [
+        ("cancel-rollout", "11111111"),
+        ("release", "22112211"),
+        ("complete-rollout", "22222222"),
+    ] {
+        let report = plane.give(command, json!({ "group": "shop" })).await;
+        let names = [0, 1].map(|at| &report["groups"][at]["name"]);
+        assert_eq!(names, ["edge", "shop"], "{report}");
+        assert_eq!([&report["group_count"], &report["nodes"]], [2, 4]);
+        assert_eq!(plane.versions(), versions, "{command}");
+    }
+}
