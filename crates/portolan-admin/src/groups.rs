@@ -16,7 +16,7 @@ use serde::Serialize;
 use crate::api::{ChangeCounts, GroupJson, GroupProblemsJson, GroupsJson};
 use crate::blocking::Blocking;
 use crate::findings::Findings;
-use crate::gaps::{Origins, lines, titles};
+use crate::gaps::{Gap, GapKind, Origins, lines, titles};
 use crate::history::{Difference, Types};
 use crate::query::Query;
 use crate::reply::{Json, Problem};
@@ -194,7 +194,14 @@ pub(crate) async fn get(
     Path(name): Path<String>,
 ) -> Result<Json<GroupDetails>, Problem> {
     let read = |groups: &Groups| {
-        let publications = groups.publications(&name)?;
+        let gaps = groups.origins.gaps();
+        // The cache forgets a group without nodes, but its rollback lasts.
+        let is_rolled_back =
+            |gap: &Gap| gap.kind == GapKind::Rollback && gap.group.as_ref() == Some(&name);
+        let publications = match groups.publications(&name) {
+            Err(_) if gaps.iter().any(is_rolled_back) => Vec::new(),
+            publications => publications?,
+        };
         let nodes = groups.origins.xds.status().nodes();
         let nodes: Vec<_> = nodes.filter(|node| group_of(node) == Some(&name)).collect();
         let last = publications.last().map(PastPublication::snapshot);
@@ -212,7 +219,6 @@ pub(crate) async fn get(
         let origins = status
             .map(|status| status.origins(&name))
             .unwrap_or_default();
-        let gaps = groups.origins.gaps();
         Ok(GroupDetails {
             problems: GroupProblemsJson {
                 problems: lines(gaps.iter().filter(|gap| gap.group.as_ref() == Some(&name))),

@@ -184,7 +184,7 @@ fn effect(command: Command, status: &GroupStatus) -> Option<String> {
         Command::Release => {
             let hold = RELEASED.into_iter().flat_map(of).next();
             let now = hold.map(|hold| format!("{} {}", hold.cause.name(), hold.reason));
-            // A group without nodes has no holds.
+            // A group without nodes has no hold for a rollback that a change can end.
             let now =
                 now.or_else(|| Some(format!("rollback {}", status.rollback.as_ref()?.reason)))?;
             Some(format!("gets the model {}; now: {now}", status.model))

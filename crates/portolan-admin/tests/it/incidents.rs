@@ -251,3 +251,19 @@ async fn a_preview_counts_all_groups_of_a_shared_rollout() {
         assert_eq!(plane.versions(), versions, "{command}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_stays_in_the_status_without_nodes() {
+    let mut plane = Plane::start(in_steps(), "11", &["edge"]).await;
+    plane.commit("22", 60).await;
+    plane.roll_back().await;
+    plane.nodes.shutdown().await;
+    sleep(Duration::from_secs(90)).await;
+    assert!(plane.bed.snapshots.groups().is_empty());
+    for path in ["/api/v1/fleet?fresh", "/api/v1/groups/edge"] {
+        let answer = plane.bed.json(path).await;
+        assert_eq!(answer["problems"][0]["cause"], "rollback", "{answer}");
+    }
+    plane.give("release", json!({ "group": "edge" })).await;
+    assert_eq!(plane.bed.get("/api/v1/groups/edge").await.status(), 404);
+}

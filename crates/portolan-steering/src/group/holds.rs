@@ -11,11 +11,12 @@ use crate::quarantine::Suspect;
 
 impl Group {
     pub(crate) fn holds(&self, name: &str) -> Vec<Hold> {
-        let (Some(model), notices, clock) = (
-            self.newest_model().filter(|_| !self.is_parked()),
-            &self.notices,
-            &self.settings.clock,
-        ) else {
+        if self.is_parked() {
+            return Vec::from_iter(self.hold_without_nodes(name));
+        }
+        let (Some(model), notices, clock) =
+            (self.newest_model(), &self.notices, &self.settings.clock)
+        else {
             return Vec::new();
         };
         let slow = self
@@ -70,6 +71,20 @@ impl Group {
             })
         };
         holds.into_iter().filter_map(hold).collect()
+    }
+
+    /// Only a rollback until a release is sure to last. The source may have ended other holds, but the group is not translated.
+    fn hold_without_nodes(&self, name: &str) -> Option<Hold> {
+        let rollback = self.decisions().rollback();
+        rollback.filter(|(until, _)| *until == Until::Released)?;
+        let mut holds = self.decided_holds(self.archive.model()?.since);
+        let (cause, reason, since) = holds.find(|(cause, ..)| *cause == HoldCause::Rollback)?;
+        Some(Hold {
+            group: name.to_owned(),
+            cause,
+            reason,
+            since,
+        })
     }
 
     /// Another group key has this name. Returns a warning once.
