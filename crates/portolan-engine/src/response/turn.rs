@@ -41,8 +41,10 @@ pub(super) struct Turn {
     paced: PacedChanges,
     /// Whether the client was sent everything that it subscribes to.
     is_complete: bool,
-    /// The types that made the turn incomplete.
+    /// The types of which the client lacks a permitted change.
     incomplete: Vec<TypeUrl>,
+    /// Whether the client waits for a pending name. The turn is then incomplete, but the client has the others of the type.
+    awaits_lookup: bool,
     rest: Option<Rest>,
 }
 
@@ -161,6 +163,7 @@ impl Turn {
             paced: PacedChanges::default(),
             is_complete: true,
             incomplete: Vec::new(),
+            awaits_lookup: false,
             rest: None,
         }
     }
@@ -199,7 +202,7 @@ impl Turn {
             if !self.is_complete {
                 self.incomplete.push(client.types[at].url().clone());
             }
-            self.is_complete &= was_complete;
+            self.is_complete &= was_complete && !self.awaits_lookup;
             if response.is_some() {
                 return response;
             }
@@ -348,11 +351,8 @@ impl Turn {
             });
         }
         let resends = payload.as_ref().map(|sent| {
-            if let Some(event) =
-                planner.emptied_clusters(&client.types, at, &sent.fresh, &self.snapshot)
-            {
-                client.events.push_back(event);
-            }
+            let emptied = planner.emptied_clusters(&client.types, at, &sent.fresh, &self.snapshot);
+            client.events.extend(emptied);
             client.resend_hosts(at, &sent.fresh);
             client.new_config_source_resends(at, sent, is_complete)
         });
@@ -408,7 +408,7 @@ impl Turn {
             return outcome;
         }
         let lookups = state.awaited_lookups(set);
-        self.is_complete &= lookups.is_empty();
+        self.awaits_lookup |= !lookups.is_empty();
         state.replies.clear();
         for name in lookups {
             state.replies.add(name, ReplyReason::Subscribed);
