@@ -42,6 +42,8 @@ pub(crate) struct Culprit {
 
 /// What the translator knows about the results that a status counts.
 pub(crate) trait Evidence {
+    /// Whether parts name their pieces, so that a status must not have the NACK of another part.
+    fn has_names(&self) -> bool;
     fn is_withheld_from(&self, node: &str) -> bool;
     /// Whether a snapshot that steering has chosen contains the results.
     fn is_in(&self, served: &Snapshot) -> bool;
@@ -64,6 +66,8 @@ struct RejectedResource {
     window: Window,
     /// `None` if its message is unknown.
     rejection: Option<Rejection>,
+    /// Otherwise the message can belong to another resource of the response.
+    is_own: bool,
     /// Kept, because the log of the changes has a limit.
     culprit: OnceLock<Culprit>,
 }
@@ -152,7 +156,8 @@ impl Answers {
             let after = match known.remove(key) {
                 // Another message has another cause. That of a response with several resources could belong to any of them.
                 Some(old) if old.rejection != rejection && is_own => old.window.after,
-                Some(old) => {
+                Some(mut old) => {
+                    old.is_own |= message.is_some();
                     self.rejected.insert(key.clone(), old);
                     continue;
                 }
@@ -161,6 +166,7 @@ impl Answers {
             let new = RejectedResource {
                 window: Window { after, through },
                 rejection,
+                is_own,
                 culprit: OnceLock::new(),
             };
             self.rejected.insert(key.clone(), new);
@@ -212,6 +218,12 @@ impl Answers {
         self.rejected.contains_key(&key) || of_type.next().is_none_or(|(key, _)| key.0 != *url)
     }
 
+    /// The NACK of a resource, if no other resource can have caused it.
+    pub(super) fn own_rejection(&self, resource: &Key) -> Option<&Rejection> {
+        let rejected = self.rejected.get(resource).filter(|it| it.is_own)?;
+        rejected.rejection.as_ref()
+    }
+
     /// `Some` if a NACK keeps the value in a named piece from the client, with this NACK if the piece has caused it.
     pub(super) fn cause_for(
         &self,
@@ -230,6 +242,7 @@ impl Answers {
         let own = rejected
             .rejection
             .as_ref()
+            .filter(|it| rejected.is_own || it.lists(&key.1))
             .filter(|_| culprit.member == place.piece.member);
         (Some(place.since) > culprit.after).then_some(own)
     }

@@ -18,6 +18,9 @@ const MAX_NACKS: usize = 8;
 const BLOCKED: &str =
     "a node NACKed its route configuration or listener, in which other parts have changed too";
 
+/// A new node gets the secrets of all tenants in one response, and its NACK names none of them.
+const NACKED_WITH_OTHERS: &str = "a node NACKed a response with the resources of several parts, and did not name the invalid one";
+
 /// The streams of a group, and the waits for its nodes.
 #[derive(Debug, Default)]
 pub(super) struct Group {
@@ -54,8 +57,8 @@ struct Rejected {
 enum Reply<'a> {
     Acked,
     Pending,
-    /// A named piece is in a rejected resource, and is not known to be the cause.
-    Blocked,
+    /// A result is in a rejected resource or response, and is not known to be the cause.
+    Blocked(&'static str),
     Nacked(&'a Rejection),
 }
 
@@ -213,7 +216,7 @@ impl Group {
             let replies = views.map(|view| view.reply(subjects, evidence));
             match replies.max_by_key(Reply::rank) {
                 Some(Reply::Acked) => status.acked += usize::from(!evidence.is_withheld_from(node)),
-                Some(Reply::Blocked) => _ = status.withheld.get_or_insert_with(|| BLOCKED.into()),
+                Some(Reply::Blocked(why)) => _ = status.withheld.get_or_insert_with(|| why.into()),
                 Some(Reply::Nacked(rejection)) => {
                     status.nacked += 1;
                     status.rejection.get_or_insert_with(|| rejection.clone());
@@ -365,7 +368,7 @@ impl Reply<'_> {
         match self {
             Self::Acked => 0,
             Self::Pending => 1,
-            Self::Blocked => 2,
+            Self::Blocked(_) => 2,
             Self::Nacked(_) => 3,
         }
     }
@@ -381,18 +384,44 @@ impl View {
             return Reply::Acked;
         }
         let may_reject = |url: &_, name: &_| answers.is_none_or(|it| it.may_reject(url, name));
-        if let Some(rejection) = subjects.iter().find_map(|it| self.nacks.of(it, may_reject)) {
-            return Reply::Nacked(rejection);
+        let mut is_suspect = false;
+        for subject in subjects {
+            let Some(newest) = self.nacks.of(subject, may_reject) else {
+                continue;
+            };
+            let own = match evidence.has_names() {
+                true => self.own_rejection(subject, newest),
+                false => Some(newest),
+            };
+            if let Some(rejection) = own {
+                return Reply::Nacked(rejection);
+            }
+            is_suspect = true;
         }
         let places = subjects.iter().flat_map(|it| it.places.iter().flatten());
         let members = places.filter(|place| place.piece.member.is_some());
         let causes = members.filter_map(|place| answers?.cause_for(place, evidence));
         match causes.max_by_key(Option::is_some) {
             Some(Some(rejection)) => Reply::Nacked(rejection),
-            Some(None) => Reply::Blocked,
+            Some(None) => Reply::Blocked(BLOCKED),
+            None if is_suspect => Reply::Blocked(NACKED_WITH_OTHERS),
             None if subjects.iter().all(|it| self.has_answered(it)) => Reply::Acked,
             None => Reply::Pending,
         }
+    }
+
+    /// A NACK that a resource of the subject is known to have caused. `newest` is the last one that it may have caused.
+    fn own_rejection<'a>(
+        &'a self,
+        subject: &Subject<'_>,
+        newest: &'a Rejection,
+    ) -> Option<&'a Rejection> {
+        let resources = subject.whole_resources();
+        let mut of_type = resources.filter(|(url, _)| url == newest.type_url());
+        of_type.find_map(|key| match newest.lists(&key.1) {
+            true => Some(newest),
+            false => self.answers.as_ref()?.own_rejection(&key),
+        })
     }
 
     fn has_answered(&self, subject: &Subject<'_>) -> bool {

@@ -1,9 +1,10 @@
 //! Decides whether the NACKs of a stream concern the result of one part.
 
 use portolan_core::{Generation, Name, Resource, Settlement, TypeUrl};
+use portolan_references::pieces::Piece;
 
 use super::{Place, Rejection};
-use crate::tracked::Types;
+use crate::tracked::{Key, Types};
 
 /// The number of different NACKs that are kept for a stream.
 const MAX_KEPT: usize = 16;
@@ -124,13 +125,11 @@ impl Nacks {
         // A later ACK has probably replaced a rejected resource, unless no other NACK explains why the stream still rejects one.
         let has_other = self.standing.iter().any(|nack| !nack.is_followed_by_ack);
         let concerns = |nack: &&Nack| {
-            let (url, message) = (nack.rejection.type_url(), nack.rejection.message());
+            let url = nack.rejection.type_url();
             let is_new = |since| Some(since) > nack.acked && since <= nack.generation;
             let may_be = |name: &Name| nack.rejection.may_name(name) && may_reject(url, name);
             let is_rejected = |own: &Resource| {
-                (has_list(message)
-                    && lists(message, own.name())
-                    && subject.since <= nack.generation)
+                (nack.rejection.lists(own.name()) && subject.since <= nack.generation)
                     || (is_new(subject.since) && may_be(own.name()))
             };
             let is_in = |Place { piece, since }: &Place| {
@@ -154,7 +153,21 @@ impl Nacks {
     }
 }
 
+impl Subject<'_> {
+    /// Its resources, and those that its value can be in outside of named pieces.
+    pub(super) fn whole_resources(&self) -> impl Iterator<Item = Key> {
+        let own = self.resources.iter().map(|it| Piece::of(it).key());
+        let pieces = self.places.iter().flatten().map(|place| &place.piece);
+        own.chain(pieces.filter(|it| it.member.is_none()).map(Piece::key))
+    }
+}
+
 impl Rejection {
+    /// Whether the message lists the rejected resources, and this is one of them.
+    pub(super) fn lists(&self, name: &str) -> bool {
+        has_list(self.message()) && lists(self.message(), name)
+    }
+
     /// False if the message lists the rejected resources, and this is not one of them.
     pub(super) fn may_name(&self, name: &str) -> bool {
         let message = self.message();

@@ -42,8 +42,6 @@ pub(crate) struct Assembly {
     pub(super) holds: Option<Holds>,
     /// The result of all parts at the last publication, and the pieces that were held then. `None` if there were none.
     pub(super) last_held: Option<(Snapshot, BTreeSet<Piece>)>,
-    /// Whether a part has ever named a piece. Only then is the log of use.
-    pub(super) has_names: bool,
     pub(super) log: Arc<PieceLog>,
     /// The pieces that the last snapshot changes, for the log. `None` if they are unknown.
     pub(super) changed: Option<Vec<Piece>>,
@@ -72,7 +70,6 @@ impl Assembly {
             orphans: None,
             holds: None,
             last_held: None,
-            has_names: false,
             log: Arc::default(),
             changed: None,
         }
@@ -165,7 +162,9 @@ impl Assembly {
             true => self.troubled.insert(id),
             false => self.troubled.remove(&id),
         };
-        self.has_names |= run.is_some_and(|run| !run.names.is_empty());
+        if run.is_some_and(|run| !run.names.is_empty()) {
+            self.log.note_names();
+        }
         self.touched.push(Arc::clone(part));
         self.replace_standing(part, is_changed, keeps_value);
     }

@@ -77,7 +77,7 @@ impl Assembly {
         let values = |member: &Member| {
             let values = member.run.values().filter(|(_, seen)| seen.0.is_ok());
             // The last good run of a part has its own names.
-            let goes_on = self.has_names && member.run.stands_in_for.is_none();
+            let goes_on = self.log.has_names() && member.run.stands_in_for.is_none();
             Vec::from_iter(values.filter(|_| goes_on).map(|(part, _)| part.id()))
         };
         for member in self.members.closure([top.id()], values) {

@@ -13,7 +13,7 @@ use super::piece_log::PieceLog;
 use super::watch::Interest;
 use super::{Assembly, Map, PartError, Reader, Tables};
 use crate::debounce::Lane;
-use crate::{BoxError, Outcome, Revision};
+use crate::{BoxError, EndpointLoss, GateError, MassDeletion, Outcome, Revision};
 
 /// The function of a group.
 pub(super) type Root<G> =
@@ -91,7 +91,9 @@ impl<G: GroupKey> Groups<G> {
     }
 
     pub(crate) fn conclude(&self, group: &G, mut assembly: Box<Assembly>, outcome: &Outcome) {
-        assembly.conclude(outcome.generation().ok_or_else(|| reason(outcome)));
+        let has_names = assembly.log.has_names();
+        let reason = || reason(outcome, has_names);
+        assembly.conclude(outcome.generation().ok_or_else(reason));
         self.notify_watches(&mut assembly);
         let mut slots = lock(&self.slots);
         let slot = slots.by_group.get_mut(group);
@@ -146,10 +148,26 @@ impl<G: GroupKey> Groups<G> {
     }
 }
 
-/// The message of an error is user code, and this runs in the task of the loop.
-fn reason(outcome: &Outcome) -> Arc<str> {
-    let text = catch_panic(|| LogLimit::cut(outcome));
-    text.unwrap_or_else(|panic| panic).into()
+/// The text for each changed part if the group publishes nothing. If parts name their pieces, tenants read it, and the message of
+/// the error can name the objects of any of them.
+fn reason(outcome: &Outcome, has_names: bool) -> Arc<str> {
+    let is_deletion = |error: &GateError| {
+        error.reason().is::<MassDeletion>() || error.reason().is::<EndpointLoss>()
+    };
+    match outcome {
+        Outcome::Denied(error) if has_names && is_deletion(error) => {
+            "the mass deletion guard has denied the whole model".into()
+        }
+        Outcome::Denied(_) if has_names => "a gate has denied the whole model".into(),
+        Outcome::TranslateFailed(_) | Outcome::Panicked { .. } if has_names => {
+            "the translation of the whole model has failed".into()
+        }
+        _ => {
+            // The message of an error is user code, and this runs in the task of the loop.
+            let text = catch_panic(|| LogLimit::cut(outcome));
+            text.unwrap_or_else(|panic| panic).into()
+        }
+    }
 }
 
 impl<G> fmt::Debug for Groups<G> {

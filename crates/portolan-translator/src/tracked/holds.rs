@@ -59,7 +59,7 @@ impl Assembly {
         };
         self.holds = Some(holds);
         let versions = previous.zip(result.as_ref().ok());
-        self.changed = versions.filter(|_| self.has_names).map(|(old, new)| {
+        self.changed = versions.filter(|_| self.log.has_names()).map(|(old, new)| {
             let change = Pieces::new(old, new, references);
             let all = [ROUTE, LISTENER].map(|url| change.changed(&url)).concat();
             let present = all

@@ -1,6 +1,7 @@
 //! The recent changes of a group's virtual hosts and filter chains. A NACK names neither, so the culprit is the one that changed.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use portolan_core::internal::lock;
@@ -18,7 +19,10 @@ const MAX_CHANGES: usize = 1024;
 const MAX_COMPARISONS: usize = 4;
 
 #[derive(Default)]
-pub(super) struct PieceLog(Mutex<Entries>);
+pub(super) struct PieceLog {
+    entries: Mutex<Entries>,
+    has_names: AtomicBool,
+}
 
 #[derive(Default)]
 struct Entries {
@@ -30,9 +34,18 @@ struct Entries {
 }
 
 impl PieceLog {
+    /// Whether a part has ever named a piece. Only then is the log of use, and a status hides the texts of other parts.
+    pub(super) fn has_names(&self) -> bool {
+        self.has_names.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_names(&self) {
+        self.has_names.store(true, Ordering::Relaxed);
+    }
+
     /// Records a publication. `changed` is `None` if its changes are unknown.
     pub(super) fn add(&self, generation: Generation, changed: Option<Vec<Piece>>) {
-        let mut log = lock(&self.0);
+        let mut log = lock(&self.entries);
         log.newest = generation;
         let Some(changed) = changed.filter(|changed| changed.len() <= MAX_CHANGES) else {
             return log.complete_after = generation;
@@ -47,7 +60,7 @@ impl PieceLog {
 
     /// The member of a resource because of which a node began to reject it in this window.
     pub(super) fn culprit(&self, resource: &Key, window: Window, model: &Snapshot) -> Culprit {
-        let log = lock(&self.0);
+        let log = lock(&self.entries);
         let is_final = window.through <= log.newest;
         let is_known = window
             .after
@@ -83,14 +96,18 @@ impl PieceLog {
     /// The virtual hosts and filter chains that differ between two snapshots. The status of each part needs the same comparison.
     pub(super) fn differing(&self, served: &Snapshot, model: &Snapshot) -> Arc<BTreeSet<Piece>> {
         let ids = [served.id(), model.id()];
-        if let Some((_, known)) = lock(&self.0).comparisons.iter().find(|it| it.0 == ids) {
+        if let Some((_, known)) = lock(&self.entries)
+            .comparisons
+            .iter()
+            .find(|it| it.0 == ids)
+        {
             return Arc::clone(known);
         }
         let references = NoReferences::default();
         let change = Pieces::new(served, model, &references);
         let all = [ROUTE, LISTENER].map(|url| change.changed(&url)).concat();
         let differing = Arc::new(all.into_iter().map(|(piece, _)| piece).collect());
-        let comparisons = &mut lock(&self.0).comparisons;
+        let comparisons = &mut lock(&self.entries).comparisons;
         comparisons.truncate(MAX_COMPARISONS - 1);
         comparisons.push_front((ids, Arc::clone(&differing)));
         differing

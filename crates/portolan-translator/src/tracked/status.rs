@@ -33,6 +33,7 @@ pub struct PartStatus {
     /// The nodes that NACKed the result. A NACK does not name a virtual host or filter chain, so it counts for each part whose
     /// value has changed in the rejected resource since the node last ACKed it. For a [named](super::Reader::name_virtual_host) piece,
     /// it counts only if no other piece of the resource changed at the same time. Otherwise all changed ones are `withheld`.
+    /// So are the parts of several resources that a node NACKs together without their names, if any part of the group names a piece.
     pub nacked: usize,
     /// One of these NACKs. Outside of named pieces, its message can concern another object, and so another tenant.
     pub rejection: Option<Rejection>,
@@ -40,7 +41,8 @@ pub struct PartStatus {
     pub error: Option<PartError>,
     /// The reason why nodes do not get the result of a part without an error: it must wait with another part, a gate denied the
     /// snapshot, or a rollback, rollout or quarantine holds it. Outside of named pieces, the text can contain the error of another object,
-    /// and a held piece can count for other changed values in its resource.
+    /// and a held piece can count for other changed values in its resource. If any part of the group names a piece, a denial or failure
+    /// of the whole model appears without its message, which is in the group's [report](crate::PublishReport).
     pub withheld: Option<Arc<str>>,
 }
 
@@ -245,6 +247,10 @@ impl PublishedResult<'_> {
 }
 
 impl Evidence for PublishedResult<'_> {
+    fn has_names(&self) -> bool {
+        self.log.has_names()
+    }
+
     fn is_withheld_from(&self, node: &str) -> bool {
         self.lacking.contains(node)
     }

@@ -9,7 +9,7 @@ use portolan::consistency::schema::Validator;
 use portolan::prelude::*;
 use portolan::steering::Steering;
 use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
-use portolan::translator::DebounceConfig;
+use portolan::translator::{DebounceConfig, MassDeletionGuard};
 use portolan::types::envoy::config::listener::v3::{FilterChain, Listener};
 use portolan::types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
 use portolan::types::prost::Message;
@@ -188,12 +188,19 @@ pub(super) struct Gateway(pub(super) ControlPlane<Tables, String>);
 
 impl Gateway {
     pub(super) fn new(quarantines: bool) -> Self {
+        Self::with_guard(quarantines, None)
+    }
+
+    pub(super) fn with_guard(quarantines: bool, guard: Option<MassDeletionGuard>) -> Self {
         let at_once = DebounceConfig::default()
             .with_max(Duration::ZERO)
             .with_endpoint_max(Duration::ZERO);
         let mut builder = ControlPlane::builder(NodeCluster::default(), translator())
             .with_checks(Checks::strict().with_schema(Validator::new()))
-            .with_publish_loop(move |it| it.with_debounce(at_once).with_mass_deletion_guard(None));
+            .with_publish_loop(move |it| {
+                it.with_debounce(at_once)
+                    .with_mass_deletion_guard(guard.clone())
+            });
         if quarantines {
             builder = builder.with_steering(Steering::builder().with_quarantine().with_quorum(1));
         }

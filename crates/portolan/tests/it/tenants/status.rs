@@ -5,12 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use portolan::prelude::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan::prelude::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
 use portolan::tracked::{PartWatch, Tables};
-use portolan_harness::Delta;
+use portolan::translator::MassDeletionGuard;
+use portolan_harness::{Delta, Sotw};
 use tokio::time::{sleep, timeout};
 
-use super::gateway::{BACKEND, BACKENDS, Gateway, HOST, HOSTS, RULE, RULES, add_tenant, set_rule};
+use super::gateway::{
+    BACKEND, BACKENDS, CERT, CERTS, Gateway, HOST, HOSTS, MALFORMED, RULE, RULES, add_tenant,
+    set_rule,
+};
 
 const ACKED: &str = "ACKed by 1 of 1 nodes";
 const PENDING: &str = "ACKed by 0 of 1 nodes";
@@ -170,6 +174,87 @@ async fn each_host_with_its_own_routes_gets_its_own_nack() {
             format!("{PENDING}; NACKed by 1: invalid /bad-{host}")
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denial_of_the_whole_model_names_no_other_tenant() {
+    let gateway = Gateway::with_guard(false, Some(MassDeletionGuard::default()));
+    let names = Vec::from_iter((0..10).map(|number| format!("large{number}")));
+    edit(&gateway, |model| {
+        add_tenant(model, "b", None);
+        names.iter().for_each(|it| add_tenant(model, it, None));
+    })
+    .await;
+    let denied = gateway.0.edit(|model| {
+        names.iter().for_each(|it| model.remove(HOSTS, it));
+        set_rule(model, "b/x", "/x", "b", 1);
+    });
+    assert!(denied.await.unwrap_err().to_string().contains("large0"));
+    assert_eq!(
+        gateway.status(HOST, "b"),
+        "ACKed by 0 of 0 nodes; withheld: the mass deletion guard has denied the whole model"
+    );
+}
+
+/// A SotW client of the secrets `a` and `b`, which answers its first response.
+async fn request_secrets(gateway: &Gateway, error: Option<&str>) -> Sotw {
+    let client = Sotw::open(gateway.0.xds().ads(), "edge", &[CLUSTER]).await;
+    let mut client = client.unwrap().reading_ahead();
+    client.accept().await.unwrap();
+    client.subscribe(&SECRET, &["a", "b"]);
+    let response = client.next().await.unwrap();
+    client.answer(&response, error);
+    sleep(Duration::from_secs(1)).await;
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_nack_of_several_secrets_is_blamed_on_none() {
+    let gateway = Gateway::start(Some(0)).await;
+    let _client = request_secrets(&gateway, Some("weak key")).await;
+    for name in ["a", "b"] {
+        let status = gateway.0.part_status(CERT, name);
+        assert_eq!((status.acked, status.nacked), (0, 0), "{status}");
+        assert!(status.withheld.is_some() && !status.to_string().contains("weak"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_secret_that_is_nacked_alone_keeps_its_own_message() {
+    let gateway = Gateway::start(Some(0)).await;
+    let mut client = request_secrets(&gateway, None).await;
+    for name in ["a", "b"] {
+        edit(&gateway, |model| model.insert(CERTS, name, 1)).await;
+        let response = client.next().await.unwrap();
+        client.nack(&response, &format!("weak key of {name}"));
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(
+        gateway.status(CERT, "a"),
+        format!("{PENDING}; NACKed by 1: weak key of a")
+    );
+    // The second response had both secrets.
+    assert_eq!(gateway.0.part_status(CERT, "b").rejection, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_secret_is_acked_while_the_node_waits_for_a_pending_one() {
+    let before = Gateway::start(Some(0)).await;
+    let stored = before.snapshot("edge").rebuild([SECRET]).build();
+    let gateway = Gateway::new(false);
+    let _ = gateway.0.snapshots().set(&"edge".to_owned(), stored);
+    let mut model = before.0.publisher().tables().unwrap();
+    model.insert(CERTS, "a", MALFORMED);
+    edit(&gateway, |empty| *empty = model).await;
+    assert!(
+        gateway
+            .snapshot("edge")
+            .set(&SECRET)
+            .unwrap()
+            .is_pending("a")
+    );
+    let _client = request_secrets(&gateway, None).await;
+    assert_eq!(gateway.status(CERT, "b"), ACKED);
 }
 
 #[tokio::test(start_paused = true)]
