@@ -33,8 +33,7 @@ impl Group {
         // The model source has a model, which the group gets with its first node.
         let is_unused = self.origin == Origin::DiskUntilTranslated && self.streams.is_empty();
         let restored = (self.is_restored() && !is_unused).then(|| {
-            let text =
-                "the source has not provided a model since the start; new nodes get the stored one";
+            let text = "no model has been published since the start; new nodes get the stored one";
             (text.to_owned(), clock.time_at(Duration::ZERO))
         });
         let mut store_error = self.store_error.clone();
