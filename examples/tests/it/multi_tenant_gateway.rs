@@ -1,6 +1,8 @@
 //! The API of the example `multi_tenant_gateway`. `cargo xtask day` runs the example with Envoy.
 
 use std::fs;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use portolan_harness::{Program, exchange};
 use serde_json::Value;
@@ -10,6 +12,7 @@ const SHOP: &str = include_str!("../../tenant.json");
 
 struct Gateway {
     api: String,
+    admin: String,
     _program: Program,
 }
 
@@ -19,9 +22,10 @@ impl Gateway {
         let state = state.path().to_str().unwrap();
         let args = ["--xds=127.0.0.1:0", "--admin=0", "--api=0", state];
         let mut program = Program::start(env!("CARGO_BIN_EXE_multi_tenant_gateway"), args);
-        let line = program.expect("the API is at");
+        let mut address = |text| program.expect(text).rsplit(' ').next().unwrap().to_owned();
         Self {
-            api: line.rsplit(' ').next().unwrap().to_owned(),
+            api: address("the API is at"),
+            admin: address("the fleet is at"),
             _program: program,
         }
     }
@@ -92,4 +96,25 @@ fn tenants_survive_a_restart_and_the_last_one_can_leave() {
     let host = r#"{"hosts": {"www": {"domain": "blog.example", "rules": []}}}"#;
     assert_eq!(gateway.call("PUT", "blog", host).0, 202);
     assert_eq!(gateway.host("blog")["text"], "ACKed by 0 of 0 nodes");
+}
+
+#[test]
+fn a_path_parameter_does_not_pass_a_deny_rule() {
+    let state = TempDir::new().unwrap();
+    let gateway = Gateway::start(&state);
+    assert_eq!(gateway.call("PUT", "shop", SHOP).0, 202);
+    let is_forwarded = |path: &str| {
+        let url = format!("http://shop.example:10080{path}");
+        let target = format!("GET /api/v1/groups/edge/explain?url={url}");
+        exchange(&gateway.admin, &target, &[], "").contains("shop/web")
+    };
+    // The configuration is served after its write to the disk.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_forwarded("/cart") && Instant::now() < deadline {
+        sleep(Duration::from_millis(20));
+    }
+    assert_eq!(
+        ["/cart%3Bx", "/admin", "/admin%3Bx"].map(is_forwarded),
+        [true, false, false]
+    );
 }

@@ -8,7 +8,7 @@ use portolan::consistency::schema::Validator;
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Tables, Tracked};
 use portolan::types::envoy::config::listener::v3::FilterChain;
-use portolan::types::envoy::config::route::v3::{Route, VirtualHost};
+use portolan::types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
 use portolan::types::envoy::extensions::transport_sockets::tls::v3::Secret;
 use portolan::types::prost::{Message as _, Name as _};
 
@@ -44,7 +44,7 @@ fn gateway(_group: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result
             chains.extend(site.https.clone());
         }
     }
-    out.add(&build::route_configuration("http", hosts))?
+    out.add(&route_configuration("http", hosts))?
         .add(&build::listener("http", settings.http, [chain("http")]))?;
     // Envoy rejects a listener without filter chains.
     if !chains.is_empty() {
@@ -72,7 +72,7 @@ fn host(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<Arc<Site
 
     let (secret, routes) = (format!("{tenant}/{name}"), format!("https/{key}"));
     model.include_last_good(CERTIFICATE, &secret)?;
-    out.add(&build::route_configuration(&routes, [served]))?;
+    out.add(&route_configuration(&routes, vec![served]))?;
     let tls = build::downstream_tls(secret).with_alpn(["h2", "http/1.1"]);
     let chain = chain(&routes).with_name(key);
     Ok(Arc::new(Site {
@@ -95,6 +95,14 @@ fn owned_domain(tenant: &str, domain: &str, model: &Reader) -> Result<String, Bo
         return Err(format!("the domain {domain:?} has a wildcard").into());
     }
     Ok(domain)
+}
+
+fn route_configuration(name: &str, hosts: Vec<VirtualHost>) -> RouteConfiguration {
+    RouteConfiguration {
+        // `/admin;x` would otherwise pass a rule for `/admin`, and some backends drop the `;x`.
+        ignore_path_parameters_in_path_matching: true,
+        ..build::route_configuration(name, hosts)
+    }
 }
 
 fn chain(routes: &str) -> FilterChain {
