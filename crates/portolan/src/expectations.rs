@@ -17,9 +17,8 @@ where
     H::Key: GroupKey,
     D: Send + Sync + 'static,
 {
-    /// Denies each snapshot that breaks one of these expectations. The group keeps its published configuration, and its
-    /// [endpoints and secrets](crate::translator::PastDenial) still follow the model. Default: none.
-    #[must_use]
+    /// Denies each snapshot that breaks one of these expectations. The group keeps its published configuration, and the
+    /// [endpoints and secrets](crate::translator::PastDenial) that the denied change does not affect still follow the model. Default: none.
     pub fn with_expectations(self, expectations: Expectations) -> Self {
         self.with_gate(ExpectationGate(expectations))
     }

@@ -99,7 +99,6 @@ async fn measure(
     Ok((own_cpu_time()? - start).as_secs_f64() * 1000.0 / f64::from(rounds))
 }
 
-#[expect(clippy::ptr_arg, reason = "the key of a group is a `String`")]
 fn gateway(_: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let chains = model
         .keys(HOSTS, "")

@@ -393,7 +393,7 @@ impl Poller {
         }
     }
 
-    fn protect(&mut self) {
+    fn protect(&self) {
         if !self.is_guarded {
             return;
         }

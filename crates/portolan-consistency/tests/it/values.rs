@@ -308,10 +308,12 @@ fn a_typed_policy_replaces_lb_policy() {
 
 /// A certificate that is valid in these years, and its key.
 fn issued(from: i32, until: i32) -> (String, String) {
-    let key = KeyPair::generate().unwrap();
-    let mut params = CertificateParams::new(vec!["a.example".to_owned()]).unwrap();
+    let key = KeyPair::generate().expect("the default algorithm is supported");
+    let mut params =
+        CertificateParams::new(vec!["a.example".to_owned()]).expect("the name is ASCII");
     (params.not_before, params.not_after) = (date_time_ymd(from, 1, 1), date_time_ymd(until, 2, 3));
-    (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
+    let certificate = params.self_signed(&key).expect("the key can sign");
+    (certificate.pem(), key.serialize_pem())
 }
 
 fn secret(chain: &str, key: &str) -> Resource {

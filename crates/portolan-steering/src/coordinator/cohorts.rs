@@ -241,12 +241,8 @@ impl Running {
             Some(RolloutChange::Nacked { reason, .. }) => {
                 let groups: BTreeSet<_> = all().flat_map(|it| &it.nacked_in).collect();
                 let groups = groups.into_iter().take(MAX_TESTED).cloned().collect();
-                Some(FleetChange::Fail(
-                    cohort.id,
-                    reason,
-                    blamed(all()),
-                    Some(groups),
-                ))
+                let culprits = blamed(all());
+                Some(FleetChange::Fail(cohort.id, reason, culprits, Some(groups)))
             }
             _ if !may_advance => None,
             _ if !nodes.is_empty() => {

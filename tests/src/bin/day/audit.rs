@@ -64,7 +64,8 @@ impl World {
                 self.probe(node, id, Probe::Handshake).await;
             }
         };
-        tokio::join!(look(0), look(1), look(2), look(3));
+        let boxed = |node| Box::pin(look(node));
+        tokio::join!(boxed(0), boxed(1), boxed(2), boxed(3));
         let mut found = Vec::new();
         for (id, status) in statuses {
             let ledger = self.ledger();

@@ -42,10 +42,8 @@ pub(crate) async fn run(args: Args) -> Result<(), TestError> {
         *id = world.free_tenant(&mut random, false).await?;
     }
     let [misrouted, unblocked, unreachable, frozen] = ids;
-    let (foreign, closed) = (
-        world.ledger().tenants[frozen].pods[0].1.address,
-        free_address().await?,
-    );
+    let foreign = world.ledger().tenants[frozen].pods[0].1.address;
+    let closed = free_address().await?;
     let set = |pointer: &'static str, value: Value| {
         move |mut document: Option<Value>| {
             *document.as_mut()?.pointer_mut(pointer)? = value;

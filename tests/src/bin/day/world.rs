@@ -78,7 +78,7 @@ impl World {
         }
         let gateway = Gateway::start(&args.gateway, setting, documents(&ledger)).await?;
         let mut proxies = Vec::new();
-        let start = |node| Proxy::start(&args.envoy, node, gateway.xds);
+        let start = |node| Box::pin(Proxy::start(&args.envoy, node, gateway.xds));
         let started: [_; NODES] = tokio::try_join!(start(0), start(1), start(2), start(3))?.into();
         proxies.extend(started.map(tokio::sync::Mutex::new));
         let client = Server {

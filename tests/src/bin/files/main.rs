@@ -46,7 +46,7 @@ fn main() -> ExitCode {
         following::run(&args.envoy).await
     });
     runner.add("files are read as Envoy reads them", async || {
-        reading::run(&args.envoy, args.seed..args.seed + args.files).await
+        Box::pin(reading::run(&args.envoy, args.seed..args.seed + args.files)).await
     });
     runner.finish(1)
 }

@@ -65,7 +65,7 @@ pub(super) fn unlimited_regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
 pub(super) fn template(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
     let template = matcher.text(PATH_TEMPLATE);
     let mut braces = template.matches(['{', '}']);
-    let is_paired = braces.clone().count() % 2 == 0
+    let is_paired = braces.clone().count().is_multiple_of(2)
         && ["{", "}"]
             .into_iter()
             .cycle()

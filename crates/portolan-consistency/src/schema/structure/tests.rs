@@ -296,6 +296,7 @@ fn of_tls() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a table")]
 fn of_values() -> Vec<(&'static str, Vec<Field>)> {
     use formats::*;
     use secrets::*;
