@@ -197,10 +197,7 @@ impl Gateway {
             .with_endpoint_max(Duration::ZERO);
         let mut builder = ControlPlane::builder(NodeCluster::default(), translator())
             .with_checks(Checks::strict().with_schema(Validator::new()))
-            .with_publish_loop(move |it| {
-                it.with_debounce(at_once)
-                    .with_mass_deletion_guard(guard.clone())
-            });
+            .with_publish_loop(move |it| it.with_debounce(at_once).with_mass_deletion_guard(guard));
         if quarantines {
             builder = builder.with_steering(Steering::builder().with_quarantine().with_quorum(1));
         }
