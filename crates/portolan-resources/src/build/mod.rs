@@ -43,7 +43,6 @@ mod cors;
 mod duration;
 mod edge;
 mod endpoint;
-mod ext_authz;
 mod extension;
 mod filter_config;
 mod global_rate_limit;
@@ -79,7 +78,6 @@ pub use edge::EdgeExt;
 pub use endpoint::{
     EndpointHealthExt, LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment,
 };
-pub use ext_authz::{ext_authz, ext_authz_context};
 pub use extension::{access_log, http_filter, listener_filter, network_filter, transport_socket};
 pub use filter_config::FilterConfigExt;
 pub use global_rate_limit::{global_rate_limit, limit_by_address, limit_by_header, limit_by_value};
