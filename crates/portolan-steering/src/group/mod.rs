@@ -1,6 +1,7 @@
 //! The state of a node group on one replica. It has no I/O: the [driver](crate::driver) connects it with the stores, the cache
 //! and the streams.
 
+mod answer;
 mod canaries;
 mod corrections;
 mod following;

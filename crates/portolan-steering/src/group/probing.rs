@@ -3,7 +3,7 @@ use std::sync::Arc;
 use portolan_core::well_known::{CLUSTER, LISTENER};
 use portolan_core::{Resource, Snapshot, TypeUrl};
 
-use super::stream::Answer;
+use super::answer::Answer;
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
 use crate::archive::Archive;

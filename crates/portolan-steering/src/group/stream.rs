@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use portolan_core::internal::text::cut;
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{Name, Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
+use portolan_core::{Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
 
+use super::answer::Answer;
 use super::probing::Probing;
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
@@ -81,29 +82,6 @@ pub(super) struct Acked {
     content: ConfigId,
     pub(super) snapshot: Snapshot,
     pub(super) subscriptions: Arc<Subscriptions>,
-}
-
-/// A client has answered all responses. The lists contain steered types.
-#[derive(Clone, Debug)]
-pub(super) struct Answer {
-    pub(super) permitted: Snapshot,
-    pub(super) nacked: Vec<TypeUrl>,
-    /// The NACKed resources. For clusters and listeners, these are all of a NACKed response.
-    pub(super) rejected: BTreeMap<TypeUrl, BTreeSet<Name>>,
-    /// The types with updates that a transition delays.
-    pub(super) delayed: Vec<TypeUrl>,
-}
-
-impl Answer {
-    /// The first type that the client NACKed in the version that it should get.
-    pub(super) fn first_nacked(&self) -> Option<&TypeUrl> {
-        self.nacked.iter().find(|url| !self.delayed.contains(url))
-    }
-
-    /// Whether the client NACKed a resource. If the session names none of a NACKed type, each one counts.
-    pub(super) fn rejects(&self, url: &TypeUrl, name: &str) -> bool {
-        self.nacked.contains(url) && self.rejected.get(url).is_none_or(|it| it.contains(name))
-    }
 }
 
 impl Stream {

@@ -2,7 +2,7 @@
 
 use portolan_core::Withheld;
 
-use super::Group;
+use super::state::Group;
 use crate::hold::{Hold, HoldCause};
 
 impl Group {
