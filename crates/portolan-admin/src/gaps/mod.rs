@@ -152,6 +152,14 @@ impl Origins {
     pub(crate) fn gaps(&self) -> Vec<Gap> {
         let problems = self.publishing.iter().flat_map(PublishStatus::problems);
         let mut gaps: Vec<_> = problems.flat_map(|it| Gap::of_problem(&it)).collect();
+        // An invalid folder freezes nothing if no group of its name is served.
+        let is_unserved =
+            |name: &str| (self.groups.as_ref()).is_some_and(|it| it.publications(name).is_none());
+        for gap in gaps.iter_mut().filter(|gap| gap.source.is_some()) {
+            gap.frozen = gap
+                .frozen
+                .filter(|_| !gap.group.as_deref().is_some_and(is_unserved));
+        }
         if let Some(steering) = &self.steering {
             let is_fleet_rolled_back = steering.fleet_status().rollback.is_some();
             let holds = steering.holds().into_iter();
