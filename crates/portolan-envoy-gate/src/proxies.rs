@@ -1,4 +1,4 @@
-//! What the proxies have beside a snapshot.
+//! The configuration that the proxies have beside a snapshot.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -256,7 +256,7 @@ impl Entry {
         self.reception?.stand_in
     }
 
-    /// What a rollback to this entry sends, if the nodes had it without quarantined parts.
+    /// The configuration that a rollback to this entry sends, if the nodes had it without quarantined parts.
     pub(crate) fn as_nodes_had_it(&self, group: &str) -> Option<Self> {
         let (id, steering) = (self.stand_in()?, self.steering.clone()?);
         Some(Self {

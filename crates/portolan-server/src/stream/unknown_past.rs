@@ -49,7 +49,7 @@ struct State {
     next: Option<Instant>,
 }
 
-/// What the server knows of the previous stream of one Envoy.
+/// The server's knowledge of the previous stream of one Envoy.
 #[derive(Debug)]
 pub(super) struct Past {
     /// Identifies the node and the types of the stream.

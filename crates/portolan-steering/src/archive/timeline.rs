@@ -24,7 +24,7 @@ pub(crate) struct Answers {
     pub(crate) config: ConfigId,
     pub(crate) has_ack: bool,
     pub(crate) has_nack: bool,
-    /// What the nodes got instead when the configuration was last served, because parts of it were quarantined.
+    /// The replacement that nodes got when the configuration was last served, because parts of it were quarantined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stand_in: Option<ConfigId>,
     /// The content of the last NACK, which differs from `config` if parts were withheld.

@@ -55,7 +55,7 @@ pub struct Reception {
     pub has_ack: bool,
     /// Whether a node of this replica NACKed it, apart from its quarantined parts.
     pub has_nack: bool,
-    /// What the nodes had instead, if parts of it were in a quarantine that has ended. A rollback to it sends this configuration.
+    /// Its replacement on the nodes, if parts of it were in a quarantine that has ended. A rollback to it sends this configuration.
     pub stand_in: Option<ConfigId>,
 }
 
@@ -115,7 +115,7 @@ impl Group {
         receptions.collect()
     }
 
-    /// What the nodes had for a configuration, if they would now get something else for it. The end of a quarantine forgets the
+    /// The earlier replacement of a configuration, if nodes would now get something else for it. The end of a quarantine forgets the
     /// replacements. A return to the invalid parts would be NACKed, and the nodes would keep the newer parts that they should lose.
     pub(crate) fn stand_in(&mut self, id: ConfigId) -> Option<ConfigId> {
         let had = self.archive.answers_to(id)?.stand_in?;

@@ -40,7 +40,7 @@ pub(crate) struct Culprit {
     pub(crate) is_final: bool,
 }
 
-/// What the translator knows about the results that a status counts.
+/// The translator's knowledge of the results that a status counts.
 pub(crate) trait Evidence {
     /// Whether parts name their pieces, so that a status must not have the NACK of another part.
     fn has_names(&self) -> bool;

@@ -1,4 +1,4 @@
-//! What the changes of others cost a unit, and the events of a step aside.
+//! The cost of other changes for a unit, and the events of a step aside.
 
 use std::sync::Arc;
 use std::time::Duration;
