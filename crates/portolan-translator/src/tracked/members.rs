@@ -43,7 +43,7 @@ pub(super) struct Member {
     users: Vec<(InstanceId, Reach)>,
 }
 
-/// What a group needs of a part.
+/// The needs of a group for one part.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Reach {
     /// Otherwise the group only depends on its outcome: a function has handled its failure, or a failed one has read its value.

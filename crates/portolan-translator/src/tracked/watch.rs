@@ -18,7 +18,7 @@ use super::status::{Cover, StatusSources};
 use super::{Groups, Part, PartStatus, Tables};
 use crate::{DeliveryTracker, Publisher};
 
-/// The shortest pause between two rounds. The nodes of a fleet answer one by one, and nobody needs each count.
+/// The shortest pause between two rounds. The nodes of a fleet answer one by one, and a reader does not need each count.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// A pause is at least this many times as long as the work of the round before it.
@@ -60,7 +60,7 @@ pub(super) struct Interest {
     state: Mutex<(Cover, BTreeSet<Arc<str>>)>,
 }
 
-/// A watch that nobody reads examines all parts afterwards, instead of collecting more keys.
+/// An unread watch examines all parts afterwards, instead of collecting more keys.
 const MAX_TOUCHED: usize = 100_000;
 
 impl<G: GroupKey, D> Publisher<Tables, G, D> {
