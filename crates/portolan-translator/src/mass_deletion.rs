@@ -179,27 +179,42 @@ impl MassDeletionGuard {
         (held >= self.floor).then(|| Loss::of(kind.type_url(), held, &lost, id))
     }
 
+    /// The published resources of one type that the protection keeps from being removed or replaced.
+    pub(crate) fn protected<'a>(
+        &self,
+        group: &dyn Any,
+        difference: &'a Difference,
+    ) -> Vec<&'a Name> {
+        let (Some(protection), Some((before, _))) = (&self.protection, &difference.before) else {
+            return Vec::new();
+        };
+        let removed = difference.lost().into_iter().map(|name| (name, None));
+        let changed = difference.upserts().map(|next| (next.name(), Some(next)));
+        let protected = removed.chain(changed).filter(|(name, next)| {
+            before
+                .get(name)
+                .is_some_and(|it| protection.forbids(group, it, *next))
+        });
+        protected.map(|(name, _)| name).collect()
+    }
+
     fn protected_loss(
         &self,
         group: &dyn Any,
         difference: &Difference,
         id: &mut DefaultHasher,
     ) -> Option<Loss> {
-        let (protection, (before, _)) = self.protection.as_ref().zip(difference.before.as_ref())?;
-        let changed = difference.upserts().map(|next| (next.name(), Some(next)));
-        let all = difference
-            .lost()
+        let mut lost: Vec<_> = self
+            .protected(group, difference)
             .into_iter()
-            .map(|name| (name, None))
-            .chain(changed);
-        let lost = all.filter(|(name, next)| {
-            before
-                .get(name)
-                .is_some_and(|it| protection.forbids(group, it, *next))
-        });
-        let mut lost: Vec<_> = lost.map(|(name, _)| name.clone()).collect();
+            .cloned()
+            .collect();
         lost.sort_unstable();
-        (!lost.is_empty()).then(|| Loss::of(difference.type_url.clone(), before.len(), &lost, id))
+        let (before, _) = difference.before.as_ref().filter(|_| !lost.is_empty())?;
+        Some(Loss {
+            has_replacements: lost.iter().any(|name| difference.after.get(name).is_some()),
+            ..Loss::of(difference.type_url.clone(), before.len(), &lost, id)
+        })
     }
 
     fn is_most(&self, lost: usize, held: usize) -> bool {
@@ -217,6 +232,7 @@ impl MassDeletionGuard {
             type_url: difference.type_url.clone(),
             held,
             lost: Names::of(lost, gone.into_iter().take(NAMES_SHOWN)),
+            has_replacements: false,
         })
     }
 }
@@ -261,7 +277,11 @@ impl MassDeletion {
 
     pub(crate) fn summary(&self) -> String {
         let losses: Vec<_> = self.losses.iter().map(ToString::to_string).collect();
-        format!("the snapshot deletes {}", losses.join("; "))
+        let verb = match self.losses.iter().any(|loss| loss.has_replacements) {
+            true => "deletes or replaces",
+            false => "deletes",
+        };
+        format!("the snapshot {verb} {}", losses.join("; "))
     }
 }
 
@@ -271,6 +291,8 @@ pub struct Loss {
     type_url: TypeUrl,
     held: usize,
     lost: Names,
+    /// Whether the snapshot has another version of one of these resources. Only a [`Protection`] counts that as a loss.
+    has_replacements: bool,
 }
 
 impl Loss {
@@ -282,6 +304,7 @@ impl Loss {
             type_url,
             held,
             lost: Names::of(lost.len(), lost.iter().take(NAMES_SHOWN)),
+            has_replacements: false,
         }
     }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use portolan::core::well_known::ENDPOINT;
 use portolan::steering::{DecisionStore as _, DiskStore};
 use tempfile::TempDir;
 
@@ -66,8 +67,35 @@ async fn a_vanished_folder_that_only_replaced_a_shared_resource_needs_a_confirma
     assert_eq!(client.accept_names().await, ["shared"]);
 
     fs::remove_dir_all(directory.path().join("edge")).unwrap();
-    confirm(&url, "1 of 1 envoy.config.cluster.v3.Cluster (shared)");
+    confirm(
+        &url,
+        "replaces 1 of 1 envoy.config.cluster.v3.Cluster (shared)",
+    );
     assert_eq!(client.accept_names().await, ["shared"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shared_endpoints_follow_the_files_while_a_vanished_folder_keeps_its_own() {
+    let directory = with_folder();
+    let assign = |file: &str, name: &str, port: u16| {
+        let address = format!("{{socket_address: {{address: 127.0.0.1, port_value: {port}}}}}");
+        let endpoints = format!("[{{lb_endpoints: [{{endpoint: {{address: {address}}}}}]}}]");
+        let text = format!("{{'@type': {ENDPOINT}, cluster_name: {name}, endpoints: {endpoints}}}");
+        fs::write(directory.path().join(file), text).unwrap();
+    };
+    assign("web.yaml", "web", 1);
+    assign("db.yaml", "db", 2);
+    assign("edge/db.yaml", "db", 3);
+    let (server, url) = serve(directory.path(), &[]);
+    let mut client = server.client("edge").await;
+    client.accept_names().await;
+    client.subscribe(&ENDPOINT, &["db", "web"]);
+    assert_eq!(client.accept_names().await, ["db", "web"]);
+
+    fs::remove_dir_all(directory.path().join("edge")).unwrap();
+    eventually(&url, &["status"], "deletes or replaces");
+    assign("web.yaml", "web", 4);
+    assert_eq!(client.accept_names().await, ["web"]);
 }
 
 #[tokio::test]

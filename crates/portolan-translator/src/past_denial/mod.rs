@@ -96,7 +96,6 @@ impl<'a> Selection<'a> {
     }
 
     /// Keeps the published version of a resource. Returns whether the selection had another one.
-    #[cfg(feature = "consistency")]
     pub(crate) fn withhold(&mut self, type_url: &TypeUrl, name: &Name) -> bool {
         let taken = self.taken.get_mut(type_url);
         let was_taken = taken.is_some_and(|taken| taken.remove(name).is_some());

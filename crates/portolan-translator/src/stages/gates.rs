@@ -109,6 +109,13 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         let Some(mut selection) = Selection::of(proposal, shrinking, self.references.get()) else {
             return;
         };
+        // One protected assignment would make the guard deny all others with it.
+        for difference in proposal.differences() {
+            let protected = guard.map(|guard| guard.protected(proposal.group(), difference));
+            for name in protected.unwrap_or_default() {
+                selection.withhold(&difference.type_url, name);
+            }
+        }
         // The user's gates run last, so they have not seen the snapshot. Their denial must not depend on this order.
         let mut strict = self.gates.iter().filter(|gate| !gate.lets_endpoints_pass());
         let is_allowed =
