@@ -7,6 +7,7 @@
 
 mod bootstrap;
 mod check;
+mod deploy;
 mod explain;
 mod folders;
 mod load_reports;
