@@ -30,6 +30,7 @@ mod package;
 mod page;
 mod program;
 mod prose;
+mod publish;
 mod python;
 mod quick;
 mod scripts;
@@ -75,6 +76,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["ci", rest @ ..] => ci::run(&workspace, ci::CI, rest),
         ["nightly", rest @ ..] => ci::run(&workspace, ci::NIGHTLY, rest),
         ["faults", rest @ ..] => adapters::faults(&workspace, rest),
+        ["publish", rest @ ..] => publish::run(&workspace, rest),
         ["quick"] => ci::run(&workspace, ci::QUICK, &["--fail-fast"]),
         ["codegen"] => codegen::write(&workspace),
         ["api", "--bless"] => api::bless(&workspace),
@@ -128,6 +130,10 @@ const CHORES: &[(&str, &str)] = &[
     (
         "api --release",
         "add the present API to the released one, see RELEASING.md",
+    ),
+    (
+        "publish",
+        "publish the crates that the registry lacks, with the options of `cargo publish`",
     ),
     (
         "prose --list <area>",
