@@ -12,6 +12,8 @@ services:
       - --listen=0.0.0.0:18000
       - --store=/var/lib/portolan/state.db
       - --quarantine
+      # The default of 3 needs as many proxies.
+      - --quorum=1
       - --admin=0.0.0.0:18001
       - --admin-token-file=/etc/portolan/tokens/page
       - --command-token-file=/etc/portolan/tokens/command
