@@ -81,7 +81,7 @@ pub use on_demand_cache::{
     RequestedName, Resolution, Resolutions, Resolver, Step, Ticket,
 };
 #[doc(hidden)]
-pub use snapshot_cache::CONFIGURATION;
+pub use portolan_core::internal::CONFIGURATION;
 pub use snapshot_cache::{
     PastPublication, SnapshotCache, SnapshotCacheReader, SnapshotCacheWriter,
 };

@@ -21,7 +21,7 @@ use std::time::SystemTime;
 use portolan_core::{DeliverySink, GroupObserver, NodeHash};
 
 use self::groups::Groups;
-pub use self::publications::{CONFIGURATION, PastPublication};
+pub use self::publications::PastPublication;
 use self::publications::{Kept, Stored};
 pub use self::reader::SnapshotCacheReader;
 use self::store::Store;

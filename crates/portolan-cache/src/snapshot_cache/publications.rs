@@ -3,23 +3,8 @@ use std::mem;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::well_known::{
-    CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
-};
-use portolan_core::{Generation, Publication, Snapshot, TypeUrl};
-
-/// The built-in types of a configuration: clusters, and the types that decide about a request before them. Stored ids of
-/// configurations depend on this order.
-#[doc(hidden)]
-pub static CONFIGURATION: [TypeUrl; 7] = [
-    CLUSTER,
-    EXTENSION_CONFIG,
-    LISTENER,
-    SCOPED_ROUTE,
-    ROUTE,
-    VIRTUAL_HOST,
-    FILTER_CHAIN,
-];
+use portolan_core::internal::CONFIGURATION;
+use portolan_core::{Generation, Publication, Snapshot};
 
 /// A publication of a group with its time, see [`SnapshotCacheWriter::publications`](super::SnapshotCacheWriter::publications).
 #[derive(Clone, Debug)]

@@ -1,9 +1,11 @@
 //! Helpers that the crates of Portolan share. They are not part of the API, and can change in each release.
 
+mod configuration;
 mod locks;
 mod panics;
 pub mod protobuf;
 pub mod text;
 
+pub use configuration::{CONFIGURATION, DECIDING};
 pub use locks::{lock, unpoisoned};
 pub use panics::{catch_panic, panic_message};

@@ -30,24 +30,13 @@ use std::fmt;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use portolan_core::well_known::{
-    EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
-};
+pub use portolan_core::internal::DECIDING;
+use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{References, Resource, Snapshot, TypeUrl};
 
 use self::divided::Divided;
 pub use self::piece::{Piece, PieceChange};
 pub use self::unstored::{UNSTORED, Unstored};
-
-/// The types that decide about a request before it reaches a cluster.
-pub static DECIDING: [TypeUrl; 6] = [
-    EXTENSION_CONFIG,
-    LISTENER,
-    SCOPED_ROUTE,
-    ROUTE,
-    VIRTUAL_HOST,
-    FILTER_CHAIN,
-];
 
 /// The start of the names of the virtual host and the filter chains that close the names of withheld pieces.
 pub const STAND_IN: &str = "portolan.withheld";

@@ -60,14 +60,6 @@ fn assert_withheld(old: &Snapshot, new: &Snapshot, part: Part, expected: &Snapsh
     }
 }
 
-/// The cache cannot use the list of the pieces, because it does not depend on their crate.
-#[test]
-fn a_configuration_consists_of_clusters_and_the_deciding_types() {
-    let (first, others) = portolan_cache::CONFIGURATION.split_first().unwrap();
-    assert_eq!(*first, portolan_core::well_known::CLUSTER);
-    assert_eq!(others, portolan_references::pieces::DECIDING);
-}
-
 #[test]
 fn a_withheld_virtual_host_keeps_its_cluster_while_others_change() {
     let old = routes(&[("a", "a", "a1"), ("b", "b", "b1")]);
