@@ -1,8 +1,8 @@
 //! Reads the addresses of listeners and endpoints.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
-use super::schema::LOCALITIES;
+use super::schema::{BIND_TO_PORT, LOCALITIES};
 use super::wire::{self, Malformed};
 
 /// An address of a listener.
@@ -18,6 +18,9 @@ pub(super) struct Socket {
 
 /// The system chooses a free port for port 0.
 const ANY_PORT: &str = ":0";
+
+/// `SocketAddress.Protocol.UDP`.
+const UDP: u64 = 1;
 
 impl Socket {
     /// An address of which only the key is known. It collides with all others of this key.
@@ -41,6 +44,34 @@ impl Socket {
                 && protocol == other_protocol
                 && is_shared)
     }
+
+    /// A text that is equal for the addresses that Envoy rejects as duplicates. `None` if the address can have no duplicate.
+    fn bound(&self, binds: bool) -> Result<Option<String>, Malformed> {
+        let (host, port) = read(&self.encoded)?;
+        let (Some(socket), Some(port)) = (wire::get_bytes(&self.encoded, 1)?, port) else {
+            return Ok(wire::get_bytes(&self.encoded, 2)?.map(|_| format!("pipe {host}")));
+        };
+        let port = match wire::get_bytes(socket, 4)? {
+            Some(named) => wire::text(named)?.to_owned(),
+            None if port == 0 && (binds || wire::get_varint(socket, 3)?.is_none()) => {
+                return Ok(None);
+            }
+            None => port.to_string(),
+        };
+        let protocol = match self.ip {
+            Some((_, UDP)) => "udp",
+            _ => "tcp",
+        };
+        let host = match host.parse::<Ipv6Addr>() {
+            Ok(address) => format!("[{address}]"),
+            Err(_) if host.contains(':') => format!("[{host}]"),
+            Err(_) => host.to_owned(),
+        };
+        Ok(Some(match wire::get_text(socket, 7)? {
+            "" => format!("{protocol} {host}:{port}"),
+            namespace => format!("{protocol} {host}:{port} in {namespace}"),
+        }))
+    }
 }
 
 /// The sockets in `address` and `additional_addresses`.
@@ -56,6 +87,22 @@ pub(super) fn of_listener(listener: &[u8]) -> Result<Vec<Socket>, Malformed> {
     };
     let addresses = [wire::at(listener, &[2])?, wire::at(listener, &[33, 1])?];
     addresses.into_iter().flatten().map(socket).collect()
+}
+
+/// The result of `portolan_resources::bound_addresses` for an encoded listener.
+#[must_use]
+pub fn bound_addresses(listener: &[u8]) -> Vec<String> {
+    let all = || -> Result<Vec<String>, Malformed> {
+        let binds = match wire::get_bytes(listener, BIND_TO_PORT.1)? {
+            Some(wrapped) => wire::get_varint(wrapped, 1)?.is_some_and(|on| on != 0),
+            None => true,
+        };
+        let sockets = of_listener(listener)?.into_iter();
+        sockets
+            .filter_map(|it| it.bound(binds).transpose())
+            .collect()
+    };
+    all().unwrap_or_default()
 }
 
 /// Whether an encoded listener has an address. Unlike `References::addresses`, this includes one with port 0.
@@ -82,11 +129,10 @@ pub(super) fn of_endpoints(assignment: &[u8]) -> Result<Vec<String>, Malformed> 
 
 /// The host and port of a `socket_address`, or else the name of a `pipe` or an `envoy_internal_address`.
 fn read(address: &[u8]) -> Result<(&str, Option<u64>), Malformed> {
-    let text = |message, number| wire::text(wire::get_bytes(message, number)?.unwrap_or_default());
     let Some(socket) = wire::get_bytes(address, 1)? else {
         let other = wire::get_bytes(address, 2)?.or(wire::get_bytes(address, 3)?);
-        return Ok((text(other.unwrap_or_default(), 1)?, None));
+        return Ok((wire::get_text(other.unwrap_or_default(), 1)?, None));
     };
     let port = wire::get_varint(socket, 3)?.unwrap_or(0);
-    Ok((text(socket, 2)?, Some(port)))
+    Ok((wire::get_text(socket, 2)?, Some(port)))
 }

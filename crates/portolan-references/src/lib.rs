@@ -21,7 +21,7 @@ use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 
 #[doc(hidden)]
-pub use self::addresses::has_socket;
+pub use self::addresses::{bound_addresses, has_socket};
 #[doc(hidden)]
 pub use self::subsets::loses_subset;
 

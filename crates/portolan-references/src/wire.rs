@@ -22,6 +22,11 @@ pub(super) fn get_bytes(message: &[u8], number: u32) -> Result<Option<&[u8]>, Ma
     Ok(protobuf::last(message, number, Wire::Bytes)?.and_then(Value::bytes))
 }
 
+/// A string that is not repeated. An absent one is empty.
+pub(super) fn get_text(message: &[u8], number: u32) -> Result<&str, Malformed> {
+    text(get_bytes(message, number)?.unwrap_or_default())
+}
+
 pub(super) fn text(bytes: &[u8]) -> Result<&str, Malformed> {
     std::str::from_utf8(bytes).map_err(|_| Malformed)
 }

@@ -1,10 +1,5 @@
-use std::net::Ipv6Addr;
-
 use portolan_core::{Resource, well_known};
-use portolan_types::envoy::config::core::v3::Address;
-use portolan_types::envoy::config::core::v3::address::Address as Kind;
-use portolan_types::envoy::config::core::v3::socket_address::{PortSpecifier, Protocol};
-use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
+use portolan_types::envoy::config::listener::v3::FilterChain;
 use prost::Message;
 
 /// Reads the name in the body of a resource. `None` if messages of this type have no name, or the body is malformed.
@@ -45,54 +40,19 @@ struct Named {
 ///
 /// Addresses with port 0 are left out, since the system chooses a free port. Listeners with `bind_to_port: false` are
 /// included, also with port 0: Envoy rejects duplicate addresses for them too. IPv6 addresses have their canonical form.
-/// Empty if the resource is not a listener or is malformed.
+/// Empty if the resource is not a listener, or if its addresses cannot be read.
 #[must_use]
 pub fn bound_addresses(listener: &Resource) -> Vec<String> {
     if *listener.type_url() != well_known::LISTENER {
         return Vec::new();
     }
-    let Ok(listener) = Listener::decode(listener.body()) else {
-        return Vec::new();
-    };
-    let more = listener.additional_addresses.iter();
-    let more = more.filter_map(|additional| additional.address.as_ref());
-    let addresses = listener.address.iter().chain(more);
-    let binds = listener.bind_to_port != Some(false);
-    addresses.filter_map(|at| bound(at, binds)).collect()
-}
-
-fn bound(address: &Address, binds: bool) -> Option<String> {
-    match address.address.as_ref()? {
-        Kind::SocketAddress(socket) => {
-            let port = match socket.port_specifier.as_ref()? {
-                PortSpecifier::PortValue(0) if binds => return None,
-                PortSpecifier::PortValue(port) => port.to_string(),
-                PortSpecifier::NamedPort(name) => name.clone(),
-            };
-            let protocol = match socket.protocol() {
-                Protocol::Tcp => "tcp",
-                Protocol::Udp => "udp",
-            };
-            let place = match socket.network_namespace_filepath.as_str() {
-                "" => String::new(),
-                namespace => format!(" in {namespace}"),
-            };
-            let host = match socket.address.parse::<Ipv6Addr>() {
-                Ok(address) => format!("[{address}]"),
-                Err(_) if socket.address.contains(':') => format!("[{}]", socket.address),
-                Err(_) => socket.address.clone(),
-            };
-            Some(format!("{protocol} {host}:{port}{place}"))
-        }
-        Kind::Pipe(pipe) => Some(format!("pipe {}", pipe.path)),
-        Kind::EnvoyInternalAddress(_) => None,
-    }
+    portolan_references::bound_addresses(&listener.body())
 }
 
 #[cfg(test)]
 mod tests {
     use portolan_core::well_known::{CLUSTER, LISTENER, VIRTUAL_HOST};
-    use portolan_types::envoy::config::listener::v3::AdditionalAddress;
+    use portolan_types::envoy::config::listener::v3::{AdditionalAddress, Listener};
 
     use super::*;
     use crate::{TypedResource, build};

@@ -205,6 +205,9 @@ pub(super) const DESTINATION_RANGES: At = At("prefix_ranges", 3);
 pub(super) const SERVER_NAMES: At = At("server_names", 11);
 pub(super) const TRANSPORT_PROTOCOL: At = At("transport_protocol", 9);
 
+/// `Listener.bind_to_port`, which is on by default.
+pub(super) const BIND_TO_PORT: At = At("bind_to_port", 26);
+
 /// The fields of a listener that have no effect on where a request goes, or on whether it is allowed.
 pub(super) const LISTENER_TUNING: [At; 4] = [
     At("stat_prefix", 28),

@@ -179,7 +179,10 @@ fn the_fields_that_pieces_read_match_the_schema() {
     ];
     let messages: [(&str, &[At]); 11] = [
         ("listener.v3.Listener", &LISTENER_TUNING),
-        ("listener.v3.Listener", &[DEFAULT_CHAIN, UDP_LISTENER]),
+        (
+            "listener.v3.Listener",
+            &[DEFAULT_CHAIN, UDP_LISTENER, BIND_TO_PORT],
+        ),
         ("listener.v3.FilterChain", &[CHAIN_MATCH]),
         ("listener.v3.FilterChainMatch", &matchers),
         ("route.v3.RouteConfiguration", &[INLINE_HOSTS]),

@@ -84,3 +84,27 @@ fn listeners_have_ports_and_pipes_and_endpoints_have_whole_addresses() {
         None
     );
 }
+
+#[test]
+fn a_bound_address_has_its_protocol_and_namespace() {
+    let bound = |address: &str| {
+        let listener = body(&LISTENER, &format!("address {{ {address} }}"));
+        crate::bound_addresses(&listener).concat()
+    };
+    let socket = |fields: &str| bound(&format!("socket_address {{ {fields} }}"));
+    assert_eq!(
+        socket(r#"address: "0:0::1" port_value: 53 protocol: UDP"#),
+        "udp [::1]:53"
+    );
+    assert_eq!(socket(r#"address: "a" named_port: "web""#), "tcp a:web");
+    assert_eq!(
+        socket(r#"address: "fe80::1%2" port_value: 80 network_namespace_filepath: "/n""#),
+        "tcp [fe80::1%2]:80 in /n"
+    );
+    assert_eq!(socket(r#"address: "a""#), "");
+    assert_eq!(bound(r#"pipe { path: "/run/a" }"#), "pipe /run/a");
+    assert_eq!(
+        bound(r#"envoy_internal_address { server_listener_name: "l" }"#),
+        ""
+    );
+}
