@@ -17,7 +17,7 @@ mod wire;
 
 use bytes::Bytes;
 use portolan_core::internal::protobuf::{self, Value};
-use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SECRET};
 use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 
 #[doc(hidden)]
@@ -38,6 +38,7 @@ pub use self::subsets::loses_subset;
 /// | | scoped routes | its `scoped_rds`: what the locator names, or else all, as `*` |
 /// | | extension configuration | `config_discovery` of HTTP, network, listener and UDP session filters; soft with a default |
 /// | | secret | the TLS contexts of filter chains, QUIC and STARTTLS included; OAuth2 and injected credentials |
+/// | | secret, soft | an on-demand certificate selector: `prefetch_secret_names`, and the static or default name of its mapper |
 /// | | cluster | the routes of TCP, UDP, Thrift, Redis, Dubbo and generic proxies; all clusters of an inline route configuration |
 /// | | cluster | services without which requests fail: external authorization and processing, JWT keys, OAuth2, remote Wasm and modules. Soft if `failure_mode_allow` or `fail_open` is on |
 /// | | cluster, soft | access logs, tracing, rate limits. Hard if `failure_mode_deny` is on |
@@ -50,11 +51,11 @@ pub use self::subsets::loses_subset;
 /// | scoped route | route table | `route_configuration_name` |
 /// | cluster | endpoints | `service_name`, or else the cluster's name (C-256) |
 /// | | cluster | the members of an aggregate or composite cluster; mirrors |
-/// | | secret | the TLS contexts of `transport_socket` and `transport_socket_matches` |
+/// | | secret | the TLS contexts of `transport_socket` and `transport_socket_matches`, as in listeners |
 /// | | extension configuration | upstream network and HTTP filters |
 /// | endpoints | locality endpoints | `leds_collection_name` of a glob collection |
 /// | | list of locality endpoints | `leds_collection_name` of any other collection |
-/// | endpoints, also in a cluster | listener, soft | `server_listener_name` of an internal address |
+/// | endpoints, also in a cluster or from LEDS | listener, soft | `server_listener_name` in `address` or `additional_addresses` |
 /// | extension configuration | as the filter that it is for | |
 /// | any | cluster, soft | the management servers of an `api_config_source`; Envoy takes them from its bootstrap |
 ///
@@ -138,8 +139,10 @@ fn ready_when(type_url: &TypeUrl, body: &[u8], references: &[Reference]) -> Read
         return ReadyWhen::Acked;
     }
     let awaits_endpoints = |r: &Reference| *r.target() == ENDPOINT && !r.is_on_own_stream();
+    // A cluster also warms until it has its prefetched secrets, whose references are soft.
     let awaits_more = references.iter().any(|r| {
-        r.strength() == Strength::Hard && *r.target() != ENDPOINT && *r.target() != CLUSTER
+        let is_backend = *r.target() == ENDPOINT || *r.target() == CLUSTER;
+        *r.target() == SECRET || (r.strength() == Strength::Hard && !is_backend)
     });
     let checks_health = matches!(wire::get_bytes(body, schema::HEALTH_CHECKS.1), Ok(Some(_)));
     match (

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use portolan_core::internal::protobuf::{self, Value};
-use portolan_core::well_known::{FILTER_CHAIN, LISTENER, ROUTE, VIRTUAL_HOST};
+use portolan_core::well_known::{FILTER_CHAIN, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
 use portolan_core::{Reference, SourceId, Strength, TypeUrl};
 
 use super::schema::{self, At, Discovers, Field, Holds, Message, Needed, Supplier, Unnamed};
@@ -30,6 +30,8 @@ pub(super) struct Walk<'a> {
     in_mirror: bool,
     /// Set inside the filter chain matcher of a listener with FCDS: the source of chains, and the names of inline chains.
     chains: Option<(Through, BTreeSet<&'a [u8]>)>,
+    /// Set inside an on-demand certificate selector: the source of its secrets.
+    secrets: Option<Through>,
 }
 
 /// The `ConfigSource` of a reference.
@@ -66,6 +68,7 @@ pub(super) fn references(
             || (*type_url == ROUTE && !is_on(body, schema::VALIDATE_CLUSTERS.1)?),
         in_mirror: false,
         chains: None,
+        secrets: None,
     };
     walk.message(message, body)?;
     if *type_url == LISTENER {
@@ -138,6 +141,11 @@ impl<'a> Walk<'a> {
                 };
                 self.find(target, name.into(), strength, None, None);
             }),
+            Holds::SelectedSecret => wire::text(value).map(|name| {
+                if self.secrets.is_some() {
+                    self.find(&SECRET, name.into(), Strength::Soft, self.secrets, None);
+                }
+            }),
             Holds::Message(message) => self.message(message, value),
             Holds::Any | Holds::Entry(_) => self.any(value),
         };
@@ -161,11 +169,25 @@ impl<'a> Walk<'a> {
         }
         self.way.push(Step::Typed(message));
         let before = self.found.len();
-        if self.message(message, value).is_err() {
+        let walked = match std::ptr::eq(message, &schema::ON_DEMAND_SELECTOR) {
+            true => self.selector(value),
+            false => self.message(message, value),
+        };
+        if walked.is_err() {
             self.found.truncate(before);
             self.at.retain(|_, at| *at < before);
         }
         Ok(())
+    }
+
+    /// The names of a certificate selector are in its mapper and in a list, apart from their `ConfigSource`.
+    fn selector(&mut self, selector: &'a [u8]) -> Result<(), Malformed> {
+        let config_source = descend(selector, &schema::SELECTOR_SOURCE)?.unwrap_or_default();
+        let through = self.through(&schema::SELECTOR_SOURCE, config_source)?;
+        let outside = std::mem::replace(&mut self.secrets, through);
+        let walked = self.message(&schema::ON_DEMAND_SELECTOR, selector);
+        self.secrets = outside;
+        walked
     }
 
     /// Reads the `ConfigSource` at the end of `way`. Returns `None` if it names no management server.

@@ -15,12 +15,13 @@ impl Pieces<'_> {
     /// The connected sets of these changed resources, each sorted, with the unchanged resources above them. Two changes are in
     /// one set if a request can pass both, before or after the change.
     ///
-    /// Clusters and assignments only connect an internal listener with its callers, and are not in the result. Resources of a
+    /// Clusters and their endpoints only connect an internal listener with its callers, and are not in the result. Resources of a
     /// type that `collides` are also connected if they exchange addresses, or if the reader does not know their addresses.
     pub fn units(&self, changed: &[Piece], collides: impl Fn(&TypeUrl) -> bool) -> Vec<Vec<Piece>> {
         let mut sets = Partition::default();
-        changed.iter().for_each(|piece| sets.join(piece, piece));
         let mut ahead = changed.to_vec();
+        ahead.retain(|piece| !is_backend(&piece.type_url));
+        ahead.iter().for_each(|piece| sets.join(piece, piece));
         while let Some(piece) = ahead.pop() {
             for (parent, _) in self.parents(&piece) {
                 if leads_on(&parent.type_url, &piece.type_url) {
@@ -32,7 +33,7 @@ impl Pieces<'_> {
         let types: BTreeSet<_> = changed.iter().map(|piece| &piece.type_url).collect();
         for url in types.into_iter().filter(|url| collides(url)) {
             let rivals: Vec<_> = changed.iter().filter(|it| it.type_url == *url).collect();
-            if rivals.len() < 2 {
+            if rivals.len() < 2 || is_backend(url) {
                 continue;
             }
             let sockets = self.sockets_of(rivals.iter().copied());

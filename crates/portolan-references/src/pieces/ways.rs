@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{
-    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, LOCALITY_ENDPOINT, ROUTE, SCOPED_ROUTE,
+    VIRTUAL_HOST,
 };
 use portolan_core::{Name, Reference, Resource, Strength, TypeUrl};
 
 use super::{NEW, OLD, Piece, Pieces, decides};
+use crate::schema::ENDPOINT_LIST;
 
 /// A piece, or a resource without its members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -165,7 +167,10 @@ impl<'a> Pieces<'a> {
                 .filter(|it| it.name().starts_with(name))
                 .collect(),
             _ => {
-                let names = set.identified_by(name).map(Resource::name);
+                // A collection of endpoints can be large, and only members with an internal address lead to further resources.
+                let counts =
+                    |it: &&Resource| *url != LOCALITY_ENDPOINT || !self.references(it).is_empty();
+                let names = set.identified_by(name).filter(counts).map(Resource::name);
                 names.filter_map(|name| set.entry(name)).collect()
             }
         }
@@ -257,8 +262,9 @@ impl<'a> Pieces<'a> {
     }
 }
 
+/// Whether this is the type of clusters or one of their endpoints.
 pub(super) fn is_backend(url: &TypeUrl) -> bool {
-    *url == CLUSTER || *url == ENDPOINT
+    *url == CLUSTER || *url == ENDPOINT || *url == LOCALITY_ENDPOINT || *url == ENDPOINT_LIST
 }
 
 /// Whether a request follows a reference between these types. The filters of a cluster change with no listener.

@@ -13,7 +13,7 @@ use super::{
 };
 
 /// A list collection of endpoints. All others are globs.
-static ENDPOINT_LIST: TypeUrl =
+pub(crate) const ENDPOINT_LIST: TypeUrl =
     TypeUrl::from_static("type.googleapis.com/envoy.config.endpoint.v3.LbEndpointCollection");
 
 /// `DiscoveryType.EDS`.
@@ -47,6 +47,7 @@ pub(super) const IN_ANY: &[&Message] = &[
     &COMPOSITE,
     &MCP_MULTICLUSTER,
     &HTTP_PROTOCOL_OPTIONS,
+    &LB_ENDPOINT,
 ];
 
 static CUSTOM_CLUSTER_TYPE: Message = Message {
@@ -133,7 +134,25 @@ static LOCALITY_LB_ENDPOINTS: Message = Message {
     discovers: None,
 };
 
-static LB_ENDPOINT: Message = Message {
+pub(super) static LB_ENDPOINT_COLLECTION: Message = Message {
+    name: "envoy.config.endpoint.v3.LbEndpointCollection",
+    fields: &[many("entries", 1, &COLLECTION_ENTRY)],
+    discovers: None,
+};
+
+static COLLECTION_ENTRY: Message = Message {
+    name: "xds.core.v3.CollectionEntry",
+    fields: &[one("inline_entry", 2, &INLINE_ENTRY)],
+    discovers: None,
+};
+
+static INLINE_ENTRY: Message = Message {
+    name: "xds.core.v3.CollectionEntry.InlineEntry",
+    fields: &[any("resource", 3)],
+    discovers: None,
+};
+
+pub(super) static LB_ENDPOINT: Message = Message {
     name: "envoy.config.endpoint.v3.LbEndpoint",
     fields: &[one("endpoint", 1, &HOST)],
     discovers: None,
@@ -141,6 +160,15 @@ static LB_ENDPOINT: Message = Message {
 
 static HOST: Message = Message {
     name: "envoy.config.endpoint.v3.Endpoint",
+    fields: &[
+        one("address", 1, &ADDRESS),
+        many("additional_addresses", 4, &ADDITIONAL_ADDRESS),
+    ],
+    discovers: None,
+};
+
+static ADDITIONAL_ADDRESS: Message = Message {
+    name: "envoy.config.endpoint.v3.Endpoint.AdditionalAddress",
     fields: &[one("address", 1, &ADDRESS)],
     discovers: None,
 };
@@ -172,6 +200,6 @@ static LEDS: Message = Message {
             &[At("leds_collection_name", 2)],
             "leds_collection_name",
         )
-        .or_list(&ENDPOINT_LIST),
+        .or_list(const { &ENDPOINT_LIST }),
     ),
 };

@@ -18,7 +18,8 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use portolan_core::well_known::{
-    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, LOCALITY_ENDPOINT, ROUTE,
+    SCOPED_ROUTE, VIRTUAL_HOST,
 };
 use portolan_core::{Strength, TypeUrl};
 
@@ -75,6 +76,9 @@ impl Field {
 pub(super) enum Holds {
     /// The name of a resource.
     Name(TypeUrl, Strength),
+    /// The name of a secret that the enclosing [`ON_DEMAND_SELECTOR`] requests. The reference is soft, because a resolver
+    /// can provide the secret on demand.
+    SelectedSecret,
     /// A message.
     Message(&'static Message),
     /// A message in an `Any`, which contains its type.
@@ -186,9 +190,14 @@ pub(super) const CONFIG_SOURCE: &[(At, Supplier)] = &[
     (At("path_config_source", 8), Supplier::Elsewhere),
 ];
 
+pub(super) use cluster::ENDPOINT_LIST;
 pub(super) use matching::MATCHER;
 pub(super) use route::REQUEST_MIRROR_POLICY;
 pub(super) use services::NAMED_SERVER;
+pub(super) use tls::ON_DEMAND_SELECTOR;
+
+/// The `ConfigSource` of all secrets in an [`ON_DEMAND_SELECTOR`].
+pub(super) const SELECTOR_SOURCE: [At; 1] = [At("config_source", 1)];
 
 /// The fields of a listener that discovers filter chains, and the name of a chain.
 pub(super) const CHAIN_SOURCE: [At; 2] = [At("fcds_config", 36), At("config_source", 2)];
@@ -252,6 +261,8 @@ pub(super) const LOCALITY_MEMBERS: [u32; 3] = [2, 7, 8];
 const ROOTS: &[(TypeUrl, &Message)] = &[
     (CLUSTER, &cluster::CLUSTER),
     (ENDPOINT, &cluster::CLUSTER_LOAD_ASSIGNMENT),
+    (LOCALITY_ENDPOINT, &cluster::LB_ENDPOINT),
+    (ENDPOINT_LIST, &cluster::LB_ENDPOINT_COLLECTION),
     (LISTENER, &listener::LISTENER),
     (FILTER_CHAIN, &listener::FILTER_CHAIN),
     (ROUTE, &route::ROUTE_CONFIGURATION),

@@ -36,7 +36,7 @@ fn inner(holds: &'static Holds) -> Option<&'static Message> {
     match holds {
         Holds::Message(message) => Some(message),
         Holds::Entry(holds) => inner(holds),
-        Holds::Name(..) | Holds::Any => None,
+        Holds::Name(..) | Holds::SelectedSecret | Holds::Any => None,
     }
 }
 
@@ -55,7 +55,7 @@ fn field_at(message: &MessageDescriptor, name: &str, number: u32) -> FieldDescri
 
 fn holds(kind: &Kind, holds: &Holds) -> bool {
     match (holds, kind) {
-        (Holds::Name(..), Kind::String) => true,
+        (Holds::Name(..) | Holds::SelectedSecret, Kind::String) => true,
         (Holds::Message(message), Kind::Message(described)) => {
             message.name == described.full_name()
         }
@@ -420,10 +420,6 @@ const EXCUSED: &[(&str, &str)] = &[
         "envoy.extensions.filters.network.http_connection_manager.v3.ScopedRoutes.rds_config_source",
         "the scopes name their route configurations",
     ),
-    (
-        "envoy.extensions.transport_sockets.tls.cert_selectors.on_demand_secret.v3.Config",
-        "connections fetch what was not prefetched",
-    ),
     // In extensions whose references are ignored.
     ("envoy.extensions.formatter", "formats of logs and headers"),
     (
@@ -508,7 +504,9 @@ fn leading() -> BTreeMap<String, MessageDescriptor> {
 
 /// The fields on the paths to each `ConfigSource` for discovery.
 fn sources(table: &BTreeMap<&'static str, &'static Message>) -> BTreeSet<String> {
-    let mut sources = BTreeSet::new();
+    let selector = described(ON_DEMAND_SELECTOR.name);
+    let [At(name, number)] = SELECTOR_SOURCE;
+    let mut sources = BTreeSet::from([field_at(&selector, name, number).full_name().to_owned()]);
     for (name, message) in table {
         let way = message
             .discovers

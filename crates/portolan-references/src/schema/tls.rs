@@ -2,7 +2,8 @@
 
 use portolan_core::well_known::SECRET;
 
-use super::{At, Discovers, Field, Message, any, many, one};
+use super::matching::TYPED_EXTENSION_CONFIG;
+use super::{At, Discovers, Field, Holds, Message, any, field, many, one, repeated};
 
 pub(super) static TRANSPORT_SOCKET: Message = Message {
     name: "envoy.config.core.v3.TransportSocket",
@@ -23,6 +24,10 @@ pub(super) const IN_ANY: &[&Message] = &[
     &TAP,
     &TCP_STATS,
     &QUIC_LB,
+    &ON_DEMAND_SELECTOR,
+    &STATIC_NAME_MAPPER,
+    &SNI_MAPPER,
+    &FILTER_STATE_MAPPER,
 ];
 
 static UPSTREAM_TLS_CONTEXT: Message = Message {
@@ -46,6 +51,11 @@ static COMMON_TLS_CONTEXT: Message = Message {
         many("tls_certificate_sds_secret_configs", 6, &SDS_SECRET),
         one("validation_context_sds_secret_config", 7, &SDS_SECRET),
         one("combined_validation_context", 8, &COMBINED_VALIDATION),
+        one(
+            "custom_tls_certificate_selector",
+            16,
+            &TYPED_EXTENSION_CONFIG,
+        ),
     ],
     discovers: None,
 };
@@ -65,6 +75,33 @@ pub(super) static SDS_SECRET: Message = Message {
         &[At("name", 1)],
         "name",
     )),
+};
+
+pub(crate) static ON_DEMAND_SELECTOR: Message = Message {
+    name: "envoy.extensions.transport_sockets.tls.cert_selectors.on_demand_secret.v3.Config",
+    fields: &[
+        one("certificate_mapper", 2, &TYPED_EXTENSION_CONFIG),
+        repeated(field("prefetch_secret_names", 3, Holds::SelectedSecret)),
+    ],
+    discovers: None,
+};
+
+static STATIC_NAME_MAPPER: Message = Message {
+    name: "envoy.extensions.transport_sockets.tls.cert_mappers.static_name.v3.StaticName",
+    fields: &[field("name", 1, Holds::SelectedSecret)],
+    discovers: None,
+};
+
+static SNI_MAPPER: Message = Message {
+    name: "envoy.extensions.transport_sockets.tls.cert_mappers.sni.v3.SNI",
+    fields: &[field("default_value", 1, Holds::SelectedSecret)],
+    discovers: None,
+};
+
+static FILTER_STATE_MAPPER: Message = Message {
+    name: "envoy.extensions.transport_sockets.tls.cert_mappers.filter_state_override.v3.Config",
+    fields: &[field("default_value", 1, Holds::SelectedSecret)],
+    discovers: None,
 };
 
 static QUIC_UPSTREAM: Message = Message {

@@ -38,6 +38,22 @@ edges! {
         lb_endpoints { endpoint { address { envoy_internal_address { server_listener_name: "inner" } } } }
     }"# => [soft LISTENER "inner" "endpoints[0].lb_endpoints[1].endpoint.address.envoy_internal_address.server_listener_name"];
 
+    internal_listener_as_an_additional_address: ENDPOINT r#"endpoints { lb_endpoints { endpoint {
+        additional_addresses { address { envoy_internal_address { server_listener_name: "inner" } } }
+    } } }"# => [
+        soft LISTENER "inner" "endpoints[0].lb_endpoints[0].endpoint.additional_addresses[0].address.envoy_internal_address.server_listener_name"
+    ];
+
+    internal_listener_of_a_locality_endpoint: LOCALITY_ENDPOINT r#"endpoint {
+        address { envoy_internal_address { server_listener_name: "inner" } }
+    }"# => [soft LISTENER "inner" "endpoint.address.envoy_internal_address.server_listener_name"];
+
+    internal_listener_in_a_list_of_endpoints: ENDPOINT_LIST r#"entries { inline_entry { resource {
+        [type.googleapis.com/envoy.config.endpoint.v3.LbEndpoint] { endpoint { address { envoy_internal_address { server_listener_name: "inner" } } } }
+    } } }"# => [
+        soft LISTENER "inner" "entries[0].inline_entry.lb_endpoint.endpoint.address.envoy_internal_address.server_listener_name"
+    ];
+
     upstream_filters: CLUSTER r#"
         filters { name: "n" config_discovery { config_source @ADS } }
         typed_extension_protocol_options { key: "http" value { [type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions] {

@@ -24,9 +24,7 @@ use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 
 use super::EnvoyReferences;
-
-const ENDPOINT_LIST: TypeUrl =
-    TypeUrl::from_static("type.googleapis.com/envoy.config.endpoint.v3.LbEndpointCollection");
+use super::schema::ENDPOINT_LIST;
 
 /// Short names for frequent parts of messages.
 const SHORT: &[(&str, &str)] = &[

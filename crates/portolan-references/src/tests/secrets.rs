@@ -1,4 +1,4 @@
-use super::edges;
+use super::*;
 
 edges! {
     certificates: LISTENER r#"filter_chains { transport_socket { typed_config { [@tls.DownstreamTlsContext] { common_tls_context {
@@ -56,4 +56,61 @@ edges! {
     secrets_of_the_bootstrap_and_of_files: CLUSTER r#"transport_socket { typed_config { [@tls.UpstreamTlsContext] { common_tls_context {
         tls_certificate_sds_secret_configs { name: "a" } validation_context_sds_secret_config { name: "v" sds_config @FILE }
     } } } }"# => [];
+}
+
+/// The facts of a static cluster with an on-demand certificate selector.
+fn selecting(source: &str, mapper: &str, more: &str) -> Facts {
+    let mapper =
+        format!("certificate_mapper {{ typed_config {{ [@socket.tls.cert_mappers.{mapper} }} }}");
+    let selector = format!(
+        "[@socket.tls.cert_selectors.on_demand_secret.v3.Config] {{ config_source {source} {mapper} {more} }}"
+    );
+    let context = format!(
+        "common_tls_context {{ custom_tls_certificate_selector {{ typed_config {{ {selector} }} }} }}"
+    );
+    facts(
+        &CLUSTER,
+        &format!(
+            "transport_socket {{ typed_config {{ [@tls.UpstreamTlsContext] {{ {context} }} }} }}"
+        ),
+    )
+}
+
+#[test]
+fn a_certificate_selector_refers_to_its_mapped_and_prefetched_secrets() {
+    let selector = "transport_socket.upstream_tls_context.common_tls_context.custom_tls_certificate_selector.config";
+    for (mapper, path) in [
+        (
+            r#"static_name.v3.StaticName] { name: "a" }"#,
+            "static_name.name",
+        ),
+        (r#"sni.v3.SNI] { default_value: "a" }"#, "sni.default_value"),
+        (
+            r#"filter_state_override.v3.Config] { default_value: "a" }"#,
+            "config.default_value",
+        ),
+    ] {
+        let facts = selecting("@ADS", mapper, r#"prefetch_secret_names: ["a", "b"]"#);
+        let expected = [
+            soft(
+                SECRET,
+                "a",
+                &format!("{selector}.certificate_mapper.{path}"),
+            ),
+            soft(SECRET, "b", &format!("{selector}.prefetch_secret_names[1]")),
+        ];
+        assert_eq!(without_sources(&facts), expected);
+        assert_eq!(facts.ready_when(), ReadyWhen::Acked);
+    }
+}
+
+#[test]
+fn the_secrets_of_a_certificate_selector_have_its_config_source() {
+    let streams = |source| {
+        let facts = selecting(source, r#"sni.v3.SNI] { default_value: "a" }"#, "");
+        Vec::from_iter(facts.references().iter().map(Reference::is_on_own_stream))
+    };
+    assert_eq!(streams("@ADS"), [false]);
+    assert_eq!(streams("@API"), [true]);
+    assert!(streams("@FILE").is_empty());
 }

@@ -276,6 +276,56 @@ fn an_internal_listener_waits_with_its_callers() {
 }
 
 #[test]
+fn an_internal_listener_waits_with_the_callers_of_its_locality_endpoint() {
+    let endpoint =
+        r#"endpoint { address { envoy_internal_address { server_listener_name: "inner" } } }"#;
+    let list = format!(
+        "entries {{ inline_entry {{ resource {{ [{LOCALITY_ENDPOINT}] {{ {endpoint} }} }} }} }}"
+    );
+    let glob = "xdstp://a/envoy.config.endpoint.v3.LbEndpoint/a/*";
+    for (collection, member) in [
+        (
+            glob,
+            (
+                LOCALITY_ENDPOINT,
+                glob.replace('*', "1"),
+                endpoint.to_owned(),
+            ),
+        ),
+        ("list", (ENDPOINT_LIST, "list".to_owned(), list)),
+    ] {
+        let leds = format!(r#"leds_config @ADS leds_collection_name: "{collection}""#);
+        let version = |more| {
+            [
+                listener("front", "::", &[chain("x", &http("r", more))]),
+                routes("r", &[("1", "x", "a")]),
+                cluster("a", "type: EDS eds_cluster_config { eds_config @ADS }"),
+                (
+                    ENDPOINT,
+                    "a".into(),
+                    format!("endpoints {{ leds_cluster_locality_config {{ {leds} }} }}"),
+                ),
+                member.clone(),
+                (LISTENER, "inner".into(), chain("z", &http("s", more))),
+            ]
+        };
+        let (old, new) = (version(""), version("via: \"2\""));
+        let [front, inner] = ["front", "inner"].map(|name| Piece::whole(&LISTENER, name));
+        assert_eq!(hold(&old, &new, &inner).0, "(x) inner");
+        assert_eq!(hold(&old, &new, &front.with_member("(x)")).0, "(x) inner");
+        let (old, new) = (snapshot(&old), snapshot(&new));
+        let pieces = Pieces::new(&old, &new, &EnvoyReferences);
+        let units = pieces.units(&[front.clone(), inner.clone()], |_| true);
+        assert_eq!(units, [[front, inner, host("").resource()]]);
+        assert!(
+            pieces
+                .units(&[Piece::whole(&member.0, member.1.as_str())], |_| true)
+                .is_empty()
+        );
+    }
+}
+
+#[test]
 fn a_caller_without_the_servers_reader_stores_no_references() {
     let old = snapshot(&[routes("r", &[("1", "x", "a")])]);
     let new = snapshot(&[routes("r", &[("1", "x", "b")]), cluster("b", "")]);
