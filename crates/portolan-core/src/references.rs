@@ -187,6 +187,13 @@ impl Reference {
         self.mirror
     }
 
+    /// Whether requests fail without the referenced resource.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_needed(&self) -> bool {
+        self.strength() == Strength::Hard && !self.mirror
+    }
+
     /// The `ConfigSource` that the client requests the resource through, or `None` if the message does not contain one.
     #[must_use]
     pub fn source(&self) -> Option<SourceId> {

@@ -115,9 +115,9 @@ impl<'a> Walk<'a> {
     ) -> Result<(), Malformed> {
         match &field.holds {
             Holds::Entry(held) => {
-                let key = wire::get_bytes(value, 1)?.unwrap_or_default();
+                let key = wire::get_text(value, 1)?;
                 let value = wire::get_bytes(value, 2)?.unwrap_or_default();
-                self.holds(held, Step::Entry(field.name, wire::text(key)?), value)
+                self.holds(held, Step::Entry(field.name, key), value)
             }
             holds if field.repeated => self.holds(holds, Step::Element(field.name, at), value),
             holds => self.holds(holds, Step::Field(field.name), value),
@@ -155,7 +155,7 @@ impl<'a> Walk<'a> {
 
     /// Unknown and invalid messages have no references.
     fn any(&mut self, any: &'a [u8]) -> Result<(), Malformed> {
-        let url = wire::text(wire::get_bytes(any, 1)?.unwrap_or_default())?;
+        let url = wire::get_text(any, 1)?;
         let value = wire::get_bytes(any, 2)?.unwrap_or_default();
         let name = url.rsplit_once('/').map_or("", |(_, name)| name);
         if name == "google.protobuf.StringValue" {
@@ -263,10 +263,7 @@ impl<'a> Walk<'a> {
             _ if !given.is_empty() => (given, Some(discovers.path)),
             Unnamed::Nothing => return Ok(()),
             Unnamed::Everything => ("*", None),
-            Unnamed::Namesake(At(field, number)) => {
-                let name = wire::get_bytes(body, number)?.unwrap_or_default();
-                (wire::text(name)?, Some(field))
-            }
+            Unnamed::Namesake(At(field, number)) => (wire::get_text(body, number)?, Some(field)),
         };
         let name = match discovers.suffix {
             "" => Cow::Borrowed(name),

@@ -47,6 +47,18 @@ pub(super) fn at<'a>(message: &'a [u8], path: &[u32]) -> Result<Vec<&'a [u8]>, M
     Ok(found)
 }
 
+/// A message without some fields, and the values of these fields. `None` if the message is malformed.
+pub(super) fn take<'a>(message: &'a [u8], numbers: &[u32]) -> Option<(Vec<u8>, Vec<&'a [u8]>)> {
+    let (mut rest, mut taken) = (Vec::new(), Vec::new());
+    for field in protobuf::fields(message).encoded() {
+        match field.ok()? {
+            (number, Value::Bytes(value), _) if numbers.contains(&number) => taken.push(value),
+            (_, _, encoded) => rest.extend_from_slice(encoded),
+        }
+    }
+    Some((rest, taken))
+}
+
 /// Appends a field with a message or a string.
 pub(super) fn put_bytes(number: u32, value: &[u8], out: &mut Vec<u8>) {
     let key = u64::from(number) << 3 | Wire::Bytes as u64;

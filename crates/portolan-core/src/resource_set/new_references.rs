@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::{Diff, ResourceSet};
-use crate::{Name, References, Resource, Strength, TypeUrl};
+use crate::{Name, References, Resource, TypeUrl};
 
 /// A [hard](crate::Strength::Hard) reference that the previous version of a resource did not have.
 /// [Mirrors](crate::Reference::is_mirror) do not count.
@@ -40,7 +40,7 @@ pub(super) fn between(
 ) -> Vec<NewReference> {
     let hard = |resource: &Resource| {
         let all = resource.facts(references).references().iter();
-        let hard = all.filter(|of| of.strength() == Strength::Hard && !of.is_mirror());
+        let hard = all.filter(|of| of.is_needed());
         let keys = hard.map(|reference| (reference.target().clone(), reference.name().clone()));
         keys.collect::<BTreeSet<_>>()
     };

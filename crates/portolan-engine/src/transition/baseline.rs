@@ -14,7 +14,7 @@ use portolan_references::pieces::Pieces;
 use super::ClientState;
 use super::backends::{Affected, ReplacedBackends};
 use super::changes::Change;
-use super::context::{Context, is_cluster, may_refer};
+use super::context::{Context, clusters_of, may_refer};
 use super::ground::Obstacle;
 use super::plan::Key;
 use super::units::{Knowledge, Unit, divide, is_subscribed, previous};
@@ -69,8 +69,7 @@ impl Baseline {
         if matches!(self, Self::Permitted) {
             return;
         }
-        let mut types = client.iter().map(ClientState::resource_type);
-        let Some(clusters) = types.find(|of| is_cluster(of)) else {
+        let Some(clusters) = clusters_of(client).map(ClientState::resource_type) else {
             return;
         };
         let has_taken = |of: &dyn ClientState| {

@@ -43,6 +43,18 @@ impl<'a> Change<'a> {
         Self::new(cx, client.url(), previous(client, permitted)?)
     }
 
+    /// The change of the load assignments, even if the client has not requested them on this stream.
+    pub(super) fn of_endpoints(cx: &Context<'a>, permitted: Option<&Snapshot>) -> Option<Self> {
+        match cx.endpoints() {
+            Some(client) => Self::of(cx, client, permitted),
+            None => Self::new(
+                cx,
+                cx.endpoint_type,
+                permitted?.set(cx.endpoint_type)?.clone(),
+            ),
+        }
+    }
+
     /// The change of a requested type that may refer to clusters.
     pub(super) fn of_referrers(
         cx: &Context<'a>,

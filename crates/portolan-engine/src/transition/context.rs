@@ -2,9 +2,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{
-    Facts, Name, Reference, Referrer, Resource, ResourceType, Snapshot, Strength, TypeUrl,
-};
+use portolan_core::{Draining, Facts, Name, Referrer, Resource, ResourceType, Snapshot, TypeUrl};
 
 use super::{ClientState, SafeTimes};
 use crate::{Nonce, SessionConfig};
@@ -53,6 +51,10 @@ impl<'a> Context<'a> {
 
     pub(super) fn endpoints(&self) -> Option<&'a dyn ClientState> {
         self.requested(self.endpoint_type)
+    }
+
+    pub(super) fn listener_type(&self) -> Option<&'a TypeUrl> {
+        self.config.type_with(Draining::KeepsVersion)
     }
 
     /// The requested types that may refer to clusters.
@@ -107,9 +109,9 @@ pub(super) fn is_cluster(resource_type: &ResourceType) -> bool {
     resource_type.resent_child().is_some()
 }
 
-/// Whether requests fail without the referenced resource.
-pub(super) fn is_needed(reference: &Reference) -> bool {
-    reference.strength() == Strength::Hard && !reference.is_mirror()
+/// The client's clusters, if it has requested them.
+pub(super) fn clusters_of<S: ClientState>(client: &[S]) -> Option<&S> {
+    client.iter().find(|of| is_cluster(of.resource_type()))
 }
 
 /// Whether resources of a type may refer to clusters.

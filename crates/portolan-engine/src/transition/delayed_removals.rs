@@ -8,7 +8,7 @@ use portolan_core::{Name, Referrer, ResourceSet};
 
 use super::Status;
 use super::changes::Change;
-use super::context::{Context, is_needed};
+use super::context::Context;
 use super::former_users::{FormerUsers, Usage};
 use super::plan::{Details, Key, Plan};
 use super::waits::RemovalClock;
@@ -67,7 +67,7 @@ pub(super) fn cannot_stay(cx: &Context<'_>, name: &Name) -> bool {
             .is_some_and(|of| of.subscription().covers(resource));
         let will_subscribe =
             || clusters.is_wildcard() && cx.referrers_of(url, resource.name()).next().is_some();
-        is_needed(referrer.reference()) && (is_subscribed || will_subscribe())
+        referrer.reference().is_needed() && (is_subscribed || will_subscribe())
     };
     clusters.status(name, None) == Status::Nacked
         || cx.referrers_of(clusters.url(), name).any(is_used)

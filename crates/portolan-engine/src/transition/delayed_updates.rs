@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Draining, Name, ReadyWhen};
+use portolan_core::{Name, ReadyWhen};
 
 use super::changes::Change;
 use super::context::Context;
@@ -275,7 +275,7 @@ fn awaits_removal(cx: &Context<'_>, name: &Name, restored: &Clocks) -> bool {
 /// Whether the client subscribes to clusters by name, and so only after it has received routes to them. Before it requests
 /// clusters, its listeners decide: a client uses names for both or for neither.
 fn subscribes_by_name(cx: &Context<'_>) -> bool {
-    let listeners = || cx.requested(cx.config.type_with(Draining::KeepsVersion)?);
+    let listeners = || cx.requested(cx.listener_type()?);
     let deciding = cx.clusters().or_else(listeners);
     deciding.is_some_and(|client| !client.is_wildcard())
 }

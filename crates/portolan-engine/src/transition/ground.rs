@@ -14,7 +14,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use portolan_core::{Draining, Name, Reference, Resource, Snapshot};
+use portolan_core::{Name, Reference, Resource, Snapshot};
 
 use super::changes::Change;
 use super::context::Context;
@@ -83,7 +83,7 @@ impl Ground<'_> {
     fn on_other_stream(&self, unit: &Unit) -> Option<Name> {
         let may_change = |key: &Key| self.spans_reconnect || unit.has_member(key);
         // No reference shows the stream of listeners. A client that has the routes but no listeners here gets them elsewhere.
-        if let Some(url) = self.cx.config.type_with(Draining::KeepsVersion)
+        if let Some(url) = self.cx.listener_type()
             && self.has_all_types
             && self.cx.requested(url).is_none()
             && unit.first_subscribed(self.changes).is_some()

@@ -86,7 +86,7 @@ pub(super) fn divide(
 
 /// Whether a resource is a listener without a socket.
 fn is_internal(cx: &Context<'_>, changes: &[Change<'_>], piece: &Piece) -> bool {
-    if cx.config.type_with(Draining::KeepsVersion) != Some(&piece.type_url) {
+    if cx.listener_type() != Some(&piece.type_url) {
         return false;
     }
     let old = changes.iter().filter(|of| *of.url() == piece.type_url);
@@ -105,7 +105,7 @@ impl Unit {
     ) -> Option<Self> {
         let mut resources = Vec::from_iter(pieces.iter().map(Piece::key));
         resources.sort_unstable();
-        let listeners = cx.config.type_with(Draining::KeepsVersion);
+        let listeners = cx.listener_type();
         let place = |(url, _): &&Key| (Some(url) != listeners, cx.config.types().get(url).rank());
         let member = |key @ (url, name): &Key| {
             let mut changes = changes.iter();

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::{Name, ReadyWhen, Reference, Resource};
 
-use super::context::{Context, is_cluster};
+use super::context::{Context, clusters_of};
 use super::times::Limit;
 use super::{ClientState, Status};
 use crate::Nonce;
@@ -50,8 +50,7 @@ impl Warming {
 
     /// Whether a client that has read the responses up to `read` has the clusters of all permitted resources.
     pub(super) fn is_proven(&self, client: &[impl ClientState], read: Option<Nonce>) -> bool {
-        let clusters = client.iter().find(|of| is_cluster(of.resource_type()));
-        let newest = clusters.and_then(ClientState::newest_response);
+        let newest = clusters_of(client).and_then(ClientState::newest_response);
         self.assumed.max(newest.filter(|_| self.is_assuming)) <= read
     }
 
@@ -61,7 +60,7 @@ impl Warming {
         client: &[impl ClientState],
         read: Option<Nonce>,
     ) -> bool {
-        let Some(clusters) = client.iter().find(|of| is_cluster(of.resource_type())) else {
+        let Some(clusters) = clusters_of(client) else {
             return false;
         };
         let newest = clusters.newest_response().filter(|_| self.is_assuming);

@@ -7,17 +7,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portolan_core::internal::protobuf::{self, Value};
+use portolan_core::internal::protobuf;
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Reference, Resource};
 
-use super::ways::{Depth, Stop, is_backend, is_needed};
+use super::ways::{Depth, Stop, is_backend};
 use super::{DECIDING, NEW, OLD, Piece, Pieces};
 use crate::schema::{
     CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, INLINE_HOSTS, LISTENER_TUNING, NAMED_CLUSTERS,
     ROUTE_ACTION_FIELD, ROUTES, WEIGHT_HEADER,
 };
-use crate::wire;
+use crate::wire::{self, take};
 
 /// For each cluster and assignment, the changed resources that affect it.
 #[derive(Debug, Default)]
@@ -39,14 +39,8 @@ struct Affected {
 }
 
 impl Pieces<'_> {
-    /// Whether both versions treat the requests for a cluster or an assignment alike. In doubt, they do not.
-    #[must_use]
-    pub fn treats_alike(&self, backend: &Piece) -> bool {
-        self.differences_for(backend).is_empty()
-    }
-
-    /// The changed resources because of which the versions do not [treat a backend alike](Self::treats_alike). The cluster of
-    /// a filter is used by all routes below the filter.
+    /// The changed resources because of which the versions treat the requests for a cluster or an assignment differently. In
+    /// doubt, they do. The cluster of a filter is used by all routes below the filter.
     #[must_use]
     pub fn differences_for(&self, backend: &Piece) -> BTreeSet<Piece> {
         let effects = self.effects();
@@ -158,7 +152,7 @@ impl Pieces<'_> {
         for filter in self.filters_of(stop) {
             references.extend(self.references_of(NEW, &Stop::Piece(filter)));
         }
-        references.retain(|to| *to.target() == CLUSTER && is_needed(to));
+        references.retain(|to| *to.target() == CLUSTER && to.is_needed());
         references
     }
 
@@ -198,7 +192,7 @@ impl Pieces<'_> {
             affected.is_anywhere |= chooses(&host);
             affected.below[side].extend(read(host));
         }
-        affected.above[NEW].extend(read(rest).into_iter().filter(is_needed));
+        affected.above[NEW].extend(read(rest).into_iter().filter(Reference::is_needed));
         true
     }
 
@@ -224,18 +218,6 @@ impl Pieces<'_> {
             _ => Default::default(),
         }
     }
-}
-
-/// A message without some fields, and the values of these fields.
-fn take<'a>(message: &'a [u8], numbers: &[u32]) -> Option<(Vec<u8>, Vec<&'a [u8]>)> {
-    let (mut rest, mut taken) = (Vec::new(), Vec::new());
-    for field in protobuf::fields(message).encoded() {
-        match field.ok()? {
-            (number, Value::Bytes(value), _) if numbers.contains(&number) => taken.push(value),
-            (_, _, encoded) => rest.extend_from_slice(encoded),
-        }
-    }
-    Some((rest, taken))
 }
 
 /// A route without its action, and the action without its clusters.

@@ -120,24 +120,17 @@ fn member_fields(url: &TypeUrl) -> &'static [At] {
 
 fn name_of(url: &TypeUrl, number: u32, member: &[u8]) -> Result<Name, Malformed> {
     let field = if *url == ROUTE { HOST_NAME } else { CHAIN_NAME };
-    let name = wire::text(wire::get_bytes(member, field.1)?.unwrap_or_default())?;
+    let name = wire::get_text(member, field.1)?;
     if *url == ROUTE || !name.is_empty() {
         return Ok(name.into());
     }
     if number == DEFAULT_CHAIN.1 {
         return Ok("(default)".into());
     }
-    let (mut names, mut others) = (Vec::new(), Vec::new());
     let matchers = wire::get_bytes(member, CHAIN_MATCH.1)?.unwrap_or_default();
-    for field in protobuf::fields(matchers).encoded() {
-        match field? {
-            (number, Value::Bytes(name), _) if number == SERVER_NAMES.1 => {
-                names.push(wire::text(name)?);
-            }
-            (_, _, encoded) => others.extend_from_slice(encoded),
-        }
-    }
-    let names = names.join(",");
+    let (others, names) = wire::take(matchers, &[SERVER_NAMES.1]).ok_or(Malformed)?;
+    let names = names.join(&b',');
+    let names = wire::text(&names)?;
     Ok(match others.is_empty() {
         true => format!("({names})").into(),
         false => format!("({names})#{:08x}", fnv(&others)).into(),

@@ -8,7 +8,7 @@
 //! | Which pieces differ? | [`Pieces::changed`] | this one |
 //! | Which pieces must wait if these do? | [`Pieces::waiting_with`]; whole resources: [`Pieces::units`] | `waiting.rs`, `units.rs` |
 //! | Which snapshot results if they do? | [`Pieces::mix`] | `mix.rs` |
-//! | Do both versions treat the requests for a cluster alike? | [`Pieces::treats_alike`] | `alike.rs` |
+//! | Do both versions treat the requests for a cluster alike? | [`Pieces::differences_for`] | `alike.rs` |
 //!
 //! The answers share `ways.rs`, which follows references, `claims.rs`, which selects a virtual host or filter chain as Envoy
 //! does, and `sockets.rs`, which selects a listener.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{NewReference, ResourceSet, TypeUrl};
 
-use super::ways::{is_backend, is_needed, leads_on};
+use super::ways::{is_backend, leads_on};
 use super::{Piece, Pieces};
 
 impl Pieces<'_> {
@@ -77,7 +77,7 @@ impl Pieces<'_> {
         self.for_each_referrer(piece, |target, referrer, reference| {
             let edge = (target.clone(), Piece::of(referrer));
             let is_old =
-                (piece.type_url != CLUSTER || is_needed(reference)) && !added.contains(&edge);
+                (piece.type_url != CLUSTER || reference.is_needed()) && !added.contains(&edge);
             parents.push((edge.1, is_old));
         });
         parents

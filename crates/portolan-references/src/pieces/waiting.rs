@@ -21,7 +21,7 @@ use portolan_core::well_known::{
 };
 
 use super::claims::Age;
-use super::ways::{Depth, Stop, is_backend};
+use super::ways::{Depth, Stop, is_backend, names_many};
 use super::{NEW, OLD, Piece, Pieces, decides};
 
 impl Pieces<'_> {
@@ -217,8 +217,7 @@ impl Pieces<'_> {
                 }
                 false => !(is_backend(&missing.type_url) && self.sides[OLD].is_empty()),
             };
-            let names_many = target.name.ends_with(['*', '/']) || target.name.is_glob();
-            if !counts || names_many {
+            if !counts || names_many(&target.name) {
                 return;
             }
             let stops = self.stops_to(referrer, target);

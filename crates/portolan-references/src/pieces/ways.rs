@@ -6,7 +6,7 @@ use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, LOCALITY_ENDPOINT, ROUTE, SCOPED_ROUTE,
     VIRTUAL_HOST,
 };
-use portolan_core::{Name, Reference, Resource, Strength, TypeUrl};
+use portolan_core::{Name, Reference, Resource, TypeUrl};
 
 use super::{NEW, OLD, Piece, Pieces, decides};
 use crate::schema::ENDPOINT_LIST;
@@ -66,10 +66,10 @@ impl<'a> Pieces<'a> {
 
     pub(super) fn needs(&self, side: usize, piece: &Piece) -> BTreeSet<Piece> {
         let references = self.references_of(side, &Stop::Piece(piece.clone()));
-        let needed = references.iter().filter(|to| {
-            let names_many = to.name().ends_with(['*', '/']) || to.name().is_glob();
-            is_needed(to) && !to.is_on_own_stream() && !names_many
-        });
+        let is_single = |to: &Reference| !to.is_on_own_stream() && !names_many(to.name());
+        let needed = references
+            .iter()
+            .filter(|to| to.is_needed() && is_single(to));
         needed.map(Piece::target_of).collect()
     }
 
@@ -272,7 +272,7 @@ pub(super) fn leads_on(from: &TypeUrl, to: &TypeUrl) -> bool {
     !is_backend(from) || is_backend(to) || *to == LISTENER
 }
 
-/// Whether requests fail without the referenced resource.
-pub(super) fn is_needed(reference: &Reference) -> bool {
-    reference.strength() == Strength::Hard && !reference.is_mirror()
+/// Whether the name in a reference means a collection, or all resources with a prefix.
+pub(super) fn names_many(name: &Name) -> bool {
+    name.ends_with(['*', '/']) || name.is_glob()
 }

@@ -14,7 +14,7 @@ use portolan_core::{Name, Publication, Selection, Snapshot, TypeUrl, View};
 
 use super::baseline::Baseline;
 use super::changes::keeps_needed;
-use super::context::{Context, is_cluster, may_refer};
+use super::context::{Context, clusters_of, is_cluster, may_refer};
 use super::delayed_removals::DelayedRemovals;
 use super::delayed_updates::DelayedUpdates;
 use super::draining_routes::Drains;
@@ -226,7 +226,7 @@ impl Planner {
     /// Permits all of `target` if no transition is in progress and none is needed: referrers are unchanged, and no cluster
     /// or load assignment was removed. This is true for most publications.
     fn skip_to(&mut self, client: &[impl ClientState], target: &Snapshot) -> bool {
-        let Some(state) = client.iter().find(|of| is_cluster(of.resource_type())) else {
+        let Some(state) = clusters_of(client) else {
             return !self.resume.has_claims();
         };
         let clusters = state.resource_type();

@@ -6,7 +6,7 @@ use portolan_core::{Draining, Name, TypeUrl, Version, View};
 
 use super::{Permitted, Planner};
 use crate::Nonce;
-use crate::transition::context::{Context, is_cluster};
+use crate::transition::context::{Context, clusters_of, is_cluster};
 use crate::transition::resume::Delayable;
 use crate::transition::routes_first::RoutesFirst;
 use crate::transition::{Claim, ClientState, Clocks};
@@ -44,7 +44,7 @@ impl Planner {
     /// Continues from the resources that a reconnecting client has. Returns what the server may still delay.
     pub(super) fn read_claims(&mut self, cx: &Context<'_>, view: &dyn View) -> Delayable {
         let mut delayable = Delayable::All;
-        let listeners = cx.config.type_with(Draining::KeepsVersion);
+        let listeners = cx.listener_type();
         for (client, has_any, set) in self.resume.read_claims(cx, view) {
             if is_cluster(client.resource_type()) {
                 if set.is_none() {
@@ -112,7 +112,7 @@ impl Planner {
     /// The clocks of the running delays, including those of the previous stream that this one has not taken over yet.
     pub(crate) fn clocks(&self, client: &[impl ClientState], read: Option<Nonce>) -> Clocks {
         let mut clocks = self.restored.as_deref().cloned().unwrap_or_default();
-        clocks.had_clusters |= client.iter().any(|of| is_cluster(of.resource_type()));
+        clocks.had_clusters |= clusters_of(client).is_some();
         clocks.has_given_up =
             self.updates.has_given_up || self.updates.warming.is_still_assumed(client, read);
         if !self.updates.waits.is_empty() {

@@ -86,19 +86,6 @@ impl Planner {
         Change::new(cx, url, cx.target.set(url).filter(is_expected)?.clone())
     }
 
-    /// The change of the load assignments. A client that keeps a removed cluster may request them only later.
-    fn endpoint_change<'a>(&self, cx: &Context<'a>) -> Option<Change<'a>> {
-        if let Some(client) = cx.endpoints() {
-            return Change::of(cx, client, self.permitted());
-        }
-        let permitted = self.permitted().filter(|_| !self.removals.is_empty())?;
-        Change::new(
-            cx,
-            cx.endpoint_type,
-            permitted.set(cx.endpoint_type)?.clone(),
-        )
-    }
-
     /// The changes of all types that may refer to clusters. Requested types come first, in rank order.
     fn referrer_changes<'a>(&self, cx: &Context<'a>, has_new_type: bool) -> Vec<Change<'a>> {
         let of_requested = |client| match self.resume.is_unknown(client) {
@@ -143,11 +130,7 @@ impl Planner {
         let spans_reconnect = reconnects || self.updates.spans_reconnect;
         let units = |needs: &mut BTreeMap<Name, Need>| {
             // Endpoints on another stream follow the publications too.
-            let endpoints = match cx.endpoints() {
-                Some(client) => Change::of(cx, client, sent.as_ref()),
-                None => (sent.as_ref().and_then(|sent| sent.set(cx.endpoint_type)))
-                    .and_then(|from| Change::new(cx, cx.endpoint_type, from.clone())),
-            };
+            let endpoints = Change::of_endpoints(cx, sent.as_ref());
             let old = units::previous(cx, changes.iter().chain([clusters]).chain(&endpoints));
             let pieces = Pieces::new(&old, cx.target, cx.config.references());
             let knowledge = resume.knowledge(cx, changes);
@@ -235,7 +218,10 @@ impl Planner {
                 &clocks.removals,
                 plan,
             );
-            if let Some(endpoints) = self.endpoint_change(cx) {
+            // A client that keeps a removed cluster may request its endpoints only later.
+            if (cx.endpoints().is_some() || !self.removals.is_empty())
+                && let Some(endpoints) = Change::of_endpoints(cx, self.permitted())
+            {
                 self.removals
                     .plan_endpoints(cx, clusters, &endpoints, resumes, plan);
             }

@@ -91,7 +91,7 @@ fn unlike(old: &[Text], new: &[Text]) -> String {
     let pieces = Pieces::new(&old, &new, &EnvoyReferences);
     let names = ["a", "b", "c", "d"].into_iter();
     names
-        .filter(|name| !pieces.treats_alike(&backend(name)))
+        .filter(|name| !pieces.differences_for(&backend(name)).is_empty())
         .collect()
 }
 
@@ -332,7 +332,7 @@ fn a_caller_without_the_servers_reader_stores_no_references() {
     let pieces = Pieces::new(&old, &new, &UNSTORED);
     let waiting = pieces.waiting_with([backend("b")]);
     assert!(pieces.mix(waiting.keys()).same_content(&old));
-    assert!(!pieces.treats_alike(&backend("a")));
+    assert!(!pieces.differences_for(&backend("a")).is_empty());
     for side in [&old, &new] {
         let routes = side.lookup(&ROUTE, "r").present().unwrap();
         assert_eq!(routes.facts(&NoReferences::default()).references(), []);

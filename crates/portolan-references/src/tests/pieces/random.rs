@@ -265,7 +265,7 @@ fn the_requests_of_a_cluster_that_is_treated_alike_meet_equal_pieces() {
                     });
                     way
                 };
-                if pieces.treats_alike(&backend(cluster)) {
+                if pieces.differences_for(&backend(cluster)).is_empty() {
                     assert_eq!(
                         on_route(before),
                         on_route(after),
