@@ -27,6 +27,7 @@ pub struct Proxy {
     /// The names and types that replace the subscription to all clusters.
     sparse: Option<(Sparse, Vec<TypeUrl>)>,
     streams: usize,
+    user_agent: &'static str,
     tls: Option<Arc<ClientConfig>>,
 }
 
@@ -41,6 +42,7 @@ impl Proxy {
             names: Bytes::new(),
             sparse: None,
             streams: 1,
+            user_agent: "",
             tls: None,
         }
     }
@@ -59,6 +61,13 @@ impl Proxy {
     #[must_use]
     pub fn with_tls(mut self, certificates: &Certificates) -> Self {
         self.tls = Some(Arc::clone(&certificates.client));
+        self
+    }
+
+    /// Calls itself Envoy, so that a server which does not know its previous stream re-sends the resumed resources.
+    #[must_use]
+    pub fn with_envoy_agent(mut self) -> Self {
+        self.user_agent = "envoy";
         self
     }
 
@@ -122,6 +131,7 @@ impl Proxy {
             let mut node = Some(Node {
                 id: format!("{group}-{number}"),
                 cluster: group.to_owned(),
+                user_agent_name: self.user_agent.to_owned(),
                 ..Node::default()
             });
             let (types, rest) = match &self.sparse {

@@ -7,7 +7,7 @@ fn each_client_of_a_small_storm_receives_its_resources() {
         .args([
             "--clients=20",
             "--clusters=1000",
-            "--only=sotw,delta,groups",
+            "--only=sotw,delta,envoys,groups",
         ])
         .output()
         .expect("the program was built");
