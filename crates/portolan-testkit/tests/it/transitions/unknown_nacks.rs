@@ -51,3 +51,29 @@ fn a_resend_undoes_the_applied_part_of_a_response_that_another_server_sent() {
         pair.expect_quiet();
     }
 }
+
+/// A store can only know of the NACKs that a server has read, so it cannot show that the re-send is unnecessary.
+#[test]
+fn a_resend_is_needed_although_no_server_has_read_a_nack() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        let good = pair.client.envoy.listeners();
+        // The server crashes while the NACK is on its way.
+        pair.set_sending(false);
+        let mut changed = routed_to("a");
+        changed[2] = fixture::tcp_listener("m").bad();
+        publish(&source, changed);
+        pair.drive();
+        let restarted = TestSource::new();
+        publish(&restarted, routed_to("a"));
+        pair.connect_to(&restarted);
+        pair.set_sending(true);
+        pair.advance(secs(600));
+        assert_eq!(nacks(&pair.take_events()), 0, "{}", pair.transcript());
+        assert!(pair.client.envoy.listeners().is_empty(), "{kind:?}");
+
+        pair.resend_resumed();
+        pair.advance(secs(1));
+        assert_eq!(pair.client.envoy.listeners(), good, "{kind:?}");
+    }
+}
