@@ -184,7 +184,7 @@
 //! | `replicas` | the module `replicas`: owners of node groups, bootstraps with failover, and the balancer |
 //! | `testing` | the module `testing`, which runs a translator in a test and writes its result as YAML |
 //! | `envoy-gate` | the module `envoy_gate`: a gate that validates each snapshot with a real Envoy |
-//! | `clusters`, `extensions`, `http-filters`, `load-balancing`, `network-filters`, `services`, `telemetry`, `transport-sockets` | more messages of the xDS APIs, see [`types`]; by default only the common ones |
+//! | `clusters`, `extensions`, `http-filters`, `load-balancing`, `network-filters`, `services`, `telemetry`, `transport-sockets` | more messages of the xDS APIs, see [`types`]; by default only the common ones. `http-filters` also adds the builder `build::ext_authz` |
 //! | `full-types` | all of these messages |
 //! | `envoy-types` | messages of the crate `envoy-types` as [resources] |
 

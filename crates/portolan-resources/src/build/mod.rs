@@ -7,6 +7,8 @@
 //! Access rules hold by default: listeners normalize paths, and rules by address trust no header. For a proxy behind a load
 //! balancer, see [`TrustedHopsExt`]. For one that faces the internet, see [`EdgeExt`].
 //!
+//! `ext_authz` and `ext_authz_context` need the feature `http-filters`.
+//!
 //! ```
 //! use std::time::Duration;
 //!
@@ -43,6 +45,8 @@ mod cors;
 mod duration;
 mod edge;
 mod endpoint;
+#[cfg(feature = "http-filters")]
+mod ext_authz;
 mod extension;
 mod filter_config;
 mod global_rate_limit;
@@ -78,6 +82,8 @@ pub use edge::EdgeExt;
 pub use endpoint::{
     EndpointHealthExt, LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment,
 };
+#[cfg(feature = "http-filters")]
+pub use ext_authz::{ext_authz, ext_authz_context};
 pub use extension::{access_log, http_filter, listener_filter, network_filter, transport_socket};
 pub use filter_config::FilterConfigExt;
 pub use global_rate_limit::{global_rate_limit, limit_by_address, limit_by_header, limit_by_value};

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
+use hyper::{Response, StatusCode};
 use portolan::prelude::*;
 use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
 use portolan::types::envoy::config::cluster::v3::Cluster;
@@ -46,6 +47,8 @@ const REQUESTS: &[(&str, &str, u16, &str)] = &[
     ("/limited", "", 429, ""),
     ("/no-requests", "", 503, "overflow"),
     ("/no-pending", "", 503, "overflow"),
+    // The authorizer's response is no `CheckResponse`, so the filter fails closed.
+    ("/private", "", 403, ""),
 ];
 
 pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
@@ -53,6 +56,14 @@ pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
         Backend::start("ready").await?,
         Backend::start("spare").await?,
     );
+    let (contexts, mut context) = tokio::sync::mpsc::unbounded_channel();
+    let authorizer = Backend::answering(move |request| {
+        drop(contexts.send(String::from_utf8_lossy(request.body()).into_owned()));
+        let mut response = Response::default();
+        *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+        response
+    })
+    .await?;
     let web = |name: &str| build::static_cluster(name, [ready.address()]);
     let zone = || build::zone("a", [ready.address()]);
     let resources = StaticResources {
@@ -67,6 +78,7 @@ pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
                 .with_max_pending_requests(0),
             in_zone("draining", zone().with_draining([spare.address()])),
             in_zone("unhealthy", zone().with_unhealthy([spare.address()])),
+            build::static_cluster("authorizer", [authorizer.address()]).with_http2(),
         ],
         ..StaticResources::default()
     };
@@ -78,6 +90,12 @@ pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
         let is_right = response.0 == status && response.1.contains(text);
         ensure(is_right, format!("{path} {headers}: {response:?}"))?;
     }
+    let checked = context.try_recv()?;
+    ensure(
+        checked.contains("/private") && checked.contains("buyer"),
+        checked,
+    )?;
+    ensure(context.is_empty(), "the authorizer got an exempt request")?;
     upgrades_and_ports(server).await?;
     limits_are_in_effect(&envoy).await
 }
@@ -92,6 +110,7 @@ fn in_zone(name: &str, zone: LocalityLbEndpoints) -> Cluster {
 fn routes() -> Vec<Route> {
     let respond = |body: &str| build::direct_response("/", 200, body);
     let once = build::local_rate_limit(1, Duration::from_secs(3600));
+    let buyers = build::ext_authz_context([("role", "buyer")]);
     let mut routes = vec![
         respond("exact")
             .with_exact_path("/exact")
@@ -105,6 +124,7 @@ fn routes() -> Vec<Route> {
             .with_redirect_path("/start")
             .with_temporary_redirect(),
         build::prefix_route("/limited", "web").with_filter_config("limit", &once),
+        build::prefix_route("/private", "web").with_filter_config("authz", &buyers),
         build::prefix_route("/socket", "web")
             .with_websockets()
             .with_websockets(),
@@ -116,10 +136,11 @@ fn routes() -> Vec<Route> {
 }
 
 fn ingress() -> Listener {
-    let host = build::virtual_host("web", ["web.example"], routes());
+    let host = build::virtual_host("web", ["web.example"], routes()).without_filter("authz");
     let manager = build::http_connection_manager("routes")
         .with_inline_routes(build::route_configuration("routes", [host]))
         .with_filter("limit", &build::local_rate_limit_per_route())
+        .with_filter("authz", &build::ext_authz("authorizer", TIMEOUT))
         .without_host_port();
     build::listener(
         "ingress",
