@@ -2,12 +2,14 @@ use std::collections::BTreeSet;
 
 use portolan_core::{Name, Resource, ResourceSet, ResourceTypes, Snapshot, TypeUrl};
 
-/// A resource that was added, updated or removed.
+/// A resource, an error or a pending name that was added, updated or removed.
 pub(crate) struct Change {
     pub(crate) type_url: TypeUrl,
     pub(crate) name: Name,
     pub(crate) old: Option<Resource>,
     pub(crate) new: Option<Resource>,
+    /// Whether the name is absent from one of the snapshots. An error or a pending name is no resource, but is not missing either.
+    is_added_or_removed: bool,
 }
 
 impl Change {
@@ -30,6 +32,7 @@ impl Change {
             .sides()
             .flat_map(|side| side.aliases().iter().chain([side.name()]));
         all.filter(|name| old.contains(*name) != new.contains(*name))
+            .chain(self.is_added_or_removed.then_some(&self.name))
             .collect()
     }
 }
@@ -49,15 +52,31 @@ pub(crate) fn changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<Change> 
             name: name.clone(),
             old: old.get(name).cloned(),
             new: new.get(name).cloned(),
+            is_added_or_removed: old.held(name).is_some() != new.held(name).is_some(),
         };
         if old.entries_len() == 0 {
             // `diff_from` would cache a difference that is as large as the set.
-            changes.extend(new.iter().map(|resource| change(resource.name())));
+            changes.extend(new.entries().map(|entry| change(entry.name())));
+            changes.extend(pending_only_in(&old, &new).map(change));
         } else {
             changes.extend(new.diff_from(&old).names().map(change));
         }
+        // A difference of sets lacks the new pending names, because clients get nothing for them.
+        changes.extend(pending_only_in(&new, &old).map(change));
     }
     changes
+}
+
+/// The pending names of `set` that are absent from `other`.
+fn pending_only_in<'a>(
+    set: &'a ResourceSet,
+    other: &'a ResourceSet,
+) -> impl Iterator<Item = &'a Name> {
+    let pending = (!set.same_content(other)).then(|| set.pending());
+    pending
+        .into_iter()
+        .flatten()
+        .filter(|name| other.held(name).is_none())
 }
 
 /// Whether both snapshots cover the same types. If they do not, findings can change for resources that did not.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portolan_consistency::Checker;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
-use portolan_core::{Resource, Snapshot, TypeUrl};
+use portolan_core::{Resource, ResourceFailure, Snapshot, TypeUrl};
 use portolan_resources::{AddTyped, TypedResource, build};
 use proptest::prelude::*;
 
@@ -51,6 +51,8 @@ fn variants(name: &str) -> Vec<(TypeUrl, Resource)> {
 enum Step {
     Put(usize, usize),
     Remove(usize, usize),
+    Pending(usize, usize),
+    Error(usize, usize),
     /// Changes the types that the snapshot covers. `None` covers all types.
     Only(Option<u8>),
 }
@@ -59,6 +61,8 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => (0..3_usize, 0..12_usize).prop_map(|(name, variant)| Step::Put(name, variant)),
         3 => (0..3_usize, 0..12_usize).prop_map(|(name, variant)| Step::Remove(name, variant)),
+        2 => (0..3_usize, 0..12_usize).prop_map(|(name, variant)| Step::Pending(name, variant)),
+        1 => (0..3_usize, 0..12_usize).prop_map(|(name, variant)| Step::Error(name, variant)),
         1 => prop::option::of(0..3_u8).prop_map(Step::Only),
     ]
 }
@@ -81,6 +85,13 @@ proptest! {
                 }
                 Step::Remove(name, variant) => {
                     edit.remove(&variants[name][variant].0, names[name]);
+                }
+                Step::Pending(name, variant) => {
+                    edit.upsert_pending(&variants[name][variant].0, names[name]).unwrap();
+                }
+                Step::Error(name, variant) => {
+                    let failure = ResourceFailure::unavailable("no source");
+                    edit.upsert_failure(&variants[name][variant].0, names[name], failure).unwrap();
                 }
                 Step::Only(None) => {
                     let mut all = Snapshot::builder();
