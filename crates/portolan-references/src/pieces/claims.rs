@@ -51,17 +51,22 @@ type Bucket = BTreeMap<Vec<u8>, BTreeSet<Piece>>;
 pub(super) struct Claims(BTreeMap<Place, BTreeMap<Vec<u8>, Bucket>>);
 
 impl Pieces<'_> {
-    /// The members of a resource that claim a domain or a match of another member, except the one that had it before.
+    /// The members of a resource that claim a domain or a match of another member, except the one that had it before. Each comes
+    /// with one such domain or server name in lower case, unless it is a filter chain without server names.
     #[must_use]
-    pub fn usurpers(&self, resource: &Piece) -> Vec<Piece> {
+    pub fn usurpers(&self, resource: &Piece) -> Vec<(Piece, Option<String>)> {
         if self.has_rest_field(resource, CHAIN_MATCHER.1) {
             return Vec::new();
         }
         let [before, after] = [OLD, NEW].map(|side| self.claims(side, resource));
-        let mut usurpers = BTreeSet::new();
+        let mut usurpers = BTreeMap::new();
         for (claim, owners) in after.iter().filter(|(_, owners)| owners.len() > 1) {
             let had = |owner: &&Piece| before.owners(&claim).is_some_and(|it| it.contains(owner));
-            usurpers.extend(owners.iter().filter(|owner| !had(owner)).cloned());
+            let has_name = resource.type_url != LISTENER || !matches!(&claim.name[..], b"" | b"*");
+            let name = || has_name.then(|| String::from_utf8_lossy(&claim.name).into_owned());
+            for owner in owners.iter().filter(|owner| !had(owner)) {
+                usurpers.entry(owner.clone()).or_insert_with(name);
+            }
         }
         Vec::from_iter(usurpers)
     }

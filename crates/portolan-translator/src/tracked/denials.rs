@@ -144,12 +144,16 @@ impl Objection {
 
 /// The claimants that did not have a duplicate domain or match before. The text does not name the owner, who may be another tenant.
 fn usurpers(piece: &Piece, change: &Pieces<'_>) -> Vec<(Piece, String)> {
-    let claim = match piece.type_url == ROUTE {
-        true => "another virtual host has one of its domains",
-        false => "another filter chain matches the same connections",
+    let describe = |(it, name): (Piece, Option<String>)| {
+        let text = match name {
+            Some(name) if it.type_url == LISTENER => {
+                format!("{it}: another filter chain matches the same connections for {name:?}")
+            }
+            Some(name) => format!("{it}: another virtual host has the domain {name:?}"),
+            None => format!("{it}: another filter chain matches the same connections"),
+        };
+        (it, text)
     };
-    let usurpers = change.usurpers(&piece.resource()).into_iter();
-    usurpers
-        .map(|it| (it.clone(), format!("{it}: {claim}")))
-        .collect()
+    let usurpers = change.usurpers(&piece.resource());
+    usurpers.into_iter().map(describe).collect()
 }

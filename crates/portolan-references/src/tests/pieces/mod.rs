@@ -160,8 +160,9 @@ fn a_duplicate_domain_stays_with_its_owner_or_with_no_claimant() {
     let usurpers =
         |old| Pieces::new(old, &snapshot(&new), &EnvoyReferences).usurpers(&host("").resource());
     let empty = Snapshot::empty();
-    assert_eq!(usurpers(&old), [host("2")]);
-    assert_eq!(usurpers(&empty), [host("1"), host("2")]);
+    let claimant = |name| (host(name), Some("x".to_owned()));
+    assert_eq!(usurpers(&old), [claimant("2")]);
+    assert_eq!(usurpers(&empty), [claimant("1"), claimant("2")]);
     assert_eq!(
         hold(&[routes("r", &[("1", "x", "a")])], &new, &host("2")).0,
         "2"

@@ -82,13 +82,14 @@ async fn a_duplicate_domain_stays_with_its_host_and_without_one_no_claimant_gets
         assert!(
             error
                 .message()
-                .ends_with("another virtual host has one of its domains"),
+                .ends_with(r#"another virtual host has the domain "b.test""#),
             "{error}"
         );
         assert_eq!(gateway.status(RULE, "b/x"), PUBLISHED);
         if cert.is_some() {
             assert_eq!(gateway.chains(), ["a.test a", "b.test b"]);
-            assert!(gateway.0.part_status(CHAIN, claimant).error.is_some());
+            let status = gateway.status(CHAIN, claimant);
+            assert!(status.ends_with(r#"connections for "b.test""#), "{status}");
         }
         assert_eq!(gateway.restarted().await.hosts("edge"), ["a.test /"]);
 
