@@ -174,8 +174,9 @@ impl Assembly {
                 .published(waiter.member.id())
                 .into_iter()
                 .chain([&waiter.member.run]);
-            for (part, _) in runs.flat_map(|run| run.values()) {
-                let Some((member, unpublished)) = self.with_new_value(part.id()) else {
+            let values = runs.flat_map(|run| run.values()).map(|(part, _)| part.id());
+            for part in values.chain(self.changed_since_last_good(waiter.member)) {
+                let Some((member, unpublished)) = self.with_new_value(part) else {
                     continue;
                 };
                 let (mut cause, mut is_above) = (Some(waiter.cause), false);
@@ -194,6 +195,17 @@ impl Assembly {
                 }
             }
         }
+    }
+
+    /// The values that the last good run of a failed part has read, unless the group has them through that run. The failed run
+    /// ends at its error, so it may not read them.
+    fn changed_since_last_good(&self, failed: &Member) -> Vec<InstanceId> {
+        let values = failed.run.last_good.iter().flat_map(|run| run.values());
+        let changed = values.filter(|(part, seen)| {
+            let new = self.with_new_value(part.id());
+            new.is_some_and(|(now, it)| it.was_held || !now.run.outcome.equals(seen))
+        });
+        changed.map(|(part, _)| part.id()).collect()
     }
 
     fn with_new_value(&self, part: InstanceId) -> Option<(&Member, &Unpublished)> {

@@ -96,3 +96,20 @@ async fn a_last_good_host_keeps_current_endpoints_and_its_changed_routes_wait() 
         Some(r#"rule "a/x": the prefix must start with /"#)
     );
 }
+
+#[tokio::test]
+async fn a_route_behind_the_error_of_its_host_waits_when_it_changes_later() {
+    let gateway = Gateway::start(None).await;
+    gateway
+        .edit(|model| set_rule(model, "a/0", "x", "a", 1))
+        .await;
+    assert_eq!(gateway.0.part_status(RULE, "a/all").withheld, None);
+    for prefix in ["/new", "/newer", "/"] {
+        gateway
+            .edit(|model| set_rule(model, "a/all", prefix, "a", 1))
+            .await;
+        assert_eq!(gateway.hosts("edge"), ["a.test /", "b.test /"]);
+        let status = gateway.0.part_status(RULE, "a/all");
+        assert_eq!(status.withheld.is_some(), prefix != "/", "{prefix}");
+    }
+}
