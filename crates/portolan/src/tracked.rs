@@ -70,11 +70,12 @@
 //! | a held host or chain exchanges names with another one | that one too |
 //! | a new version refers to a resource that is missing during a failure | the referring piece |
 //! | a kept piece refers to a resource that the model has removed | the removed resource |
+//! | after a restart with a store, the guard denies a snapshot that lacks the named pieces of failed parts | these pieces |
 //!
 //! Everything else is published, and `edit` and `publish` return `Ok`. [`PartStatus`], the
 //! [report](crate::translator::PublishReport::failed_parts), the fleet page and a metric show the failure. A finding is an error of
 //! the part that [names](Reader::name_virtual_host) the piece, or else of the part that adds its resource. Your own gates and the
-//! mass deletion guard still deny a whole snapshot.
+//! mass deletion guard otherwise deny a whole snapshot.
 //!
 //! - **Kept pieces stay without a time limit**, so a revoked permission waits behind the failure of its piece. To prevent
 //!   that, [handle the error](Reader::include_value).

@@ -1,7 +1,6 @@
 //! The stages for a tracked translator, in which a denied piece stops only the pieces that depend on it.
 
-use portolan_core::well_known::SECRET;
-use portolan_core::{GroupKey, References, ResourceSet, Snapshot};
+use portolan_core::{GroupKey, References, Snapshot};
 
 use tokio::time::Instant;
 
@@ -63,10 +62,6 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         let mut guard = assignment.deletion_guard;
         for _ in 0..MAX_ROUNDS {
             let next = assembly.snapshot(base.previous, references).ok()?;
-            if adds_pending_secret(base.previous, &next) {
-                // A new pending name is no difference between snapshots, so the checker would still report it as missing.
-                self.consistency.forget(group);
-            }
             let verdict = self.assess(
                 group,
                 assignment,
@@ -75,6 +70,12 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
                 next.clone(),
                 Purpose::Isolate,
             );
+            if let (Judgement::Denied(denied), Some(previous)) = (&verdict.judgement, base.previous)
+                && denied.deletion().is_some()
+                && assembly.keep_inherited(previous, &next, references)
+            {
+                continue;
+            }
             let error = match &verdict.judgement {
                 Judgement::Denied(denied) if denied.is_by_checks() => &denied.error,
                 _ => return Some(verdict),
@@ -101,12 +102,6 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         }
         None
     }
-}
-
-fn adds_pending_secret(previous: Option<&Snapshot>, next: &Snapshot) -> bool {
-    let known = previous.and_then(|previous| previous.set(&SECRET));
-    let mut pending = next.set(&SECRET).into_iter().flat_map(ResourceSet::pending);
-    pending.any(|name| known.is_none_or(|known| known.held(name).is_none()))
 }
 
 fn malformed_in<G>(group: &G, base: Base<'_>, next: &Snapshot) -> Vec<Objection> {

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::internal::lock;
+use portolan_core::well_known::ROUTE;
 use portolan_core::{Generation, Resource, Snapshot};
 use portolan_references::pieces::Piece;
 
@@ -15,9 +16,9 @@ use super::graph::{Graph, Instance, InstanceId};
 use super::holds::Holds;
 use super::members::{Member, Members, Share};
 use super::piece_log::PieceLog;
-use super::run::{Run, Types};
+use super::run::Run;
 use super::standing::{Held, Stage, Standing};
-use super::{Key, Map, PartError, Tables, key_of};
+use super::{Key, Map, PartError, Tables};
 
 /// The status of a part with more readers counts whole types, so that its cost has a limit.
 const MAX_READERS: usize = 64;
@@ -36,10 +37,16 @@ pub(crate) struct Assembly {
     pub(super) touched: Vec<Arc<Instance>>,
     /// The pieces that the checks denied.
     pub(super) denied: BTreeMap<Piece, Denial>,
+    /// The pieces of failed parts whose deletion the guard denied, each with the error of its part.
+    pub(super) kept: BTreeMap<Piece, PartError>,
+    /// The pieces that each publication of this assembly has `kept`. `None` before the first publication.
+    pub(super) inherited: Option<BTreeSet<Piece>>,
     /// The resources of a snapshot from before this assembly that may belong to a failed part. `None` before the first publication.
     pub(super) orphans: Option<BTreeSet<Key>>,
     /// `None` if they must be determined again.
     pub(super) holds: Option<Holds>,
+    /// The route configurations that have changed beside `holds` since the last snapshot.
+    pub(super) edited_routes: Vec<Piece>,
     /// The result of all parts at the last publication, and the pieces that were held then. `None` if there were none.
     pub(super) last_held: Option<(Snapshot, BTreeSet<Piece>)>,
     pub(super) log: Arc<PieceLog>,
@@ -67,8 +74,11 @@ impl Assembly {
             unpublished: Map::default(),
             touched: Vec::new(),
             denied: BTreeMap::new(),
+            kept: BTreeMap::new(),
+            inherited: None,
             orphans: None,
             holds: None,
+            edited_routes: Vec::new(),
             last_held: None,
             log: Arc::default(),
             changed: None,
@@ -92,6 +102,7 @@ impl Assembly {
     pub(crate) fn reconsider(&mut self) {
         self.holds = None;
         self.denied.clear();
+        self.kept.clear();
     }
 
     pub(super) fn root_run(&self) -> Option<&Arc<Run>> {
@@ -124,6 +135,7 @@ impl Assembly {
         if result.is_err() {
             return self.reconsider();
         }
+        self.inherited = Some(self.kept.keys().cloned().collect());
         self.orphans = holds.map(|holds| holds.orphans.clone());
         let held = holds.filter(|holds| !holds.pieces.is_empty());
         let held = held.map(|holds| holds.pieces.keys().cloned().collect());
@@ -142,7 +154,7 @@ impl Assembly {
         let keeps_names = both.is_some_and(|(a, b)| {
             a.run.names == b.run.names && a.run.stands_in_for == b.run.stands_in_for
         });
-        if !keeps_value || !keeps_names {
+        if !(keeps_value && keeps_names || self.is_unrelated_value(id, old)) {
             self.reconsider();
         }
         let [before, after] = [old, new.as_ref()].map(|it| it.and_then(Share::contribution));
@@ -201,13 +213,10 @@ impl Assembly {
 
     fn replace_resources(&mut self, before: Option<&Arc<Run>>, after: Option<&Arc<Run>>) {
         let (removed, added) = (only_in(before, after), only_in(after, before));
-        // New endpoints under the same names change no reference, so the holds stay as they are.
-        let is_routine = |(old, new): (&&Resource, &&Resource)| {
-            (old.type_url(), old.name()) == (new.type_url(), new.name())
-                && Types::ENDPOINTS.contains(new.type_url())
-                && (self.holds.as_ref()).is_some_and(|holds| !holds.concern(&key_of(new)))
-        };
-        if removed.len() != added.len() || !removed.iter().zip(&added).all(is_routine) {
+        if self.is_unrelated_change(&removed, &added) {
+            let routes = added.iter().filter(|it| *it.type_url() == ROUTE);
+            self.edited_routes.extend(routes.map(|it| Piece::of(it)));
+        } else {
             self.reconsider();
         }
         removed.into_iter().for_each(|r| self.contents.remove(r));

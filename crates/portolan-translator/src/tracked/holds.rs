@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, SECRET};
+use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
 use portolan_core::{References, Resource, Snapshot};
 use portolan_references::pieces::{DECIDING, Piece, PieceChange, Pieces, decides};
 
@@ -23,6 +23,8 @@ const MAX_REPORTED: usize = 100;
 pub(super) struct Holds {
     /// The pieces that keep their published version, or stay out if they have none, each with the cause.
     pub(super) pieces: BTreeMap<Piece, PartError>,
+    /// The resources with a piece that is held, or whose next change would be. `None` if they are unknown.
+    pub(super) involved: Option<BTreeSet<Key>>,
     /// The last good resources of failed or denied parts that the group never had.
     spares: BTreeMap<Key, Resource>,
     /// The resources that `pieces` replace or remove.
@@ -49,6 +51,10 @@ impl Assembly {
         previous: Option<&Snapshot>,
         references: &dyn References,
     ) -> Result<Snapshot, PartError> {
+        let edited = std::mem::take(&mut self.edited_routes);
+        if !self.has_unrelated_routes(&edited, previous, references) {
+            self.reconsider();
+        }
         let holds = self.holds.take();
         let holds = holds.unwrap_or_else(|| self.find_holds(previous, references));
         let root = self.root_run().and_then(|root| root.error());
@@ -129,6 +135,8 @@ impl Assembly {
         holds.failures.extend(repeated.cloned());
         let unknown = self.hold_failed(previous, &mut holds);
         self.hold_orphans(previous, unknown, &mut holds);
+        holds.failures.extend(self.kept.values().cloned());
+        holds.pieces.extend(self.kept.clone());
         if holds.failures.is_empty() && self.denied.is_empty() && self.contents.conflicts.is_empty()
         {
             return holds;
@@ -140,7 +148,11 @@ impl Assembly {
         if previous.is_some() {
             self.hold_new_referrers(&change, [old, &next], &mut holds);
         }
-        let mut waiting = change.waiting_with(holds.pieces.keys().cloned());
+        let mut waiting = change.members(holds.pieces.keys().cloned());
+        // A first snapshot has other rules than the next one, and a discovered host competes with those of its route configuration.
+        let is_known = previous.is_some() && waiting.keys().all(|it| it.type_url != VIRTUAL_HOST);
+        holds.involved = is_known.then(|| waiting.keys().map(Piece::key).collect());
+        waiting.retain(|piece, seed| piece == seed || change.is_changed(piece));
         // In a first snapshot, no listener has an address that another one could take.
         waiting.retain(|piece, seed| {
             let is_rival =
@@ -222,7 +234,12 @@ impl Assembly {
             let fault = (Piece::whole(&key.0, name.clone()), text, &[][..]);
             faults.entry(key.clone()).or_default().push(fault);
         }
-        for (piece, denial) in &self.denied {
+        // A kept piece is in the result of no part, and its own part has an error already.
+        for (piece, denial) in self
+            .denied
+            .iter()
+            .filter(|it| !self.kept.contains_key(it.0))
+        {
             let fault = (piece.clone(), denial.text.clone(), &denial.causes[..]);
             faults.entry(piece.key()).or_default().push(fault);
         }
@@ -254,7 +271,7 @@ impl Assembly {
         let causes = self.denied.values().flat_map(|denial| &denial.causes);
         for key in causes.map(Piece::key) {
             if key.0 == SECRET
-                && entry(previous, &key).is_none()
+                && entry(previous, &key).is_none_or(Resource::is_pending)
                 && let Ok(pending) = Resource::pending(SECRET, key.1.clone())
             {
                 holds.reverted.insert(key, Some(pending));
@@ -371,7 +388,7 @@ impl Holds {
 }
 
 /// Also true if another source serves the type.
-fn has(snapshot: &Snapshot, resource: &Piece) -> bool {
+pub(super) fn has(snapshot: &Snapshot, resource: &Piece) -> bool {
     let set = snapshot.set(&resource.type_url);
     set.is_none_or(|set| set.identified_by(&resource.name).next().is_some())
 }

@@ -14,7 +14,7 @@
 //   jobs for different models work at the same time, and no lock is held while a function runs.
 // - Apart from the last good run behind a failed one, the runs depend only on the model. The rest of the history belongs to the
 //   group: its `assembly` puts the runs of its `members` together, `holds` keeps published pieces in place of failed and denied
-//   ones, and `blame` finds the parts of these pieces.
+//   ones, and `blame` finds the parts of these pieces. An edit that is `unrelated` to the holds leaves them as they are.
 // - Each part has a `standing` in each of its groups. `status` combines it with the answers of the nodes, and `watch` follows it.
 
 mod assembly;
@@ -27,6 +27,7 @@ mod evaluation;
 mod graph;
 mod groups;
 mod holds;
+mod inherited;
 mod members;
 mod part;
 mod piece_log;
@@ -38,6 +39,7 @@ mod standing;
 mod status;
 mod tables;
 mod translator;
+mod unrelated;
 mod watch;
 
 use portolan_core::{Name, Resource, TypeUrl};

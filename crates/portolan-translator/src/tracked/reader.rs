@@ -146,6 +146,9 @@ impl Reader {
     ///
     /// A finding, a NACK or a quarantine of the host then appears in the [status](crate::Publisher::part_status) of these parts, and
     /// one of another host does not. The call changes no resource.
+    ///
+    /// Call it before the part can fail. If a restart leaves out so many invalid hosts that the mass deletion guard denies the
+    /// snapshot, the named ones then keep their stored version, and the other hosts are published.
     pub fn name_virtual_host(&self, name: &str) {
         self.record.borrow_mut().names.push((ROUTE, name.into()));
     }

@@ -1,6 +1,8 @@
-//! All hosts share a route configuration. A host with a certificate also has a filter chain and routes of its own.
+//! All hosts share a route configuration. A host with a certificate also has a filter chain and routes of its own. Only the
+//! hosts whose keys start with `tls-` are not in the shared one.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use portolan::consistency::schema::Validator;
 use portolan::prelude::*;
 use portolan::steering::Steering;
 use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
-use portolan::translator::{DebounceConfig, MassDeletionGuard};
+use portolan::translator::{DebounceConfig, Gate, GateError, MassDeletionGuard, Proposal, Repairs};
 use portolan::types::envoy::config::listener::v3::{FilterChain, Listener};
 use portolan::types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
 use portolan::types::prost::Message;
@@ -42,6 +44,9 @@ pub(super) const INVALID: usize = 9;
 /// The part succeeds, and the loop denies its secret.
 pub(super) const MALFORMED: usize = 8;
 
+/// The name of a host that does not exist. A change of it makes the translator find all holds again, and has no other effect.
+pub(super) const NOISE: Table<String> = Table::new("noise");
+
 pub(super) const HOST: Part<Arc<VirtualHost>> = Part::new("host", host);
 pub(super) const RULE: Part<Route> = Part::new("rule", rule);
 pub(super) const CHAIN: Part<Option<FilterChain>> = Part::new("chain", chain);
@@ -50,6 +55,7 @@ pub(super) const ENDPOINTS: Part = Part::new("endpoints", endpoints);
 pub(super) const CERT: Part = Part::new("cert", cert);
 const HTTP: Part = Part::new("http", http);
 const HTTPS: Part = Part::new("https", https);
+const NAMES_NOISE: Part = Part::new("noise", noise);
 
 type Out<'a> = &'a mut SnapshotBuilder;
 
@@ -62,12 +68,21 @@ fn translator() -> Tracked<String> {
         out.add(&build::http_listener("http", address(8080), "http"))?;
         model.include(HTTP, "");
         model.include(HTTPS, "");
+        model.include(NAMES_NOISE, "");
         Ok(())
     })
 }
 
+#[expect(clippy::unnecessary_wraps, reason = "the signature of a part")]
+fn noise(_: &str, model: &Reader, _: Out<'_>) -> Result<(), BoxError> {
+    if let Some(name) = model.get(NOISE, "") {
+        model.name_virtual_host(name);
+    }
+    Ok(())
+}
+
 fn http(_: &str, model: &Reader, out: Out<'_>) -> Result<(), BoxError> {
-    let hosts = model.keys(HOSTS, "");
+    let hosts = model.keys(HOSTS, "").filter(|key| !key.starts_with("tls-"));
     let hosts = hosts.filter_map(|key| model.include_last_good(HOST, key).ok());
     out.add(&build::route_configuration(
         "http",
@@ -184,7 +199,21 @@ pub(super) fn add_tenant(model: &mut Tables, name: &str, cert: Option<usize>) {
 }
 
 /// Serves the group `edge`.
-pub(super) struct Gateway(pub(super) ControlPlane<Tables, String>);
+pub(super) struct Gateway(pub(super) ControlPlane<Tables, String>, Rounds);
+
+/// Counts the snapshots that reach the checks.
+#[derive(Clone, Debug, Default)]
+struct Rounds(Arc<AtomicUsize>);
+
+impl Gate<String> for Rounds {
+    fn check(&self, _: &Proposal<'_, String>) -> Result<(), GateError> {
+        Ok(())
+    }
+
+    fn repair(&self, _: &Proposal<'_, String>, _: &mut Repairs) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
 
 impl Gateway {
     pub(super) fn new(quarantines: bool) -> Self {
@@ -195,15 +224,21 @@ impl Gateway {
         let at_once = DebounceConfig::default()
             .with_max(Duration::ZERO)
             .with_endpoint_max(Duration::ZERO);
+        let rounds = Rounds::default();
+        let gate = rounds.clone();
         let mut builder = ControlPlane::builder(NodeCluster::default(), translator())
             .with_checks(Checks::strict().with_schema(Validator::new()))
-            .with_publish_loop(move |it| it.with_debounce(at_once).with_mass_deletion_guard(guard));
+            .with_publish_loop(move |it| {
+                it.with_debounce(at_once)
+                    .with_mass_deletion_guard(guard)
+                    .with_gate(gate)
+            });
         if quarantines {
             builder = builder.with_steering(Steering::builder().with_quarantine().with_quorum(1));
         }
         let plane = builder.start();
         plane.publisher().serve_group(&"edge".to_owned());
-        Self(plane)
+        Self(plane, rounds)
     }
 
     /// With the tenants `a` and `b`.
@@ -223,6 +258,13 @@ impl Gateway {
 
     pub(super) async fn edit(&self, edit: impl FnOnce(&mut Tables)) {
         self.0.edit(edit).await.unwrap();
+    }
+
+    /// The number of snapshots that the edit passes to the checks.
+    pub(super) async fn rounds(&self, edit: impl FnOnce(&mut Tables)) -> usize {
+        self.1.0.store(0, Ordering::Relaxed);
+        self.edit(edit).await;
+        self.1.0.load(Ordering::Relaxed)
     }
 
     pub(super) async fn serve(&self, group: &str) {

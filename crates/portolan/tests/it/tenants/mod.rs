@@ -9,4 +9,6 @@ mod denials;
 mod gateway;
 mod last_good;
 mod random;
+mod restarts;
 mod status;
+mod unrelated;
