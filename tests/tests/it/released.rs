@@ -115,6 +115,44 @@ async fn the_released_metrics_have_their_names_kinds_and_labels() -> Result<(), 
     Ok(())
 }
 
+/// The names of the rendered metrics. Fails if one has no help text.
+fn described_metrics(rendered: &str) -> BTreeSet<&str> {
+    let named = |prefix| {
+        let lines = rendered.lines().filter_map(|it| it.strip_prefix(prefix));
+        let names = lines.filter_map(|it| Some(it.trim().split_once(' ')?.0));
+        names.collect::<BTreeSet<_>>()
+    };
+    let (all, described) = (named("# TYPE "), named("# HELP "));
+    let missing: Vec<_> = all.difference(&described).collect();
+    assert!(missing.is_empty(), "no help text: {missing:?}");
+    all
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_metric_of_the_reference_has_a_help_text() -> Result<(), TestError> {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    cause_all_metrics().await?;
+    let rows = include_str!("../../../docs/reference/metrics.md").lines();
+    let names = rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next());
+    let documented: BTreeSet<_> = names.filter(|it| it.starts_with("portolan_")).collect();
+    assert_eq!(described_metrics(&recorder.handle().render()), documented);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_is_denied_before_the_first_stream_has_a_help_text() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    let plane = ControlPlane::builder(NodeId::default(), translate).start();
+    plane.xds().drain();
+    let mut ads = AggregatedDiscoveryServiceClient::new(plane.xds().ads());
+    let call = ads.delta_aggregated_resources(tokio_stream::empty());
+    assert!(call.await.is_err());
+    let rendered = recorder.handle().render();
+    assert!(described_metrics(&rendered).contains("portolan_streams_not_opened_total"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_released_rest_routes_exist() -> Result<(), TestError> {
     let plane = ControlPlane::builder(NodeId::default(), translate).start();

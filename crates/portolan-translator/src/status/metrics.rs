@@ -36,6 +36,11 @@ pub(crate) fn register() {
         Unit::Seconds,
         "Age of the oldest change of the model that a group lacks"
     );
+    describe_gauge!(
+        SOURCE_LAG,
+        Unit::Seconds,
+        "Time since a source last confirmed the served model"
+    );
     describe_gauge!(SOURCE_PROBLEM, "1 while a source has this problem");
     for outcome in OUTCOMES {
         counter!(TRANSLATIONS, "outcome" => outcome).increment(0);

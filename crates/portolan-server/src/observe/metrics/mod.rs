@@ -15,5 +15,7 @@ pub(super) use self::table::RECORDER;
 
 /// Counts a call that did not become a stream.
 pub(super) fn not_opened(reason: &str) {
+    // The first stream registers the help texts, and there may not have been one.
+    table::NOT_OPENED.describe();
     table::NOT_OPENED.counter_of(&[reason]).increment(1);
 }
