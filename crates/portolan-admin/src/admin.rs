@@ -258,8 +258,9 @@ impl Admin {
             .with_state(Arc::new(groups))
     }
 
-    /// Serves on this port of the loopback interface, until the future is dropped. Denies requests whose `Host` is not this
-    /// machine, because a web page could otherwise read the responses through a domain of its own.
+    /// Serves on this port of the loopback interface, until the future is dropped. Without a [token](Self::with_token), it denies
+    /// requests whose `Host` is not this machine, because a web page could otherwise read the responses through a domain of its
+    /// own. So set a token behind a reverse proxy that passes the `Host` on.
     ///
     /// # Errors
     /// Returns the error of the operating system if the port cannot be used.
@@ -278,7 +279,8 @@ impl Admin {
         // A server of the user can have its own reflection service, so `routes` has none.
         let routes = self.all_routes(client_status::reflection());
         let mut routes = self.operators.guard_listener(&self.origins.xds, routes);
-        if listener.local_addr()?.ip().is_loopback() {
+        // A browser sends a password only to the origin for which it was entered, and no page can give a command.
+        if listener.local_addr()?.ip().is_loopback() && self.token.is_none() {
             routes = routes.layer(from_fn(only_local));
         }
         let service = routes.into_make_service_with_connect_info::<SocketAddr>();
@@ -297,7 +299,10 @@ async fn only_local(request: Request, next: Next) -> Response {
     });
     match host.is_some_and(is_local) {
         true => next.run(request).await,
-        false => Problem::denied("the host must be localhost or an IP address").into_response(),
+        false => Problem::denied(
+            "the host must be localhost or an IP address, unless the page has a token",
+        )
+        .into_response(),
     }
 }
 

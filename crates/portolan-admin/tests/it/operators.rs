@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use http::{Request, StatusCode};
-use portolan_admin::Admin;
+use portolan_admin::{Admin, Commands, Token};
 use portolan_cache::SnapshotCache;
 use portolan_core::{NodeId, Peer};
-use portolan_harness::{Authority, connect};
+use portolan_harness::{Authority, connect, get_with};
 use portolan_server::{XdsServer, XdsServerBuilder};
 use portolan_types::envoy::service::status::v3::ClientStatusRequest;
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
@@ -89,6 +89,29 @@ async fn the_rule_sees_the_address_on_a_listener_and_on_an_axum_server() {
         tokio::spawn(axum::serve(listener, service).into_future());
         assert!(is_admitted(&connect(address).await.unwrap()).await);
         assert!(is_admitted(&served(admin).await).await);
+    }
+}
+
+#[tokio::test]
+async fn a_reverse_proxy_may_pass_its_host_on_only_if_the_page_has_a_token() {
+    let token = Token::new("0123456789abcdef").unwrap();
+    let commands = Commands::for_token(token.clone());
+    for (admin, expected) in [
+        (admin(|xds| xds), [403, 403]),
+        (admin(|xds| xds).with_commands(commands), [403, 403]),
+        (admin(|xds| xds).with_token(token), [401, 200]),
+    ] {
+        let (listener, address) = listen().await;
+        tokio::spawn(admin.serve(listener));
+        let headers = [
+            ("host", "fleet.example"),
+            ("authorization", "Bearer 0123456789abcdef"),
+        ];
+        for path in ["/", "/page/main.js", "/api/v1/fleet"] {
+            let without = get_with(address, path, &headers[..1]).await.unwrap();
+            let with = get_with(address, path, &headers).await.unwrap();
+            assert_eq!([without.status, with.status], expected, "{path}");
+        }
     }
 }
 

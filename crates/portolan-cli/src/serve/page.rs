@@ -18,7 +18,7 @@ pub(super) struct PageArgs {
     #[arg(long, value_name = "[IP:]PORT", value_parser = address)]
     admin: Option<SocketAddr>,
     /// Require the token in this file for the page. A browser asks for it as the password of any user. An address that is not
-    /// loopback needs this flag.
+    /// loopback needs this flag, and so does a reverse proxy that passes the header `Host` on.
     #[arg(long, value_name = "FILE", requires = "admin")]
     admin_token_file: Option<PathBuf>,
     /// Accept commands such as `portolan rollback` from clients with the token in this file. It also opens the page.
