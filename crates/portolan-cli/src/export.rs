@@ -100,6 +100,11 @@ fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
     if args.allow_mass_deletion {
         files = files.allow_mass_deletion();
     }
+    // Before the files change, because a running Envoy reads them at once.
+    let subscriptions = files.subscriptions(group.snapshot());
+    if let Some(warning) = inotify_warning(subscriptions, inotify_limit()) {
+        complain(warning);
+    }
     let written = files.write(group.snapshot()).map_err(|error| match error {
         SubscriptionError::MassDeletion(_) => format!("{error}; --allow-mass-deletion permits it"),
         error => error.to_string(),
@@ -115,6 +120,30 @@ fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
     let len = group.snapshot().len();
     say(format_args!("{}: {len} resources", args.to.display()));
     Ok(())
+}
+
+/// The number of inotify instances that all processes of a user may have. If this system has no such limit, Envoy runs on another
+/// one, so the default of Linux applies.
+fn inotify_limit() -> usize {
+    let text = std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances");
+    text.ok()
+        .and_then(|it| it.trim().parse().ok())
+        .unwrap_or(128)
+}
+
+/// Warns from half the limit, because a changed cluster exists twice while it warms, and so does Envoy during a hot restart.
+fn inotify_warning(subscriptions: usize, limit: usize) -> Option<String> {
+    let needed = 2 * subscriptions;
+    let effect = match subscriptions > limit {
+        true => "Envoy aborts when it reads them",
+        false => "Envoy can need twice as many during a change, and aborts at the limit",
+    };
+    (needed > limit).then(|| {
+        format!(
+            "warning: these files need {subscriptions} inotify instances, and a user may have {limit}. {effect}. \
+             On its machine, set fs.inotify.max_user_instances to more than {needed}, or use `portolan serve`"
+        )
+    })
 }
 
 /// Whether the output is the directory of the resources, or a folder of it that is neither hidden nor excluded.
@@ -133,5 +162,23 @@ pub(crate) fn file_format(is_binary: bool) -> FileFormat {
     match is_binary {
         true => FileFormat::Binary,
         false => FileFormat::Json,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::inotify_warning;
+
+    #[test]
+    fn the_warning_about_inotify_starts_above_half_the_limit() {
+        assert_eq!(inotify_warning(64, 128), None);
+        for (subscriptions, text) in [
+            (65, "during a change"),
+            (128, "more than 256"),
+            (129, "aborts when it reads them"),
+        ] {
+            let warning = inotify_warning(subscriptions, 128).unwrap();
+            assert!(warning.contains(text), "{warning}");
+        }
     }
 }

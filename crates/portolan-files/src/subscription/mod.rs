@@ -3,6 +3,7 @@
 mod layout;
 mod rewrite;
 mod storage;
+mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
