@@ -32,6 +32,9 @@ const MAX_NODES: usize = 100;
 pub(crate) trait GroupStore: Debug + Send + Sync {
     fn groups(&self) -> Vec<StoredGroup>;
 
+    /// The names of the groups, with their present snapshots.
+    fn snapshots(&self) -> Vec<(String, Snapshot)>;
+
     /// The names of the groups that have secrets, with these secrets.
     fn secrets(&self) -> Vec<(String, ResourceSet)>;
 
@@ -77,6 +80,12 @@ impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
             configuration: Self::configurations(self, &key).pop(),
         };
         Self::groups(self).into_iter().map(stored).collect()
+    }
+
+    fn snapshots(&self) -> Vec<(String, Snapshot)> {
+        let keys = Self::groups(self).into_iter();
+        keys.filter_map(|key| Some((self.group_name(&key), self.get(&key)?)))
+            .collect()
     }
 
     fn secrets(&self) -> Vec<(String, ResourceSet)> {

@@ -34,6 +34,7 @@
 mod config_sources;
 mod document;
 mod encode;
+mod extensions;
 mod grpc_bootstrap;
 mod json;
 mod local_references;
@@ -52,6 +53,8 @@ mod tree;
 mod unknown_names;
 mod write;
 
+#[doc(hidden)]
+pub use extensions::missing_extensions;
 pub use grpc_bootstrap::{GrpcBootstrap, GrpcServer};
 pub use json::{InvalidJson, from_json, to_json};
 #[doc(hidden)]

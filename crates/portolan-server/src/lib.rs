@@ -149,13 +149,13 @@ pub use crate::health::ServerHealth;
 pub use crate::limits::admission::{Admission, AdmissionRequest};
 #[cfg(feature = "load-reports")]
 pub use crate::load_reports::{Load, LoadReport, LoadReportReceiver, LoadReports, LoadService};
-#[doc(hidden)]
-pub use crate::observe::NodeSummaries;
 pub use crate::observe::{
     DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, RejectionStatus, ResponseStatus,
     StartStatus, StatusRegistry, StepAside, StreamStatus, TransitionStatus, TurnInfo, TurnOutcome,
     TypeStatus,
 };
+#[doc(hidden)]
+pub use crate::observe::{ExtensionCohort, ExtensionTypes, NodeSummaries};
 #[cfg(feature = "reflection")]
 pub use crate::reflection::reflection;
 pub use crate::server::XdsServer;

@@ -24,6 +24,7 @@ pub(crate) enum GapKind {
     Settings,
     Expired,
     Expiring,
+    MissingExtension,
     NoNodes,
     Unknown,
 }
@@ -64,7 +65,11 @@ impl GapKind {
     pub(crate) fn is_warning(self) -> bool {
         matches!(
             self,
-            Self::OmittedPart | Self::StoreDamaged | Self::Settings | Self::Expiring
+            Self::OmittedPart
+                | Self::StoreDamaged
+                | Self::Settings
+                | Self::Expiring
+                | Self::MissingExtension
         )
     }
 
@@ -95,7 +100,7 @@ impl GapKind {
     }
 }
 
-const ADVICE: [(GapKind, &str, &str); 18] = [
+const ADVICE: [(GapKind, &str, &str); 19] = [
     (
         GapKind::Unavailable,
         "The source is unavailable",
@@ -180,6 +185,11 @@ const ADVICE: [(GapKind, &str, &str); 18] = [
         GapKind::Expiring,
         "A certificate expires soon",
         "Check why the certificate was not renewed. It is in the last tenth of its life.",
+    ),
+    (
+        GapKind::MissingExtension,
+        "Nodes lack an extension",
+        "Run an Envoy that has the extension, or remove it from the source. These nodes NACK each resource that uses it.",
     ),
     (
         GapKind::NoNodes,

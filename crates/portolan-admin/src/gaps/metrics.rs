@@ -1,7 +1,7 @@
 //! The metric for the gaps that neither the publish loop nor steering counts.
 
 use std::collections::HashSet;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use metrics::{describe_gauge, gauge};
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -29,7 +29,8 @@ impl Admin {
         tokio::spawn(async move {
             while timeout(INTERVAL, &mut task).await.is_err() {
                 let origins = self.origins.clone();
-                let gaps = spawn_blocking(move || origins.gaps()).await;
+                let read = move || origins.certificates.gaps(&origins, SystemTime::now());
+                let gaps = spawn_blocking(read).await;
                 for (kind, gauge) in &gauges {
                     // A secret that many groups share counts once.
                     let gaps = gaps.iter().flatten().filter(|gap| gap.kind == *kind);

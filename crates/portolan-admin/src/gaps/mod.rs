@@ -4,6 +4,7 @@
 //! module reads the problems of the publish loop and the holds of steering.
 
 mod certificates;
+mod extensions;
 mod kind;
 mod lines;
 #[cfg(feature = "metrics")]
@@ -18,6 +19,7 @@ use portolan_steering::{Hold, Steering, Until};
 use portolan_translator::{Cause, Problem, PublishStatus};
 
 use self::certificates::Certificates;
+use self::extensions::ExtensionGaps;
 pub(crate) use self::kind::GapKind;
 pub(crate) use self::lines::{lines, titles};
 use crate::api::Remedy;
@@ -135,6 +137,7 @@ pub(crate) struct Origins {
     pub(crate) publishing: Option<PublishStatus>,
     pub(crate) steering: Option<Steering>,
     certificates: Arc<Certificates>,
+    extensions: Arc<ExtensionGaps>,
 }
 
 impl Origins {
@@ -145,6 +148,7 @@ impl Origins {
             publishing: None,
             steering: None,
             certificates: Arc::default(),
+            extensions: Arc::default(),
         }
     }
 
@@ -166,6 +170,7 @@ impl Origins {
             gaps.extend(holds.map(|hold| Gap::of_hold(&hold, steering, is_fleet_rolled_back)));
         }
         gaps.extend(self.certificates.gaps(self, SystemTime::now()));
+        gaps.extend(self.extensions.gaps(self));
         gaps.sort_by_key(|gap| (gap.kind, gap.since));
         gaps
     }

@@ -7,6 +7,7 @@ mod certificates;
 mod client_status;
 mod commands;
 mod compare;
+mod extensions;
 mod fleet;
 mod groups;
 mod history;

@@ -23,11 +23,12 @@ pub(crate) use self::metrics::StartGauges;
 #[cfg(feature = "metrics")]
 use self::metrics::{RECORDER, Series, StreamMetrics};
 pub(crate) use self::registry::Commands;
-use self::registry::Entry;
 pub use self::registry::{
     DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, NodeSummaries, RejectionStatus,
     ResponseStatus, StatusRegistry, StepAside, StreamStatus, TransitionStatus, TypeStatus,
 };
+use self::registry::{Enrolment, Entry};
+pub use self::registry::{ExtensionCohort, ExtensionTypes};
 pub use self::start_status::StartStatus;
 pub use self::turn::{TurnInfo, TurnOutcome};
 #[cfg(feature = "metrics")]
@@ -69,6 +70,7 @@ impl Observatory {
     pub(crate) fn record(&self, stream: &StreamInfo, task: Waker) -> StreamRecord {
         StreamRecord {
             status: self.status.entry(stream, task),
+            extensions: None,
             #[cfg(feature = "metrics")]
             metrics: self
                 .panics
@@ -83,6 +85,7 @@ impl Observatory {
 #[derive(Debug)]
 pub(crate) struct StreamRecord {
     status: Entry,
+    pub(crate) extensions: Option<Enrolment>,
     #[cfg(feature = "metrics")]
     metrics: Option<StreamMetrics>,
     #[cfg(feature = "metrics")]

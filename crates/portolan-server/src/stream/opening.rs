@@ -78,6 +78,8 @@ pub(super) async fn open(
         stream.server.listeners.admitted(connection);
     }
     stream.observe(|callbacks, stream| callbacks.stream_admitted(stream));
+    let status = stream.server.observatory.status();
+    stream.record.extensions = status.enrol(&stream.info, node.raw());
     if stream.record.is_first_of_node() {
         stream.server.log.connected(known.id());
     }

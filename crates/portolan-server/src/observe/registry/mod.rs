@@ -6,6 +6,7 @@
 mod commands;
 mod ended;
 mod entry;
+mod extensions;
 mod index;
 mod node_status;
 mod progress;
@@ -26,6 +27,9 @@ pub(crate) use self::commands::Commands;
 pub use self::ended::EndedStream;
 use self::ended::EndedStreams;
 pub(super) use self::entry::Entry;
+use self::extensions::Census;
+pub(crate) use self::extensions::Enrolment;
+pub use self::extensions::{ExtensionCohort, ExtensionTypes};
 use self::index::{Index, Slot};
 pub use self::node_status::{NodeStatus, StreamStatus};
 use self::progress::Progress;
@@ -68,6 +72,7 @@ pub struct StatusRegistry {
     index: Arc<Index>,
     ended: Arc<EndedStreams>,
     types: Arc<ResourceTypes>,
+    extensions: Arc<Census>,
 }
 
 impl StatusRegistry {
@@ -76,6 +81,7 @@ impl StatusRegistry {
             index: Arc::default(),
             ended: Arc::default(),
             types: Arc::new(types),
+            extensions: Arc::default(),
         }
     }
 
@@ -85,6 +91,7 @@ impl StatusRegistry {
             index,
             ended,
             types,
+            ..
         } = self.clone();
         Entry::new(index, ended, types, stream, task)
     }

@@ -1,0 +1,96 @@
+//! The nodes that lack an extension which the configuration of their group uses.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex};
+
+use portolan_core::internal::lock;
+use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET};
+use portolan_core::{Name, ResourceSet, TypeUrl, ValueId};
+use portolan_files::missing_extensions;
+use portolan_server::{ExtensionCohort, ExtensionTypes};
+
+use super::{Gap, GapKind, Origins};
+use crate::type_names::type_name;
+
+/// These types have no extension points, and change most often.
+const WITHOUT_EXTENSIONS: [TypeUrl; 4] = [ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET];
+
+/// The number of missing extensions that the gaps of a cohort name for each type. A problem shows no more reasons.
+const MAX_MISSING: usize = 5;
+
+/// The types of the missing extensions, each with the first resource that needs it.
+type Lacks = Arc<[(String, Name)]>;
+
+/// The result for each set and list of extensions that the last call has seen, so that only a changed set is searched.
+#[derive(Debug, Default)]
+pub(super) struct ExtensionGaps(Mutex<HashMap<(ValueId, u64), Lacks>>);
+
+impl ExtensionGaps {
+    pub(super) fn gaps(&self, origins: &Origins) -> Vec<Gap> {
+        let cohorts = origins.xds.status().extension_cohorts();
+        let Some(store) = origins.groups.as_ref().filter(|_| !cohorts.is_empty()) else {
+            return Vec::new();
+        };
+        let snapshots: HashMap<_, _> = store.snapshots().into_iter().collect();
+        let (known, mut seen) = (lock(&self.0).clone(), HashMap::new());
+        let mut gaps = Vec::new();
+        for cohort in &cohorts {
+            let snapshot = snapshots.get(&*cohort.group);
+            let sets = snapshot.iter().flat_map(|it| it.sets());
+            for (url, set) in sets.filter(|(url, _)| !WITHOUT_EXTENSIONS.contains(url)) {
+                let key = (set.id(), cohort.types.id());
+                let search = || search(set, &cohort.types);
+                let lacks = seen
+                    .entry(key)
+                    .or_insert_with(|| known.get(&key).cloned().unwrap_or_else(search));
+                gaps.extend(lacks.iter().map(|it| gap(origins, cohort, url, it)));
+            }
+        }
+        *lock(&self.0) = seen;
+        if !gaps.is_empty() {
+            // A gap is not older than the configuration that has it.
+            let groups = store.groups();
+            let times = groups.iter().filter_map(|group| {
+                Some((&*group.name, group.configuration(None)?.1.published()?))
+            });
+            let times: HashMap<_, _> = times.collect();
+            for gap in &mut gaps {
+                let published = gap.group.as_deref().and_then(|group| times.get(group));
+                gap.since = published.map_or(gap.since, |it| gap.since.max(*it));
+            }
+        }
+        gaps
+    }
+}
+
+fn search(set: &ResourceSet, types: &ExtensionTypes) -> Lacks {
+    let mut lacks = BTreeMap::new();
+    for resource in set.iter() {
+        for extension in missing_extensions(resource, &|name| types.contains(name)) {
+            let first = || resource.name().clone();
+            lacks.entry(extension).or_insert_with(first);
+        }
+    }
+    lacks.into_iter().take(MAX_MISSING).collect()
+}
+
+fn gap(
+    origins: &Origins,
+    cohort: &ExtensionCohort,
+    url: &TypeUrl,
+    (extension, resource): &(String, Name),
+) -> Gap {
+    let status = origins.xds.status().node(&cohort.first_node);
+    let version = status.as_ref().map(|it| it.node().user_agent_version());
+    let version = version.filter(|it| !it.is_empty());
+    let version = version.map_or_else(String::new, |it| format!(" (version {it})"));
+    let lack = match cohort.nodes - 1 {
+        0 => "lacks".to_owned(),
+        1 => "and 1 more node lack".to_owned(),
+        more => format!("and {more} more nodes lack"),
+    };
+    let (node, kind, resource) = (&cohort.first_node, type_name(url), resource.as_str());
+    let reason = format!("{node:?}{version} {lack} {extension}, which {kind} {resource:?} uses");
+    let kind = GapKind::MissingExtension;
+    Gap::new(kind, "missing_extension", &reason, cohort.since).in_group(&cohort.group)
+}
