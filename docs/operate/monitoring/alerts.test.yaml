@@ -294,3 +294,18 @@ tests:
     - exp_labels: { severity: warning, instance: edge-2 }
       exp_annotations: { summary: "edge-2 NACKed an update within the last ten minutes" }
   - { alertname: EnvoyRejectsUpdates, eval_time: 60m }
+- name: an Envoy ignores a field until its restart, and another one since its start
+  interval: 1m
+  input_series:
+  - { series: 'envoy_server_dynamic_unknown_fields{instance="edge-1"}', values: 0x9 1x19 0x40 }
+  - { series: 'envoy_server_dynamic_unknown_fields{instance="edge-2"}', values: _x10 1x19 0x40 }
+  alert_rule_test:
+  - { alertname: EnvoyIgnoresFields, eval_time: 9m }
+  - alertname: EnvoyIgnoresFields
+    eval_time: 29m
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: edge-1 }
+      exp_annotations: { summary: "edge-1 has ACKed resources with fields that it does not know, so a rule may admit too much" }
+    - exp_labels: { severity: warning, instance: edge-2 }
+      exp_annotations: { summary: "edge-2 has ACKed resources with fields that it does not know, so a rule may admit too much" }
+  - { alertname: EnvoyIgnoresFields, eval_time: 60m }

@@ -126,3 +126,9 @@ groups:
     labels: { severity: warning }
     annotations:
       summary: "{{ $labels.instance }} NACKed an update within the last ten minutes"
+  # Envoy counts each unknown field once, possibly before the first scrape. So the alert has no rate, and ends with a restart.
+  - alert: EnvoyIgnoresFields
+    expr: envoy_server_dynamic_unknown_fields > 0
+    labels: { severity: warning }
+    annotations:
+      summary: "{{ $labels.instance }} has ACKed resources with fields that it does not know, so a rule may admit too much"

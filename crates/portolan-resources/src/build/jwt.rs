@@ -19,7 +19,8 @@ const PROVIDER: &str = "provider";
 
 /// An HTTP filter that denies requests without a valid JWT of this provider.
 ///
-/// To exempt a route, disable the filter there with [`FilterConfigExt::without_filter`](super::FilterConfigExt).
+/// To exempt a route, disable the filter there with [`FilterConfigExt::without_filter`](super::FilterConfigExt). Before Envoy
+/// 1.39.1, `/public/..;/admin` takes the route for `/public/`, and some backends read that as `/admin`.
 #[must_use]
 pub fn jwt_authentication(provider: JwtProvider) -> JwtAuthentication {
     let requirement = JwtRequirement {

@@ -11,6 +11,8 @@ use super::duration::duration;
 ///
 /// Envoy rejects intervals under 50 ms. To set another limit for a route, override the configuration of the filter
 /// there with a second `local_rate_limit`.
+///
+/// A limit of 0 needs Envoy 1.39. An older one NACKs the resource, so its previous version still admits requests.
 #[must_use]
 pub fn local_rate_limit(requests: u32, interval: Duration) -> LocalRateLimit {
     // Without these two percentages, the filter limits nothing.

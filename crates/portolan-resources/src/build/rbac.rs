@@ -128,7 +128,8 @@ pub trait RbacPolicyExt: Sized {
     /// Allows only requests whose path starts with one of these prefixes. Without prefixes, the policy allows none.
     ///
     /// The prefix `/public` also matches `/publications`, so end it with a slash. The rule relies on the normalized paths of an
-    /// [`http_connection_manager`](super::http_connection_manager).
+    /// [`http_connection_manager`](super::http_connection_manager). Before Envoy 1.39.1, `/public/..;/admin` passes it, and
+    /// some backends read that as `/admin`.
     #[must_use]
     fn with_path_prefixes<S: Into<String>>(self, prefixes: impl IntoIterator<Item = S>) -> Self;
 }
