@@ -60,6 +60,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("schema", "schema validation agrees with the reference implementation", validate_diff::gate),
     gate("mistakes", "the checks find the everyday mistakes that Envoy rejects", mistakes::run),
     gate("explain", "explanations agree with Envoy for 100,000 random requests", interop::explain),
+    gate("old-envoy", "the oldest tested Envoy obeys", interop::old),
     gate("codegen", "generated code is up to date", codegen::check),
     gate("adapters", "the tests of adapters/, with a real etcd", adapters::run),
     gate("kubernetes", "the tests of adapters/ with a real kube-apiserver and Envoy", adapters::kubernetes),

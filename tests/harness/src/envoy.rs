@@ -46,6 +46,8 @@ pub struct Bootstrap {
     pub drain_seconds: u8,
     /// The largest program of a regular expression, if it is not that of `build::bootstrap`.
     pub regex_limit: Option<u32>,
+    /// Further flags of its command line.
+    pub flags: &'static [&'static str],
 }
 
 impl Bootstrap {
@@ -62,6 +64,7 @@ impl Bootstrap {
         label: None,
         drain_seconds: 1,
         regex_limit: None,
+        flags: &[],
     };
 
     /// Delta on an aggregated stream.
@@ -309,6 +312,7 @@ impl Envoy {
             .args(["--drain-time-s", &bootstrap.drain_seconds.to_string()])
             .args(["--drain-strategy", "immediate", "--disable-hot-restart"])
             .args(["--log-level", "warning"])
+            .args(bootstrap.flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

@@ -9,13 +9,14 @@ mod gateway;
 mod routes;
 mod rules;
 mod upstreams;
+mod versions;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use portolan_tests::{Runner, Selection};
+use portolan_tests::{Runner, Selection, TestError};
 
 /// Only reached if a case fails.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +34,7 @@ struct Args {
     selection: Selection,
 }
 
-fn main() -> ExitCode {
+fn main() -> Result<ExitCode, TestError> {
     let args: &Args = Box::leak(Box::new(Args::parse()));
     let mut runner = Runner::new(&args.selection);
     runner.add("access rules and rate limits", async || {
@@ -46,5 +47,6 @@ fn main() -> ExitCode {
         routes::run(&args.envoy).await
     });
     bootstraps::add(&mut runner, args);
-    runner.finish(1)
+    versions::add(&mut runner, args)?;
+    Ok(runner.finish(1))
 }

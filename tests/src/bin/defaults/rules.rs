@@ -10,7 +10,7 @@ use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
 use portolan::types::envoy::config::listener::v3::Listener;
 use portolan::types::envoy::config::route::v3::route_match::{ConnectMatcher, PathSpecifier};
 use portolan::types::envoy::extensions::filters::http::rbac::v3::RbacPerRoute;
-use portolan_tests::{Backend, Envoy, TestError, ensure};
+use portolan_tests::{Backend, Envoy, EnvoyVersion, TestError, ensure, note};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
 
@@ -49,7 +49,6 @@ const STATUSES: &[(&str, Ipv4Addr, &str, &str, u16)] = &[
     ("jwt", OTHER, "CONNECT web.example:443", "", 401),
     ("edge", OTHER, "GET /", "x-user: a\n", 200),
     ("edge", OTHER, "GET /", "x_user: a\n", 400),
-    ("limit of 0", OTHER, "GET /", "", 429),
 ];
 
 /// Paths that a backend may read as `/admin`.
@@ -64,7 +63,11 @@ const DISGUISES: [&str; 8] = [
     "/public/..\\admin",
 ];
 
+/// Envoy treats `..;` as `..` from the first patch of this version.
+const PATH_PARAMETERS: EnvoyVersion = EnvoyVersion(39);
+
 pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
+    let version = EnvoyVersion::of(envoy)?;
     let (limits, mut calls) = rate_limit_service().await?;
     let web = gateway::echo().await?;
     let resources = StaticResources {
@@ -85,6 +88,12 @@ pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
         let server = envoy.listener(name).await?;
         for path in DISGUISES {
             let response = send(server, OTHER, &format!("GET {path}"), "").await?;
+            if path.contains(';') && version < PATH_PARAMETERS {
+                let case = format!("{name}: {path} reaches the backend before {PATH_PARAMETERS}.1");
+                ensure(response.0 == 200, format!("{case}: {response:?}"))?;
+                note(case);
+                continue;
+            }
             let is_denied = matches!(response.0, 401 | 403);
             let is_redirected = response.0 == 307 && response.1.contains("location: /admin\r");
             let case = format!("{name}: {path} does not reach the backend");
@@ -131,7 +140,6 @@ fn listeners() -> Vec<Listener> {
     limit.timeout = TIMEOUT.try_into().ok();
     let limited =
         manager([all().with_rate_limit([build::limit_by_address()])]).with_filter("limit", &limit);
-    let closed = build::local_rate_limit(0, TIMEOUT);
 
     let headers = all()
         .with_request_header("x-tenant", "shop")
@@ -153,10 +161,6 @@ fn listeners() -> Vec<Listener> {
         listener("edge", &manager([all()])).with_edge_settings(),
         listener("limit", &limited),
         listener("limit behind a hop", &limited.with_trusted_hops(1)),
-        listener(
-            "limit of 0",
-            &manager([all()]).with_filter("limit", &closed),
-        ),
         listener("headers", &manager([headers])),
     ]
 }

@@ -66,6 +66,15 @@ pub(crate) async fn run(envoy: &Path) -> Result<(), TestError> {
             }
         }
     }
+    // An Envoy before 1.33 does not know this field.
+    let mut tls = build::upstream_tls_from_file("api.example", authority.file());
+    tls.auto_sni_san_validation = false;
+    let endpoint = add_tls_endpoint(&mut resources, &authority, "other.example").await?;
+    let cluster = build::static_cluster("unverified", [endpoint]).with_tls(&tls);
+    resources.clusters.push(cluster);
+    routes.push(build::prefix_route("/unverified", "unverified"));
+    let case = "TLS without auto_sni_san_validation accepts another DNS name";
+    cases.push((case.to_owned(), "/unverified".to_owned(), 200));
     resources
         .listeners
         .push(listener("ingress", &manager(routes)));

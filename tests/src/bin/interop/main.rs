@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use portolan_tests::{Bootstrap, Runner, Selection};
+use portolan_tests::{Bootstrap, EnvoyVersion, Runner, Selection, TestError};
 
 /// Runs a real Envoy against this project's control plane.
 #[derive(Debug, Parser)]
@@ -40,21 +40,22 @@ const VARIANTS: [Bootstrap; 6] = [
     Bootstrap::DELTA.per_type(),
 ];
 
-fn main() -> ExitCode {
+fn main() -> Result<ExitCode, TestError> {
     let args = Args::parse();
     let (envoy, mut runner): (&Path, _) =
         (Box::leak(args.envoy.into()), Runner::new(&args.selection));
+    let version = EnvoyVersion::of(envoy)?;
     for variant in VARIANTS {
         let name = format!("steps of one Envoy over {}", variant.name());
         runner.add(name, async move || scenario::run(envoy, variant).await);
     }
-    types::add(&mut runner, envoy, types::PROMPT_CHECKS);
+    types::add(&mut runner, envoy, version, types::PROMPT_CHECKS);
     for variant in [Bootstrap::SOTW, Bootstrap::DELTA] {
         let name = format!("a fleet over {}", variant.name());
         runner.add(name, async move || fleet::run(envoy, variant).await);
     }
     // These cases have short time limits, so each runs alone.
     runner.run(1);
-    types::add(&mut runner, envoy, types::LASTING_CHECKS);
-    runner.finish(AT_ONCE)
+    types::add(&mut runner, envoy, version, types::LASTING_CHECKS);
+    Ok(runner.finish(AT_ONCE))
 }

@@ -10,6 +10,7 @@ mod bootstraps;
 mod built;
 mod case;
 mod configuration;
+mod extensions;
 mod report;
 
 use std::path::PathBuf;
@@ -22,7 +23,7 @@ use portolan::consistency::schema::Validator;
 use portolan::consistency::{Checks, Severity};
 use portolan::resources::EnvoyReferences;
 use portolan_testkit::envoy_gate::{EnvoyGate, Verdict};
-use portolan_tests::{Built, Runner, Selection, TestError, ensure};
+use portolan_tests::{Built, EnvoyVersion, Runner, Selection, TestError, ensure};
 
 use crate::case::{Case, Envoys, Ours};
 
@@ -44,8 +45,12 @@ fn main() -> Result<ExitCode, TestError> {
     let mut runner = Runner::new(&args.selection);
     let _files = bootstraps::add(&mut runner, &args.envoy)?;
     let (mut cases, built) = (case::all(), Built::new()?);
-    cases.extend(built::cases(&built));
+    cases.extend(built::cases(&built, EnvoyVersion::of(&args.envoy)?));
     cases.extend(report::cases());
+    let configurations = cases
+        .iter()
+        .map(|it| (it.name.clone(), it.snapshot.clone()));
+    let configurations: Vec<_> = configurations.collect();
     cases.retain(|case| args.selection.has(&case.name));
     let summary = summary(&cases);
     // A long deadline, so that a busy machine does not hide the invalid resource.
@@ -54,6 +59,10 @@ fn main() -> Result<ExitCode, TestError> {
         let gate = Arc::clone(&gate);
         runner.add_blocking(case.name.clone(), move || compare(&gate, &case));
     }
+    let name = "a missing extension is reported only if Envoy rejects the configuration";
+    runner.add(name, async move || {
+        extensions::run(&args.envoy, &gate, &configurations).await
+    });
     let code = runner.finish(AT_ONCE);
     print!("{summary}");
     Ok(code)

@@ -20,7 +20,8 @@ use portolan::types::envoy::extensions::filters::network::tcp_proxy::v3::TcpProx
 use portolan::types::envoy::extensions::filters::network::tcp_proxy::v3::tcp_proxy::ClusterSpecifier;
 use portolan::types::prost::Name;
 use portolan::types::prost_types::Duration;
-use portolan_tests::{Backend, Envoy, Identity, TestError, get_with, scope};
+use portolan_tests::{Backend, Envoy, Identity, TestError, get_with, note, scope};
+use super::older::SCOPES_FOLLOW_THEIR_SOURCE;
 use super::{LOOPBACK, Stage, back, loopback, scoped_route, soon};
 use crate::{listener, tls};
 
@@ -53,14 +54,17 @@ struct World {
     identity: Identity,
     plain: Backend,
     secure: Backend,
+    /// Whether the listeners with scoped routes must serve requests.
+    has_scopes: bool,
 }
 
 pub(super) async fn check(stage: &mut Stage) -> Result<(), TestError> {
     let identity = Identity::localhost();
-    let world = World {
+    let mut world = World {
         plain: Backend::start("plain").await?,
         secure: Backend::start_tls("secure", &identity).await?,
         identity,
+        has_scopes: true,
     };
     let mut parents = Parents {
         timeouts: (20, None),
@@ -70,6 +74,13 @@ pub(super) async fn check(stage: &mut Stage) -> Result<(), TestError> {
     let envoy = stage.envoy().await?;
     world.is_served("at first", &envoy, parents).await?;
 
+    if stage.version < SCOPES_FOLLOW_THEIR_SOURCE {
+        world.has_scopes = false;
+        note(format!(
+            "{}: not checked before {SCOPES_FOLLOW_THEIR_SOURCE}: scoped routes serve after their ConfigSource changed",
+            stage.bootstrap.name()
+        ));
+    }
     parents.timeouts = (21, None);
     stage.publish(|out| world.fill(out, parents))?;
     world
@@ -235,7 +246,10 @@ impl World {
         })
         .await?;
         for (suffix, _) in parents.all() {
-            for name in PARENTS.map(|name| format!("{name}{suffix}")) {
+            let serving = PARENTS
+                .iter()
+                .filter(|it| self.has_scopes || **it != "srds");
+            for name in serving.map(|name| format!("{name}{suffix}")) {
                 soon(&format!("{when}: {name} serves"), || {
                     self.serves(envoy, &name)
                 })

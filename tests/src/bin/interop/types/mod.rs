@@ -6,6 +6,7 @@ mod late_endpoints;
 mod load_report;
 mod neighbour;
 mod never_warm;
+mod older;
 mod on_demand_cluster;
 mod on_demand_secret;
 mod port_taken;
@@ -25,8 +26,11 @@ use std::time::{Duration, Instant};
 
 use portolan::core::{SnapshotBuilder, Source, TypeUrl};
 use portolan_tests::{
-    Backend, Bootstrap, Envoy, Recorded, Runner, TestControlPlane, TestError, ensure, eventually,
+    Backend, Bootstrap, Envoy, EnvoyVersion, Recorded, Runner, TestControlPlane, TestError, ensure,
+    eventually,
 };
+
+use self::older::Need;
 
 type Check = for<'a> fn(&'a mut Stage) -> Pin<Box<dyn Future<Output = Result<(), TestError>> + 'a>>;
 
@@ -100,19 +104,28 @@ const PROMPT: Duration = Duration::from_secs(1);
 const REFRESHES: usize = 3;
 
 /// Adds each check once for each of its Envoys, with a stage of its own.
-pub(crate) fn add(runner: &mut Runner, program: &'static Path, checks: &[Row]) {
+pub(crate) fn add(
+    runner: &mut Runner,
+    program: &'static Path,
+    version: EnvoyVersion,
+    checks: &[Row],
+) {
     for &(name, bootstraps, check) in checks {
         for &bootstrap in bootstraps {
-            runner.add(
-                format!("{name} over {}", bootstrap.name()),
-                async move || {
-                    let mut stage = Stage::set(program, bootstrap).await?;
-                    let result = check(&mut stage).await;
-                    result.map_err(|error| {
-                        format!("{error}\n{}", stage.plane.recorder().trace()).into()
-                    })
-                },
-            );
+            let run = async move || -> Result<(), TestError> {
+                let mut stage = Stage::set(program, version, bootstrap).await?;
+                let result = check(&mut stage).await;
+                result
+                    .map_err(|error| format!("{error}\n{}", stage.plane.recorder().trace()).into())
+            };
+            let case = format!("{name} over {}", bootstrap.name());
+            match Need::of(name, bootstrap).filter(|need| version < need.0) {
+                None => runner.add(case, run),
+                Some(need) => {
+                    let case = format!("{case} fails before {}", need.0);
+                    runner.add(case, async move || need.is_unmet(run().await));
+                }
+            }
         }
     }
 }
@@ -120,15 +133,21 @@ pub(crate) fn add(runner: &mut Runner, program: &'static Path, checks: &[Row]) {
 /// A control plane, the Envoy program, and a backend.
 pub(crate) struct Stage {
     program: std::path::PathBuf,
+    version: EnvoyVersion,
     bootstrap: Bootstrap,
     plane: TestControlPlane,
     backend: Backend,
 }
 
 impl Stage {
-    async fn set(program: &Path, bootstrap: Bootstrap) -> Result<Self, TestError> {
+    async fn set(
+        program: &Path,
+        version: EnvoyVersion,
+        bootstrap: Bootstrap,
+    ) -> Result<Self, TestError> {
         Ok(Self {
             program: program.to_owned(),
+            version,
             bootstrap,
             plane: TestControlPlane::start(GROUP).await?,
             backend: Backend::start("backend").await?,
