@@ -21,6 +21,9 @@ mod first_control_plane {}
 #[doc = include_str!("../../docs/guide/from-go-control-plane.md")]
 mod from_go_control_plane {}
 
+#[doc = include_str!("../../docs/guide/message-types.md")]
+mod message_types {}
+
 #[doc = include_str!("../../docs/guide/multi-tenant-gateway.md")]
 mod multi_tenant_gateway {}
 

@@ -4,6 +4,7 @@
 //!   type URL and the name of each message.
 //! * [`build`] has short functions for common clusters, endpoints, listeners and routes. Each returns an ordinary
 //!   message, so you can set its other fields.
+//! * [`MapSorter`] makes resources of encoded messages from your own generated code, with any version of prost.
 //! * [`EnvoyReferences`] reads the references of a resource, for safe transitions and consistency checks.
 //!
 //! ```
@@ -39,8 +40,8 @@
 //! # Ok::<(), portolan_core::ResourceError>(())
 //! ```
 //!
-//! Do not pack them into messages of `portolan-types`: their maps have a random order, so the same content would be sent
-//! again after each publication.
+//! If you pack them into a message of `portolan-types`, pass that message through a [`MapSorter`]. Their maps have a random
+//! order, so the same content would otherwise be sent again after each publication.
 //!
 //! # Limits
 //! This crate does not validate resources. Use the crate `portolan-consistency` to find missing references and invalid
@@ -52,9 +53,11 @@ pub mod build;
 #[cfg(feature = "envoy-types")]
 mod envoy_types;
 mod inner;
+mod map_sorter;
 mod typed;
 
 #[doc(hidden)]
 pub use inner::{bound_addresses, inner_name};
+pub use map_sorter::{MapSortError, MapSorter};
 pub use portolan_references::EnvoyReferences;
 pub use typed::{AddTyped, TypedResource};

@@ -14,6 +14,8 @@ use prost::Message;
 ///
 /// Implement this trait for your own messages to serve them like Envoy's. Virtual hosts and locality endpoints do not
 /// implement it, since these messages do not contain their resource name.
+///
+/// Use a [`MapSorter`](crate::MapSorter) instead if your message has a `HashMap`, or if it comes from another version of prost.
 pub trait TypedResource: Message + Sized {
     /// The type URL.
     const TYPE_URL: TypeUrl;
@@ -23,7 +25,9 @@ pub trait TypedResource: Message + Sized {
 
     /// Encodes the message. The returned builder can set aliases, a TTL or a version.
     ///
-    /// Equal messages have equal bytes, and therefore equal versions.
+    /// The version is a hash of the bytes. Equal messages have equal bytes only if all their maps are `BTreeMap`s, as in
+    /// `portolan-types`. A message with a `HashMap`, also inside an `Any`, gets another version each time that it is built, and
+    /// clients receive it again.
     fn to_resource(&self) -> ResourceBuilder {
         Resource::builder(Self::TYPE_URL, self.resource_name(), self.encode_to_vec())
     }

@@ -35,9 +35,11 @@ fn custom_node_hash() {
 
 #[test]
 fn custom_resource_type() {
-    shows(
-        env!("CARGO_BIN_EXE_custom_resource_type"),
-        &[
+    let program = Program::start(env!("CARGO_BIN_EXE_custom_resource_type"), [""; 0]);
+    // There is no further line, because an unchanged flag is not sent again.
+    assert_eq!(
+        program.finish(),
+        [
             "checkout: enabled for 10 % of users",
             "dark-mode: enabled for 50 % of users",
             "reviews: enabled for 100 % of users",
