@@ -171,7 +171,7 @@ fn listeners() -> [(&'static str, Listener); 5] {
     ]
 }
 
-fn clusters() -> [(&'static str, Cluster); 6] {
+fn clusters() -> [(&'static str, Cluster); 7] {
     [
         ("EDS", build::eds_cluster("web")),
         ("EDS with HTTP/2", build::eds_cluster("web").with_http2()),
@@ -179,6 +179,10 @@ fn clusters() -> [(&'static str, Cluster); 6] {
         ("static without endpoints", build::static_cluster("web", [])),
         ("DNS", build::strict_dns_cluster("web", "web.example", 80)),
         ("aggregate", build::aggregate_cluster("web", ["other"])),
+        (
+            "aggregate for gRPC",
+            build::grpc_aggregate_cluster("web", ["other"]),
+        ),
     ]
 }
 

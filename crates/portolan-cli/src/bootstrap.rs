@@ -34,8 +34,10 @@ pub(crate) struct Args {
     /// The port of the control plane.
     #[arg(long, default_value_t = 18000)]
     port: u16,
-    /// A replica of the control plane; repeat it for each one. The client prefers the replica that owns its --cluster,
-    /// and fails over to the others. With --ca, each replica needs a certificate for its own host. If you add --host, Envoy
+    /// A replica of the control plane; repeat it for each one. The client prefers the replica that owns its --cluster.
+    /// Envoy fails over to the others. A gRPC client does so only while it lacks a resource, as at its start: to keep it updated,
+    /// use --host with a load balancer or a DNS name for all replicas.
+    /// With --ca, each replica needs a certificate for its own host. If you add --host, Envoy
     /// expects that name in all certificates instead, and sends it as the authority.
     #[arg(long, value_name = "HOST:PORT[=WEIGHT]", value_parser = replica, conflicts_with = "port")]
     replica: Vec<Replica>,
@@ -64,6 +66,10 @@ pub(crate) struct Args {
     /// For a gRPC client instead of Envoy.
     #[arg(long, conflicts_with_all = ["admin", "sotw"])]
     grpc: bool,
+    /// Let the gRPC client drop a resource that you delete, although GRPC_EXPERIMENTAL_XDS_DATA_ERROR_HANDLING is true. It then
+    /// also drops a resource whose update it NACKs, so one invalid update fails its calls.
+    #[arg(long, requires = "grpc")]
+    fail_on_data_errors: bool,
     /// Serve Envoy's admin interface on this address. It has no authentication.
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<SocketAddr>,
@@ -198,6 +204,9 @@ fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
     }
     let server = |replica: &Replica| {
         let mut server = GrpcServer::new(replica.authority());
+        if args.fail_on_data_errors {
+            server = server.with_feature("fail_on_data_errors");
+        }
         if let Some(ca) = &args.ca {
             server = server.with_ca_file(ca);
         }

@@ -48,7 +48,11 @@ impl GrpcBootstrap {
         }
     }
 
-    /// Adds a control plane for the time in which the previous ones cannot be reached. Old versions of gRPC ignore it.
+    /// Adds a control plane for a client that lacks a resource and cannot reach the previous ones, as at its start (gRFC A71).
+    /// Old versions of gRPC ignore it.
+    ///
+    /// A client that has all its resources does not fall back: it keeps them, and misses all changes until its control plane
+    /// returns. For a failover, give it one server whose address is a load balancer, or a DNS name for all replicas.
     #[must_use]
     pub fn with_fallback(mut self, server: GrpcServer) -> Self {
         self.servers.push(server);
@@ -108,7 +112,11 @@ impl GrpcServer {
         self
     }
 
-    /// Adds a server feature, such as `fail_on_data_errors`. Clients ignore features that they do not know.
+    /// Adds a server feature. Clients ignore features that they do not know.
+    ///
+    /// A client with `GRPC_EXPERIMENTAL_XDS_DATA_ERROR_HANDLING=true` keeps using deleted resources, unless its server has the
+    /// feature `fail_on_data_errors` (gRFC A88). With the feature it also drops a resource whose update it NACKs, so one invalid
+    /// update fails its calls.
     #[must_use]
     pub fn with_feature(mut self, feature: impl Into<String>) -> Self {
         self.features.push(feature.into());

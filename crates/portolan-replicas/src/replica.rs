@@ -68,8 +68,8 @@ impl Replica {
 /// Orders the replicas for a node group by weighted rendezvous hashing. The first one owns the group, and the next one
 /// takes over if it fails. A new replica only takes groups; no group moves between the others.
 ///
-/// List the replicas in this order in the bootstrap of a gRPC client. For Envoy, use
-/// [`bootstrap_cluster`](crate::bootstrap_cluster).
+/// List the replicas in this order in the bootstrap of a gRPC client, which uses a later one only while it lacks a resource. For
+/// Envoy, use [`bootstrap_cluster`](crate::bootstrap_cluster).
 pub fn rank<'a>(replicas: impl IntoIterator<Item = &'a Replica>, group: &str) -> Vec<&'a Replica> {
     let with_distance = |replica: &'a Replica| (replica.distance(group), replica);
     let mut ranked: Vec<_> = replicas.into_iter().map(with_distance).collect();

@@ -47,6 +47,14 @@ fn the_bootstrap_of_grpc_has_the_address_of_the_server() {
 }
 
 #[test]
+fn a_grpc_client_fails_on_data_errors_of_each_replica_only_with_the_flag() {
+    let replicas = ["--grpc", "--replica", "a:1", "--replica", "b:1"];
+    assert!(!bootstrap(&replicas).contains("fail_on_data_errors"));
+    let text = bootstrap(&[&replicas[..], &["--fail-on-data-errors"]].concat());
+    assert_eq!(text.matches("\"fail_on_data_errors\"").count(), 2, "{text}");
+}
+
+#[test]
 fn bootstraps_list_the_owner_of_the_group_first() {
     for client in ["--sotw", "--grpc"] {
         let text = bootstrap(&[client, "--replica", "small:1", "--replica", "large:1=60000"]);
@@ -66,6 +74,7 @@ fn envoy_prefers_ipv4_for_the_name_of_the_control_plane() {
 fn flags_with_which_envoy_cannot_connect_are_errors() {
     for (options, reason) in [
         (["--id=", "--sotw"], "--id is empty"),
+        (["--id=a", "--fail-on-data-errors"], "--grpc"),
         (
             ["--id=a", "--host=xds.example:443"],
             "without a scheme or a port",

@@ -8,10 +8,12 @@ use portolan_types::envoy::config::cluster::v3::cluster::common_lb_config::{
 use portolan_types::envoy::config::cluster::v3::cluster::{
     ClusterDiscoveryType, CustomClusterType, DiscoveryType, DnsLookupFamily, EdsClusterConfig, LbPolicy,
 };
-use portolan_types::envoy::config::cluster::v3::{Cluster, OutlierDetection};
+use portolan_types::envoy::config::cluster::v3::load_balancing_policy::Policy;
+use portolan_types::envoy::config::cluster::v3::{Cluster, LoadBalancingPolicy, OutlierDetection};
 use portolan_types::envoy::config::core::v3::config_source::ConfigSourceSpecifier;
 use portolan_types::envoy::config::core::v3::{
     ApiVersion, HealthCheck, Http2ProtocolOptions, KeepaliveSettings, SelfConfigSource,
+    TypedExtensionConfig,
 };
 use portolan_types::envoy::extensions::clusters::aggregate::v3::ClusterConfig;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
@@ -20,6 +22,7 @@ use portolan_types::envoy::extensions::upstreams::http::v3::http_protocol_option
 use portolan_types::envoy::extensions::upstreams::http::v3::http_protocol_options::{
     ExplicitHttpConfig, UpstreamProtocolOptions,
 };
+use prost::Message as _;
 
 use super::duration::duration;
 use super::tls::tls_socket;
@@ -40,7 +43,7 @@ pub fn eds_cluster(name: impl Into<String>) -> Cluster {
     }
 }
 
-/// A static cluster: the endpoints are part of the cluster.
+/// A static cluster: the endpoints are part of the cluster. gRPC clients NACK it; give them an [`eds_cluster`].
 #[must_use]
 pub fn static_cluster(
     name: impl Into<String>,
@@ -54,7 +57,7 @@ pub fn static_cluster(
 }
 
 /// A cluster whose endpoints are all IPv4 addresses that DNS returns for a host name. If there are none, they are its IPv6
-/// addresses.
+/// addresses. gRPC clients NACK it, because their only type for DNS is `LOGICAL_DNS`.
 #[must_use]
 pub fn strict_dns_cluster(name: impl Into<String>, host: impl Into<String>, port: u16) -> Cluster {
     let cluster = of_type(name, DiscoveryType::StrictDns);
@@ -68,6 +71,8 @@ pub fn strict_dns_cluster(name: impl Into<String>, host: impl Into<String>, port
 }
 
 /// An aggregate cluster: sends requests to the first of its members that has healthy endpoints.
+///
+/// gRPC clients NACK its load balancing policy. Give them a [`grpc_aggregate_cluster`].
 #[must_use]
 pub fn aggregate_cluster<S: Into<String>>(
     name: impl Into<String>,
@@ -88,22 +93,63 @@ pub fn aggregate_cluster<S: Into<String>>(
     }
 }
 
+/// An [`aggregate_cluster`] that both gRPC clients and Envoy accept.
+#[must_use]
+pub fn grpc_aggregate_cluster<S: Into<String>>(
+    name: impl Into<String>,
+    members: impl IntoIterator<Item = S>,
+) -> Cluster {
+    // Envoy requires the policy of the cluster, which gRPC lacks. Each client takes the first policy of the list that it has.
+    // The second one equals gRPC's default, for the versions that apply it to the members instead of theirs (gRFC A75).
+    let round_robin = LoadBalancingPolicy {
+        policies: vec![policy("round_robin", "RoundRobin", Vec::new())],
+    };
+    // `WrrLocality` needs a feature of `portolan-types`. Its only field has the number 1, which prost also gives to plain bytes.
+    let by_locality = round_robin.encode_to_vec().encode_to_vec();
+    let policies = vec![
+        policy("cluster_provided", "ClusterProvided", Vec::new()),
+        policy("wrr_locality", "WrrLocality", by_locality),
+    ];
+    Cluster {
+        // grpc-go checks this field even if there is a list.
+        lb_policy: LbPolicy::RoundRobin.into(),
+        load_balancing_policy: Some(LoadBalancingPolicy { policies }),
+        ..aggregate_cluster(name, members)
+    }
+}
+
+/// One of Envoy's load balancing policies, with its encoded message.
+fn policy(package: &str, message: &str, config: Vec<u8>) -> Policy {
+    let family = "type.googleapis.com/envoy.extensions.load_balancing_policies";
+    Policy {
+        typed_extension_config: Some(TypedExtensionConfig {
+            name: format!("envoy.load_balancing_policies.{package}"),
+            typed_config: Some(Any {
+                type_url: format!("{family}.{package}.v3.{message}"),
+                value: config.into(),
+            }),
+        }),
+    }
+}
+
 /// Setters for clusters.
 pub trait ClusterExt: Sized {
-    /// Uses HTTP/2 for the endpoints, as gRPC services require.
+    /// Uses HTTP/2 for the endpoints, as gRPC services require. gRPC clients do not need it.
     #[must_use]
     fn with_http2(self) -> Self;
 
     /// Uses HTTP/2 for the endpoints, and sends a ping on each connection every `interval`. Closes the connection if the
-    /// endpoint does not respond within `timeout`.
+    /// endpoint does not respond within `timeout`. gRPC clients ignore it.
     #[must_use]
     fn with_keepalive(self, interval: Duration, timeout: Duration) -> Self;
 
     /// Uses TLS for the endpoints, see [`upstream_tls`](super::upstream_tls).
+    ///
+    /// gRPC clients NACK the contexts of the builders, because they take certificates only from the providers in their bootstrap.
     #[must_use]
     fn with_tls(self, tls: &UpstreamTlsContext) -> Self;
 
-    /// Adds a health check, such as [`http_health_check`](super::http_health_check).
+    /// Adds a health check, such as [`http_health_check`](super::http_health_check). gRPC clients ignore it.
     #[must_use]
     fn with_health_check(self, check: HealthCheck) -> Self;
 
@@ -112,10 +158,12 @@ pub trait ClusterExt: Sized {
     fn with_outlier_detection(self, detection: OutlierDetection) -> Self;
 
     /// Sends each request to the endpoint with fewer active requests, of two that are chosen at random.
+    ///
+    /// `grpcio` and the other clients on gRPC's C core NACK it.
     #[must_use]
     fn with_least_request(self) -> Self;
 
-    /// Distributes requests by the weights of the localities. Envoy ignores these weights by default.
+    /// Distributes requests by the weights of the localities. Envoy ignores these weights by default; gRPC clients always use them.
     #[must_use]
     fn with_locality_weights(self) -> Self;
 

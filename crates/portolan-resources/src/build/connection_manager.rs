@@ -45,10 +45,13 @@ pub(super) fn with_router_only(routes: impl Into<String>) -> HttpConnectionManag
 /// Setters for HTTP connection managers.
 pub trait HttpConnectionManagerExt: Sized {
     /// Adds a filter behind the other ones, and before the router.
+    ///
+    /// gRPC NACKs a listener with a filter that it lacks. Its clients lack all filters of this module: CORS, JWT, RBAC and both rate
+    /// limits.
     #[must_use]
     fn with_filter<M: Message + Name>(self, name: impl Into<String>, config: &M) -> Self;
 
-    /// Adds an access log, such as a [`file_access_log`](super::file_access_log).
+    /// Adds an access log, such as a [`file_access_log`](super::file_access_log). gRPC ignores it.
     #[must_use]
     fn with_access_log<M: Message + Name>(self, config: &M) -> Self;
 
@@ -59,6 +62,8 @@ pub trait HttpConnectionManagerExt: Sized {
     fn with_inline_routes(self, routes: RouteConfiguration) -> Self;
 
     /// Requests the route configuration from `source` instead of ADS. Has no effect on inline routes.
+    ///
+    /// gRPC NACKs the services and files of this module, because it has only its ADS stream.
     #[must_use]
     fn with_route_source(self, source: ConfigSource) -> Self;
 }
@@ -93,7 +98,7 @@ impl HttpConnectionManagerExt for HttpConnectionManager {
 pub trait HostPortExt: Sealed {
     /// Removes any port from the host, before filters and routes see it. The backend also gets the host without the port.
     ///
-    /// Otherwise the domain `shop.example` does not match a request for `shop.example:8080`.
+    /// Otherwise the domain `shop.example` does not match a request for `shop.example:8080`. gRPC ignores this setting.
     #[must_use]
     fn without_host_port(self) -> Self;
 }

@@ -9,6 +9,9 @@ use prost::{Message, Name};
 
 /// Overrides the configuration of HTTP filters for a route, a virtual host, a route configuration, or one cluster of a
 /// weighted route. The most specific override applies.
+///
+/// gRPC clients NACK a route configuration with an override for a filter that they lack, and `grpcio` also one with a disabled
+/// filter.
 pub trait FilterConfigExt: Sized {
     /// Overrides the configuration of the filter `name`. Some filters have a separate message for this.
     #[must_use]

@@ -9,6 +9,11 @@
 //!
 //! `ext_authz` and `ext_authz_context` need the feature `http-filters`.
 //!
+//! The builders are written for Envoy, and proxyless gRPC clients read only a part of its API. For them, use [`api_listener`],
+//! [`eds_cluster`], [`grpc_aggregate_cluster`], endpoints, and forwarding routes with their matchers. They have none of the HTTP
+//! filters, secrets, TLS contexts, access logs, health checks and bootstraps of this module. Each setter that attaches one of these
+//! states whether gRPC ignores or NACKs it.
+//!
 //! ```
 //! use std::time::Duration;
 //!
@@ -72,7 +77,10 @@ pub use bootstrap::{AuthorityExt, BootstrapExt, bootstrap, node};
 pub use bootstrap::{RAISED_REGEX_LIMIT, default_runtime};
 pub use circuit_breaker::CircuitBreakerExt;
 pub use client_address::TrustedHopsExt;
-pub use cluster::{ClusterExt, aggregate_cluster, eds_cluster, static_cluster, strict_dns_cluster};
+pub use cluster::{
+    ClusterExt, aggregate_cluster, eds_cluster, grpc_aggregate_cluster, static_cluster,
+    strict_dns_cluster,
+};
 pub use config_source::{ads, delta_service, file_source, rest_service, sotw_service};
 pub use connection_manager::{HostPortExt, HttpConnectionManagerExt, http_connection_manager};
 pub use cors::{CorsPolicyExt, cors, cors_policy};

@@ -72,7 +72,7 @@ pub fn weighted_route<S: Into<String>>(
     forward(prefix, ClusterSpecifier::WeightedClusters(clusters))
 }
 
-/// Redirects requests whose path starts with `prefix` to the same URL with HTTPS.
+/// Redirects requests whose path starts with `prefix` to the same URL with HTTPS. gRPC clients fail such calls.
 #[must_use]
 pub fn https_redirect(prefix: impl Into<String>) -> Route {
     redirect(
@@ -85,6 +85,8 @@ pub fn https_redirect(prefix: impl Into<String>) -> Route {
 }
 
 /// Redirects requests whose path starts with `prefix`, and replaces that prefix. The replacement must not be empty.
+///
+/// gRPC clients fail such calls.
 #[must_use]
 pub fn prefix_redirect(prefix: impl Into<String>, replacement: impl Into<String>) -> Route {
     redirect(
@@ -97,6 +99,9 @@ pub fn prefix_redirect(prefix: impl Into<String>, replacement: impl Into<String>
 }
 
 /// Retries failed requests at most `retries` times. `retry_on` lists Envoy's conditions, such as `5xx,reset`.
+///
+/// gRPC clients use only the conditions `cancelled`, `deadline-exceeded`, `internal`, `resource-exhausted` and `unavailable`. They
+/// NACK a policy with 0 retries.
 #[must_use]
 pub fn retry_policy(retry_on: impl Into<String>, retries: u32) -> RetryPolicy {
     RetryPolicy {
@@ -114,6 +119,8 @@ pub trait RouteExt: Sized {
     fn with_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
 
     /// Sets the time for the complete response, retries included. Envoy's default is 15 s; zero disables the timeout.
+    ///
+    /// gRPC clients ignore it. Use [`with_max_stream_duration`](super::RouteActionExt::with_max_stream_duration) for them.
     #[must_use]
     fn with_timeout(self, timeout: Duration) -> Self;
 
@@ -121,7 +128,7 @@ pub trait RouteExt: Sized {
     #[must_use]
     fn with_retries(self, policy: RetryPolicy) -> Self;
 
-    /// Replaces the matched prefix of the path before the request is forwarded.
+    /// Replaces the matched prefix of the path before the request is forwarded. gRPC clients send the path unchanged.
     ///
     /// Envoy ignores an empty replacement. To remove the prefix `/api`, match `/api/` and replace it with `/`.
     ///
@@ -132,7 +139,7 @@ pub trait RouteExt: Sized {
 
     /// Sends a descriptor with these entries to the rate limit service, see
     /// [`global_rate_limit`](super::global_rate_limit). Each call adds a descriptor. The request is allowed if the service
-    /// allows all of them.
+    /// allows all of them. gRPC clients ignore it.
     #[must_use]
     fn with_rate_limit(self, entries: impl IntoIterator<Item = LimitEntry>) -> Self;
 }

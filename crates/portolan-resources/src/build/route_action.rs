@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use portolan_types::envoy::config::core::v3::DataSource;
 use portolan_types::envoy::config::core::v3::data_source::Specifier;
 use portolan_types::envoy::config::route::v3::redirect_action::{
@@ -7,6 +9,7 @@ use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::config::route::v3::route_action::UpgradeConfig;
 use portolan_types::envoy::config::route::v3::{DirectResponseAction, RedirectAction, Route};
 
+use super::duration::duration;
 use super::route::{forwarding, redirect, route};
 use super::sealed::Sealed;
 
@@ -28,6 +31,8 @@ pub fn direct_response(prefix: impl Into<String>, status: u16, body: impl Into<S
 }
 
 /// Redirects requests whose path starts with `prefix` to the same path on another host, with the status 301.
+///
+/// gRPC clients fail such calls.
 #[must_use]
 pub fn host_redirect(prefix: impl Into<String>, host: impl Into<String>) -> Route {
     let action = RedirectAction {
@@ -41,9 +46,17 @@ pub fn host_redirect(prefix: impl Into<String>, host: impl Into<String>) -> Rout
 pub trait RouteActionExt: Sealed {
     /// Lets the requests of a forwarding route upgrade to WebSockets. Envoy otherwise responds to an upgrade with 403.
     ///
-    /// The upgrade passes the same filters as any request. The cluster must use HTTP/1.1.
+    /// The upgrade passes the same filters as any request. The cluster must use HTTP/1.1. gRPC clients ignore it.
     #[must_use]
     fn with_websockets(self) -> Self;
+
+    /// Limits the whole time of a request or call on a forwarding route. Zero disables the limit.
+    ///
+    /// This is the timeout of gRPC clients: a call fails with `DEADLINE_EXCEEDED` after this time, or after its own deadline if
+    /// that is earlier. Envoy applies it instead of [`with_timeout`](super::RouteExt::with_timeout), and counts from the start
+    /// of the request.
+    #[must_use]
+    fn with_max_stream_duration(self, limit: Duration) -> Self;
 
     /// Replaces the whole path of a redirect. The query stays, unless `path` has one.
     #[must_use]
@@ -64,6 +77,13 @@ impl RouteActionExt for Route {
                 upgrade_type: "websocket".to_owned(),
                 ..UpgradeConfig::default()
             });
+        })
+    }
+
+    fn with_max_stream_duration(self, limit: Duration) -> Self {
+        forwarding(self, |action| {
+            let limits = action.max_stream_duration.get_or_insert_default();
+            limits.max_stream_duration = Some(duration(limit));
         })
     }
 

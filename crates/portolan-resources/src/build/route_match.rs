@@ -28,7 +28,7 @@ pub trait RouteMatchExt: Sealed {
     /// Matches the paths that start with these whole segments: `/api` matches `/api` and `/api/users`, but not `/apis`.
     ///
     /// Slashes at the end of `prefix` are ignored, so `/` matches every path. Envoy NACKs a prefix with `?` or `#`. gRPC clients
-    /// support only `/`.
+    /// NACK each prefix but `/`.
     #[must_use]
     fn with_path_segments(self, prefix: impl Into<String>) -> Self;
 
