@@ -1,12 +1,26 @@
-//! Builds the clients of all gRPC implementations, and prints the scenarios that each one passes.
+//! Builds the clients of all gRPC implementations and of Junction, and prints the scenarios that each one passes.
 
 use std::fs;
 use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::grpc;
 use crate::workspace::{Workspace, capture, succeed};
+use crate::{grpc, program};
+
+/// A cargo workspace that the gates for each change do not compile.
+pub(crate) const JUNCTION: &str = "tests/clients/junction";
+
+/// Gate: `junction-core`, the only client for delta besides Envoy, follows changes.
+pub(crate) fn junction(workspace: &Workspace) -> Result<String> {
+    let client = junction_client(workspace)?;
+    succeed(
+        program::command(workspace, "grpc")?
+            .arg("--junction")
+            .arg(client),
+    )?;
+    Ok(String::new())
+}
 
 /// A client that cannot be built is named and skipped, since few machines have all toolchains.
 pub(crate) fn run(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
@@ -16,7 +30,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
         ("old-python", old),
         ("java", java(workspace)),
         ("node", node(workspace)),
-        ("rust", rust(workspace)),
+        ("rust", rust(workspace, "rust", "portolan-grpc-client")),
+        ("junction", junction_client(workspace)),
     ] {
         match built {
             Ok(path) => all.push(format!("--{name}={}", path.display())),
@@ -62,10 +77,15 @@ fn node(workspace: &Workspace) -> Result<PathBuf> {
     Ok(out.join("client.js"))
 }
 
-fn rust(workspace: &Workspace) -> Result<PathBuf> {
-    let out = workspace.path("target/clients/rust");
-    let manifest = "--manifest-path=tests/clients/rust/Cargo.toml";
-    let mut cargo = workspace.cargo(["build", "--locked", manifest, "--target-dir"]);
+fn junction_client(workspace: &Workspace) -> Result<PathBuf> {
+    rust(workspace, "junction", "portolan-junction-client")
+}
+
+/// Builds the workspace in a directory of `tests/clients`, and returns its program.
+fn rust(workspace: &Workspace, directory: &str, program: &str) -> Result<PathBuf> {
+    let out = workspace.path("target/clients").join(directory);
+    let manifest = format!("--manifest-path=tests/clients/{directory}/Cargo.toml");
+    let mut cargo = workspace.cargo(["build", "--locked", &manifest, "--target-dir"]);
     capture(cargo.arg(&out))?;
-    Ok(out.join("debug/portolan-grpc-client"))
+    Ok(out.join("debug").join(program))
 }

@@ -2,11 +2,12 @@
 
 use anyhow::Result;
 
+use crate::clients::JUNCTION;
 use crate::lint::WORKSPACES;
 use crate::workspace::{Workspace, succeed};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
-    for directory in WORKSPACES {
+    for directory in WORKSPACES.into_iter().chain([JUNCTION]) {
         succeed(
             workspace
                 .cargo(["fmt", "--check"])

@@ -7,10 +7,13 @@
 //! ```
 
 mod client;
+mod grpcio;
+mod junction;
 mod matrix;
 mod peer;
 mod relay;
 mod scenario;
+mod stage;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -43,6 +46,9 @@ struct Args {
     /// The program of `tests/clients/rust`.
     #[arg(long, value_name = "PATH")]
     rust: Option<PathBuf>,
+    /// The program of `tests/clients/junction`.
+    #[arg(long, value_name = "PATH")]
+    junction: Option<PathBuf>,
     /// Run only the matrix, and verify that clients still fail the scenarios that they are known to fail.
     #[arg(long)]
     matrix: bool,
@@ -75,11 +81,20 @@ fn main() -> ExitCode {
     for _ in 0..args.runs {
         for program in programs.iter().filter(|_| !args.matrix) {
             add_changes(&mut runner, program, args.peer.as_deref());
+            if program.name == "grpcio" {
+                grpcio::add(&mut runner, program);
+            }
+        }
+        if let Some(path) = &args.junction {
+            let (name, command) = ("junction", vec![path.clone()]);
+            junction::add(&mut runner, &Program { name, command });
         }
         matrix.add(&mut runner, args.matrix);
     }
     let code = runner.finish(AT_ONCE);
-    print!("{matrix}");
+    if !programs.is_empty() {
+        print!("{matrix}");
+    }
     code
 }
 

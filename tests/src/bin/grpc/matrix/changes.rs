@@ -6,10 +6,10 @@ use portolan::core::ResourceFailure;
 use portolan::core::well_known::{CLUSTER, LISTENER};
 use portolan_tests::TestError;
 
-use super::stage::Stage;
 use crate::TARGET;
 use crate::client::{Client, Program};
 use crate::scenario::fill;
+use crate::stage::Stage;
 
 pub(super) async fn first_call(program: &Program) -> Result<(), TestError> {
     let stage = Stage::start().await?;

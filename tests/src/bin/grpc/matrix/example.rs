@@ -3,8 +3,8 @@
 use portolan_tests::{Backend, TestError};
 
 use self::service::{Service, translate};
-use super::stage::Stage;
 use crate::client::Program;
+use crate::stage::Stage;
 
 #[path = "../../../../../examples/src/bin/proxyless_grpc/service.rs"]
 mod service;

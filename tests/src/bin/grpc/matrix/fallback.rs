@@ -5,9 +5,9 @@ use portolan_files::{GrpcBootstrap, GrpcServer};
 use portolan_tests::{Forwarder, Identity, TestError};
 use tempfile::TempDir;
 
-use super::stage::Stage;
 use crate::GROUP;
 use crate::client::{Client, Program};
+use crate::stage::Stage;
 
 /// Nothing listens on this port.
 const UNREACHABLE: &str = "127.0.0.1:1";

@@ -4,8 +4,8 @@ use portolan::prelude::*;
 use portolan_tests::{TestError, eventually};
 use tokio::time::{Instant, timeout_at};
 
-use super::stage::Stage;
 use crate::client::{Program, TIMEOUT};
+use crate::stage::Stage;
 
 const MIN_CALLS: u64 = 100;
 

@@ -5,7 +5,6 @@ mod example;
 mod fallback;
 mod load;
 mod server;
-mod stage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

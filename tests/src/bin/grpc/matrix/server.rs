@@ -10,8 +10,8 @@ use tonic::client::Grpc;
 use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
 
-use super::stage::Stage;
 use crate::client::{Program, TIMEOUT};
+use crate::stage::Stage;
 
 pub(super) async fn run(program: &Program) -> Result<(), TestError> {
     // A socket that does not listen keeps the system from assigning the port again, and the server can still bind it.
