@@ -4,7 +4,7 @@ use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan_core::{Name, Reference, References, Resource, Snapshot, Strength, TypeUrl};
 
 use crate::config::set_of;
-use crate::config_types::ConfigTypes;
+use crate::settings::Settings;
 
 /// Returns `model` with the configuration of `config`.
 ///
@@ -14,9 +14,9 @@ pub(crate) fn compose(
     config: &Snapshot,
     model: &Snapshot,
     earlier: &[&Snapshot],
-    types: &ConfigTypes,
-    references: &dyn References,
+    settings: &Settings,
 ) -> Snapshot {
+    let (types, references) = (&settings.types, &*settings.references);
     let mut out = model.rebuild(types.iter().cloned());
     let mut differing = Vec::new();
     for url in types.iter() {
@@ -76,14 +76,13 @@ pub(crate) fn add_missing(
 pub(crate) fn removed_secrets(
     config: &Snapshot,
     model: &Snapshot,
-    types: &ConfigTypes,
-    references: &dyn References,
+    settings: &Settings,
 ) -> Vec<(Resource, Name)> {
     let Some(secrets) = model.set(&SECRET) else {
         return Vec::new();
     };
-    let mut removed = Vec::new();
-    for resource in types.changed(config, model) {
+    let (mut removed, references) = (Vec::new(), &*settings.references);
+    for resource in settings.types.changed(config, model) {
         let needed = resource.facts(references).references().iter();
         for reference in
             needed.filter(|it| *it.target() == SECRET && it.strength() == Strength::Hard)

@@ -113,13 +113,7 @@ impl Group {
     pub(crate) fn missing_secret(&mut self, to: ConfigId) -> Option<String> {
         let served = self.variant_of(self.served()?, "");
         let (config, model) = (self.archive.filled(to)?, &self.archive.model()?.snapshot);
-        let mut removed = removed_secrets(
-            &config,
-            model,
-            &self.settings.types,
-            &*self.settings.references,
-        )
-        .into_iter();
+        let mut removed = removed_secrets(&config, model, &self.settings).into_iter();
         match removed.find(|(_, name)| {
             served
                 .as_ref()
@@ -173,11 +167,7 @@ impl Group {
             }
             let (variant, model) = (self.chosen(id)?, &self.archive.model()?.snapshot);
             return Some(match is_resumed {
-                true => Offer::Partial(variant.without_model_source(
-                    model,
-                    &self.settings.types,
-                    &*self.settings.references,
-                )),
+                true => Offer::Partial(variant.without_model_source(model, &self.settings)),
                 false => Offer::Provisional(variant.snapshot),
             });
         }

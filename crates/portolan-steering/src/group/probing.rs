@@ -57,14 +57,14 @@ impl Probing {
         } else if before.snapshot.id() != assigned.snapshot.id()
             && let Some(variant) = &mut self.variant
         {
-            variant.update(archive, references);
+            variant.update(archive, settings);
         }
         if self.probe.state() == Progress::Failed {
             return None;
         }
         if self.variant.is_none() {
             let config = self.hide_unreceived(&self.probe.config(&assigned.snapshot, references));
-            self.variant = Some(Variant::new(assigned.origin, config, archive, references));
+            self.variant = Some(Variant::new(assigned.origin, config, archive, settings));
         }
         self.variant.clone()
     }

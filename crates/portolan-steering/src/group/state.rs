@@ -237,13 +237,7 @@ impl Group {
             (Some(Hurry::Everything(model)), _) => self.adopt(&model),
             (Some(Hurry::Endpoints(model)), Some(mut current)) => {
                 let old = &current.snapshot;
-                current.snapshot = compose(
-                    old,
-                    &model.snapshot,
-                    &[old],
-                    &self.settings.types,
-                    &*self.settings.references,
-                );
+                current.snapshot = compose(old, &model.snapshot, &[old], &self.settings);
                 self.adopt(&current);
             }
             _ => {}
@@ -416,7 +410,7 @@ impl Group {
                     &previous.snapshot,
                     &model.snapshot,
                     &self.archive,
-                    &*self.settings.references,
+                    &self.settings,
                 );
             }
             None => {

@@ -59,41 +59,25 @@ impl Group {
     }
 
     fn rollout_status(&self, rollout: &Rollout) -> RolloutStatus {
-        let total = self
-            .judge
-            .as_ref()
-            .map(|judge| judge.total.clone())
-            .unwrap_or_default();
-        let view = self.fleet.view();
+        let (judge, view) = (self.judge.as_ref(), self.fleet.view());
+        let total = judge.map(|it| it.total.clone()).unwrap_or_default();
+        let own = judge.map(|it| it.outlook(&self.settings.clock));
+        let own = own.unwrap_or_default();
         let cohort = view.state.cohort_of(rollout.to);
         let cohort = cohort.filter(|it| it.verdict.is_none() && self.shares_rollout(&view));
-        let own = self
-            .judge
-            .as_ref()
-            .map(|it| it.outlook(&self.settings.clock));
-        let own = own.unwrap_or_default();
-        let (acked, nacked, waiting, soak_ends, waits_for) =
-            match cohort.and_then(|it| self.fleet.rollout(it)) {
-                Some(it) => (it.acked, it.nacked, it.waiting, it.soak_ends, it.waits_for),
-                None => (
-                    total.acked,
-                    total.nacked.len(),
-                    total.waiting,
-                    own.soak_ends,
-                    own.waits_for,
-                ),
-            };
+        let shared = cohort.and_then(|it| self.fleet.rollout(it));
+        let shared = shared.as_ref();
         RolloutStatus {
             to: rollout.to,
             step: rollout.step + 1,
             steps: self.settings.steps(),
-            acked,
-            nacked,
-            waiting,
+            acked: shared.map_or(total.acked, |it| it.acked),
+            nacked: shared.map_or(total.nacked.len(), |it| it.nacked),
+            waiting: shared.map_or(total.waiting, |it| it.waiting),
             shared: cohort.map(|cohort| cohort.id),
             is_joining: cohort.is_none() && self.shares_rollout(&view),
-            soak_ends,
-            waits_for,
+            soak_ends: shared.map_or(own.soak_ends, |it| it.soak_ends),
+            waits_for: shared.map_or(own.waits_for, |it| it.waits_for.clone()),
             overtaken: rollout.overtaken().collect(),
         }
     }

@@ -1,12 +1,11 @@
 use std::sync::{Arc, OnceLock};
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
-use portolan_core::{References, Resource, ResourceSet, Snapshot};
+use portolan_core::{Resource, ResourceSet, Snapshot};
 
 use crate::archive::Archive;
 use crate::compose::{compose, removed_secrets, with_types, without_types};
 use crate::config::{ConfigId, describe, set_of};
-use crate::config_types::ConfigTypes;
 use crate::quarantine::{Finding, Units, withhold};
 use crate::settings::Settings;
 
@@ -31,7 +30,7 @@ impl Variant {
         origin: ConfigId,
         config: Snapshot,
         archive: &Archive,
-        references: &dyn References,
+        settings: &Settings,
     ) -> Self {
         let snapshots = archive.configs().map(|config| &config.snapshot);
         let snapshots: Vec<_> = snapshots.chain([&config]).collect();
@@ -39,9 +38,8 @@ impl Variant {
         let snapshot = match model.id() == config.id() {
             true => config.clone(),
             false => {
-                let snapshot = compose(&config, model, &snapshots[1..], &archive.types, references);
-                let mut removed =
-                    removed_secrets(&config, model, &archive.types, references).into_iter();
+                let snapshot = compose(&config, model, &snapshots[1..], settings);
+                let mut removed = removed_secrets(&config, model, settings).into_iter();
                 let removed = removed.find(|(_, name)| !has_secret(&snapshot, name));
                 lack = removed.map(|(resource, name)| needs_secret(&resource, &name).into());
                 snapshot
@@ -58,8 +56,8 @@ impl Variant {
     }
 
     /// Takes the endpoints and secrets of a new model.
-    pub(super) fn update(&mut self, archive: &Archive, references: &dyn References) {
-        *self = Self::new(self.origin, self.snapshot.clone(), archive, references);
+    pub(super) fn update(&mut self, archive: &Archive, settings: &Settings) {
+        *self = Self::new(self.origin, self.snapshot.clone(), archive, settings);
     }
 
     /// The variant for a node that has resources, or `None` if the node must keep its configuration.
@@ -70,12 +68,8 @@ impl Variant {
 
     /// The snapshot for a node that may have newer endpoints than the stored model. It only has the endpoints of the clusters
     /// that differ from that model, because the node waits for them.
-    pub(super) fn without_model_source(
-        &self,
-        model: &Snapshot,
-        types: &ConfigTypes,
-        references: &dyn References,
-    ) -> Snapshot {
+    pub(super) fn without_model_source(&self, model: &Snapshot, settings: &Settings) -> Snapshot {
+        let references = &*settings.references;
         let build = || {
             let (clusters, stored) = (
                 set_of(&self.snapshot, &CLUSTER),
@@ -101,7 +95,8 @@ impl Variant {
                     .into_iter()
                     .for_each(|resource| _ = endpoints.upsert(resource.clone()));
             }
-            with_types(&self.snapshot, types.iter()).with_sets([(ENDPOINT, endpoints.finish())])
+            with_types(&self.snapshot, settings.types.iter())
+                .with_sets([(ENDPOINT, endpoints.finish())])
         };
         self.without_model_source.get_or_init(build).clone()
     }
@@ -195,7 +190,7 @@ impl Variants {
             let parts: Vec<_> = parts.map(|finding| finding.part.clone()).collect();
             if !parts.is_empty() {
                 let next = withhold(&config, &fallback, parts, references);
-                if Variant::new(id, next.clone(), archive, references)
+                if Variant::new(id, next.clone(), archive, settings)
                     .lack
                     .is_none()
                 {
@@ -203,7 +198,7 @@ impl Variants {
                 }
             }
         }
-        let mut variant = Variant::new(id, config, archive, references);
+        let mut variant = Variant::new(id, config, archive, settings);
         if archive.types.id(&origin) != id {
             variant.close_gaps(archive);
         }
@@ -227,7 +222,7 @@ impl Variants {
         previous: &Snapshot,
         model: &Snapshot,
         archive: &Archive,
-        references: &dyn References,
+        settings: &Settings,
     ) {
         let is_same = archive.types.iter().all(|url| {
             let id = |snapshot: &Snapshot| {
@@ -244,6 +239,6 @@ impl Variants {
         });
         self.known
             .iter_mut()
-            .for_each(|(_, variant)| variant.update(archive, references));
+            .for_each(|(_, variant)| variant.update(archive, settings));
     }
 }
