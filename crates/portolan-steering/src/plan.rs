@@ -58,7 +58,8 @@ impl RolloutPlan {
     }
 
     /// Sets how long a step may take in addition to its soak time. Default: 120 s. After a quarter of this time, the step
-    /// stops waiting for silent canaries if they are fewer than a quorum.
+    /// stops waiting for silent canaries if they are fewer than a quorum. A step whose lost canaries have successors gets a
+    /// second soak time.
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self

@@ -186,23 +186,17 @@ impl Running {
         let settings = &fleet.settings;
         let nodes = self.observe(fleet, cohort, members, &mut tally).await;
         let now = settings.clock.elapsed();
-        let (others, first_step, is_isolated, is_current) = {
+        let (others, rollout, first_step, is_isolated, is_current) = {
             let exchange = lock(&fleet.exchange);
             let steps = exchange.others.values().filter_map(|(it, _)| it.first_step);
             (
                 exchange.reports(cohort.id, now),
+                exchange.reported(cohort, now),
                 steps.chain(own_step).min(),
                 exchange.error.is_some() && settings.is_shared,
                 exchange.ledger.is_current(),
             )
         };
-        let mut rollout = cohort.rollout.clone();
-        for (replica, other) in &others {
-            match other.to == rollout.to {
-                true => rollout.report(*replica, &other.report),
-                false => rollout.report(*replica, &other.report.outdated()),
-            }
-        }
         let mut observed = tally.observed(settings.quorum);
         (observed.is_isolated, observed.is_open) = (is_isolated, self.is_open || self.may_grow);
         observed.has_unaffected_canaries = first_step.is_some_and(|step| step <= rollout.step);

@@ -10,12 +10,12 @@ use tokio::sync::{Notify, watch};
 
 use super::reports::{Ballot, CohortReport, Progress, ReplicaReport};
 use super::resolver::{Labels, Past, Resolver};
-use super::state::{FleetChange, FleetState};
+use super::state::{Cohort, FleetChange, FleetState};
 use super::withheld::Withheld;
 use crate::config::ConfigId;
 use crate::order::Order;
 use crate::replication::Ledger;
-use crate::rollout::EXPIRY;
+use crate::rollout::{EXPIRY, Rollout};
 use crate::settings::Settings;
 use crate::store_error::StoreError;
 use crate::stores::Stores;
@@ -42,8 +42,8 @@ pub(crate) struct Fleet {
 pub(crate) struct Exchange {
     pub(crate) ledger: Ledger<Arc<FleetState>>,
     pub(crate) own: ReplicaReport,
-    /// The reports of the other replicas, each with the time of its last change.
-    pub(crate) others: BTreeMap<u64, (Arc<ReplicaReport>, Duration)>,
+    /// The reports of the other replicas, each with the time of its last change, or `None` if it is from an earlier process.
+    pub(crate) others: BTreeMap<u64, (Arc<ReplicaReport>, Option<Duration>)>,
     pub(crate) is_read: bool,
     pub(crate) error: Option<(String, SystemTime)>,
 }
@@ -131,15 +131,37 @@ impl Fleet {
 }
 
 impl Exchange {
-    /// The reports of the other replicas on a cohort. An outage of the store is no reason to ignore them.
+    /// The reports of the other live replicas on a cohort. An outage of the store is no reason to ignore them.
     pub(crate) fn reports(&self, cohort: ConfigId, now: Duration) -> Vec<(u64, CohortReport)> {
-        let others = self.others.iter();
-        let live =
-            others.filter(|(_, (_, changed))| self.error.is_some() || now < *changed + EXPIRY);
+        let is_live = |changed: Duration| self.error.is_some() || now < changed + EXPIRY;
+        let live = self
+            .others
+            .iter()
+            .filter(|(_, (_, changed))| changed.is_some_and(is_live));
         live.filter_map(|(replica, (report, _))| {
             let report = report.cohorts.iter().find(|it| it.cohort == cohort)?;
             Some((*replica, report.clone()))
         })
         .collect()
+    }
+
+    /// The rollout of a cohort with the reports of the other replicas. Those of stopped replicas only matter for their seats.
+    pub(crate) fn reported(&self, cohort: &Cohort, now: Duration) -> Rollout {
+        let mut rollout = cohort.rollout.clone();
+        for (replica, (report, _)) in &self.others {
+            let on_step = |it: &&CohortReport| {
+                it.to == cohort.rollout.to && it.report.is_original_in(cohort.rollout.step)
+            };
+            if let Some(other) = report.cohorts.iter().find(on_step) {
+                rollout.report(*replica, &other.report);
+            }
+        }
+        for (replica, other) in self.reports(cohort.id, now) {
+            match other.to == rollout.to {
+                true => rollout.report(replica, &other.report),
+                false => rollout.report(replica, &other.report.outdated()),
+            }
+        }
+        rollout
     }
 }

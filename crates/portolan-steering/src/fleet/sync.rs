@@ -152,14 +152,16 @@ impl Fleet {
                     }
                 }
                 _ => {
+                    let mut report: ReplicaReport =
+                        records.value(&key).await?.1.unwrap_or_default();
                     // In a store that no other replica uses, the report is from an earlier process.
-                    let report = records.value(&key).await?.1.ok();
-                    let report = report
-                        .filter(|_| self.settings.is_shared)
-                        .unwrap_or_default();
+                    let changed = self.settings.is_shared.then_some(now);
+                    if changed.is_none() {
+                        (report.first_step, report.votes) = (None, Vec::new());
+                    }
                     lock(&self.exchange)
                         .others
-                        .insert(replica, (Arc::new(report), now));
+                        .insert(replica, (Arc::new(report), changed));
                     known.reports.insert(replica, (revision, now));
                 }
             }

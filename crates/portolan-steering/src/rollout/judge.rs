@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use super::state::{MAX_INHERITED, Report, Roll, Rollout, RolloutChange};
-use super::turnover::{Attendance, Seats};
+use super::turnover::{Attendance, Seats, Turnover};
 use crate::config::ConfigId;
 use crate::plan::{RolloutPlan, Step};
 use crate::settings::{Clock, Settings};
@@ -37,13 +37,19 @@ struct StepState {
     /// The start of the last health check, and its result.
     check: Option<(Duration, Option<Result<(), String>>)>,
     seats: Seats,
+    /// The time from which the roll of this replica is [original](Roll::is_original). `None` if it came later than the others.
+    original_from: Option<Duration>,
     /// The last roll of each other replica. An earlier release removes them from the record whenever it writes.
     rolls: BTreeMap<u64, Roll>,
-    /// The sum of the rolls, and whether each live replica has one.
+    /// The sum of the rolls of the live replicas, and whether each of them has one.
     roll: Roll,
     is_roll_complete: bool,
+    /// The same with the seats of stopped replicas.
+    turnover: Turnover,
     /// The lost canaries for whose successors the step waits.
     missing: usize,
+    /// Whether all of them have had a successor. It can start late, so the step gets a second soak time.
+    had_successors: bool,
 }
 
 /// The state of a step, for operators.
@@ -75,9 +81,16 @@ impl Judge {
         rollout: &Rollout,
         now: Duration,
     ) -> &'a mut Self {
+        let has_begun = || {
+            rollout
+                .reports
+                .iter()
+                .any(|(_, it)| it.is_original_in(rollout.step))
+        };
         let step = |seats: Option<Seats>| StepState {
             number: rollout.step,
             began: now,
+            original_from: (!has_begun()).then_some(now + FIRST_REPORTS),
             seats: seats.unwrap_or_else(|| Seats::new(now)),
             ..StepState::default()
         };
@@ -130,7 +143,10 @@ impl Judge {
         let elapsed = self.elapsed(&observed, plan, now);
         let is_known = have_all_reported && elapsed >= FIRST_REPORTS;
         let is_refused = step.share().is_none() && self.do_all_labelled_nack();
-        let is_late = elapsed >= plan.timeout.saturating_add(step.soak_time);
+        let soak_times = step
+            .soak_time
+            .saturating_mul(1 + u32::from(self.step.had_successors));
+        let is_late = elapsed >= plan.timeout.saturating_add(soak_times);
         // Without the store, the labelled canaries of the other replicas are unknown.
         let is_final = is_refused && is_known && !observed.is_open && !observed.is_isolated;
         if let Some(failure) = self.failure(settings.quorum, is_final, is_late) {
@@ -193,7 +209,7 @@ impl Judge {
     }
 
     pub(crate) fn outlook(&self, clock: &Clock) -> Outlook {
-        let (step, names) = (&self.step, self.step.roll.turnover.names());
+        let (step, names) = (&self.step, self.step.turnover.names());
         let end = step.soak_end.filter(|_| step.missing == 0);
         Outlook {
             soak_ends: end.and_then(|end| clock.time_at(Duration::ZERO).checked_add(end)),
@@ -245,9 +261,18 @@ impl Judge {
         own.is_soaking = own.acked > 0 && !step.has_soaked(plan, now);
         let roll = own.roll.get_or_insert_default();
         roll.turnover = step.seats.count(&observed.attendance, soak_time, now);
+        roll.is_original = step.original_from.is_some_and(|from| now >= from);
+        let mut original = Turnover::default();
+        if step.original_from.is_some() {
+            original.add(&roll.turnover);
+        }
         (step.roll, step.is_roll_complete) = (roll.clone(), true);
         self.total = own.clone();
         step.rolls.retain(|it, _| self.heartbeats.contains_key(it));
+        for (other, report) in rollout.reports.iter().filter(|it| it.0 != settings.replica) {
+            let roll = report.roll_in(rollout.step);
+            step.rolls.extend(roll.map(|roll| (*other, roll.clone())));
+        }
         // In a store that no other replica uses, the other reports are from earlier processes.
         let is_live = |(other, _): &&(u64, Report)| {
             let arrived = self.heartbeats.get(other).map(|(_, arrived)| *arrived);
@@ -267,8 +292,6 @@ impl Judge {
             if self.total.error.is_empty() {
                 self.total.error.clone_from(&report.error);
             }
-            let roll = report.roll.clone().filter(|_| report.step == rollout.step);
-            step.rolls.extend(roll.map(|roll| (*other, roll)));
             let Some(roll) = step.rolls.get(other) else {
                 step.is_roll_complete = false;
                 continue;
@@ -277,9 +300,12 @@ impl Judge {
             step.roll.labelled += roll.labelled;
             step.roll.labelled_nacks += roll.labelled_nacks;
         }
-        step.seats.gather(&step.roll.turnover, now);
-        let has_others = self.total.coverage.others != 0;
-        step.missing = step.roll.turnover.missing(has_others);
+        step.count_missing(
+            original,
+            &observed.attendance,
+            self.total.coverage.others != 0,
+            now,
+        );
         own.is_soaking |= step.missing > 0 && !soak_time.is_zero();
         self.total.is_soaking |= own.is_soaking;
         self.own = own;
@@ -315,6 +341,7 @@ impl Judge {
         step: &Step,
         nodes: &'a Attendance,
     ) -> Option<&'a String> {
+        // The nodes of a stopped replica look new to the others, so its seats get no successors in this way.
         let turnover = &self.step.roll.turnover;
         let was_drawn =
             step.share().is_some() || rollout.drafted.iter().any(|it| turnover.has_lost(it));
@@ -325,7 +352,7 @@ impl Judge {
     fn failure(&self, quorum: usize, is_refused: bool, is_late: bool) -> Option<RolloutChange> {
         let (total, step) = (&self.total, &self.step);
         let (acked, waiting, nacked) = (total.acked, total.waiting, total.nacked.len());
-        let (error, turnover) = (&total.error, &step.roll.turnover);
+        let (error, turnover) = (&total.error, &step.turnover);
         let by_nacks = |voters: usize, who: String| RolloutChange::Nacked {
             reason: format!("{who} NACKed: {error}"),
             voters: Some(voters.min(quorum)),
@@ -359,6 +386,27 @@ impl Judge {
 }
 
 impl StepState {
+    /// `original` has the part of this replica.
+    fn count_missing(
+        &mut self,
+        mut original: Turnover,
+        nodes: &Attendance,
+        has_others: bool,
+        now: Duration,
+    ) {
+        for roll in self.rolls.values().filter(|it| it.is_original) {
+            original.add(&roll.turnover);
+        }
+        self.turnover.clone_from(&self.roll.turnover);
+        // The nodes of a stopped replica may have moved to an earlier release, which does not count them.
+        if self.is_roll_complete {
+            self.turnover.include(original, nodes);
+        }
+        self.seats.gather(&self.turnover, now);
+        self.missing = self.turnover.missing(has_others);
+        self.had_successors |= self.missing > 0 && self.turnover.has_successors(has_others);
+    }
+
     fn has_soaked(&self, plan: &RolloutPlan, now: Duration) -> bool {
         self.soak_end.is_some_and(|end| match plan.health_check {
             Some(_) => matches!(self.check, Some((started, Some(Ok(())))) if started >= end),

@@ -71,15 +71,29 @@ pub(super) struct Roll {
     /// The canaries that the step selects by their attributes, and those of them that NACK.
     pub(super) labelled: usize,
     pub(super) labelled_nacks: usize,
+    /// Whether the replica has counted since the step began. Its seats then remain if it stops. A replica that comes later may
+    /// have the same nodes.
+    #[serde(default)]
+    pub(super) is_original: bool,
 }
 
 impl Report {
     /// The report after its step has started again. The judge waits for the next one.
     pub(crate) fn outdated(&self) -> Self {
-        Self {
-            drafted: Some(usize::MAX),
-            ..self.clone()
+        let mut report = self.clone();
+        report.drafted = Some(usize::MAX);
+        if let Some(roll) = &mut report.roll {
+            roll.is_original = false;
         }
+        report
+    }
+
+    pub(crate) fn is_original_in(&self, step: usize) -> bool {
+        self.roll_in(step).is_some_and(|it| it.is_original)
+    }
+
+    pub(super) fn roll_in(&self, step: usize) -> Option<&Roll> {
+        self.roll.as_ref().filter(|_| self.step == step)
     }
 }
 

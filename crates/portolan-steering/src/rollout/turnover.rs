@@ -1,7 +1,8 @@
 //! The nodes that come and go during a step. A proxy that a change crashes sends no NACK, so its absence is the only evidence.
 //!
 //! Each node that was connected when the step began has a *seat*. A seat is *steady* while that connection lasts, or when a successor
-//! has soaked. Replicas only add up numbers, because a successor can have another id and another replica.
+//! has soaked. Replicas only add up numbers, because a successor can have another id and another replica. The seats of a replica that
+//! stops remain in its last report, so a restart forgets no lost canary.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
@@ -175,6 +176,15 @@ impl Turnover {
         self.lost.extend(other.lost.iter().cloned());
     }
 
+    /// Includes the seats of replicas that have stopped. `original` is the sum of the replicas that began the step.
+    pub(super) fn include(&mut self, original: Self, nodes: &Attendance) {
+        self.canaries.seats = self.canaries.seats.max(original.canaries.seats);
+        self.others.seats = self.others.seats.max(original.others.seats);
+        let lost = original.lost.into_iter();
+        self.lost
+            .extend(lost.filter(|it| !nodes.present.contains_key(it)));
+    }
+
     /// The canaries that have no soaked successor, unless the turnover of the other nodes explains their number. `has_others` is set
     /// if there are other nodes although they may have no seats.
     pub(super) fn missing(&self, has_others: bool) -> usize {
@@ -197,6 +207,13 @@ impl Turnover {
         self.canaries.seats == 0 || (self.others.seats > 0 && self.others.present == 0)
     }
 
+    /// Whether no canary would be missing if the present ones had soaked.
+    pub(super) fn has_successors(&self, has_others: bool) -> bool {
+        let mut soaked = self.clone();
+        soaked.canaries.steady = soaked.canaries.present;
+        soaked.missing(has_others) == 0
+    }
+
     /// Whether a seat is empty, and no successor has left. The change has then at most crashed its first canaries.
     pub(super) fn needs_successor(&self) -> bool {
         self.canaries.present < self.canaries.seats && !self.relapses_exceed(1)
@@ -213,6 +230,9 @@ impl Turnover {
 
     /// Some of the lost canaries, for a message.
     pub(super) fn names(&self) -> String {
+        if self.lost.is_empty() {
+            return "(their replica has stopped)".to_owned();
+        }
         Vec::from_iter(self.lost.iter().take(MAX_NAMED).map(|it| format!("{it:?}"))).join(", ")
     }
 

@@ -1,8 +1,10 @@
 //! Canaries that crash, and pods that are replaced during a step. The soak time is 10 s, and the step times out 20 s later.
 
+use std::time::Duration;
+
 use portolan_core::Node;
 use portolan_steering::EventKind::StepPassed;
-use portolan_steering::{MemoryStore, Steering, Step};
+use portolan_steering::{MemoryStore, RolloutPlan, Steering, Step};
 use portolan_testkit::EnvoyMux;
 
 use crate::bed::{Envoy, Replica, fleet, model, routes, run};
@@ -180,6 +182,110 @@ async fn after_a_restart_each_canary_counts_once_and_its_loss_is_noticed() {
     fleet.remove(0);
     run(&mut fleet, 30).await;
     assert_failed(&replica, "\"n0\"");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_can_soak_although_it_starts_after_the_timeout() {
+    let step = Step::label("canary", "true").with_soak_time(Duration::from_secs(40));
+    let plan = RolloutPlan::new([step]).with_timeout(Duration::from_secs(5));
+    let (replica, mut fleet) = fleet(Steering::builder().with_rollout(plan), 6).await;
+    replica.publish(&model("b"));
+    run(&mut fleet, 30).await;
+    fleet[0] = pod(&replica, "new", true);
+    run(&mut fleet, 38).await;
+    assert_eq!(routes(&fleet), "bbbaaa");
+    run(&mut fleet, 8).await;
+    assert_eq!(routes(&fleet), "bbbbbb");
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarts_neither_forget_a_lost_canary_nor_add_another_one() {
+    let steps = [Step::label("canary", "true"), Step::percent(0)];
+    for (step, is_shared, crashes) in steps.iter().flat_map(|step| {
+        [(false, false), (false, true), (true, false), (true, true)].map(|(a, b)| (step, a, b))
+    }) {
+        let (directory, store) = (tempfile::tempdir().unwrap(), MemoryStore::default());
+        let steering = || {
+            let steering = on_disk(directory.path()).with_rollout(plan([step.clone()]));
+            match is_shared {
+                true => steering.with_decisions(store.clone()),
+                false => steering,
+            }
+        };
+        let (mut replica, mut fleet) = fleet(steering(), 6).await;
+        replica.publish(&model("b"));
+        run(&mut fleet, 4).await;
+        let first = reached(&fleet)[0];
+        if crashes {
+            fleet.remove(first);
+        }
+        let before = routes(&fleet);
+        for _ in 0..2 {
+            run(&mut fleet, 3).await;
+            fleet.iter_mut().for_each(Envoy::disconnect);
+            drop(replica);
+            replica = Replica::start(steering());
+            replica.publish(&model("b"));
+            fleet.iter_mut().for_each(|it| it.connect_to(&replica.0));
+        }
+        run(&mut fleet, 28).await;
+        if crashes {
+            assert_eq!(routes(&fleet), before, "{step:?} {is_shared}");
+            run(&mut fleet, 15).await;
+            assert_failed(
+                &replica,
+                &format!("lost 1 of its canaries, and no successor has soaked: \"n{first}\""),
+            );
+        } else {
+            run(&mut fleet, 5).await;
+            assert_eq!(routes(&fleet), "bbbbbb", "{step:?} {is_shared}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_canaries_of_a_stopped_replica_must_soak_on_another_one() {
+    for (staying, crashes) in [(0, false), (0, true), (1, false), (1, true)] {
+        let store = MemoryStore::default();
+        let (first, mut envoys) = fleet(in_steps().with_decisions(store.clone()), staying).await;
+        let (second, _) = fleet(in_steps().with_decisions(store), 0).await;
+        envoys.extend(second.envoys(staying..6));
+        run(&mut envoys, 1).await;
+        first.publish(&model("b"));
+        second.publish(&model("b"));
+        run(&mut envoys, 4).await;
+        envoys[staying..]
+            .iter_mut()
+            .for_each(|it| it.connect_to(&first.0));
+        drop(second);
+        run(&mut envoys, 2).await;
+        if crashes {
+            envoys.remove(2);
+        }
+        run(&mut envoys, 38).await;
+        match crashes {
+            true => assert_failed(&first, "lost 1 of its canaries"),
+            false => assert_eq!(routes(&envoys), "bbbbbb"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_rollout_remembers_a_lost_canary_across_a_restart() {
+    for crashes in [false, true] {
+        let mut mesh = Mesh::start(mesh::in_steps, 12).await;
+        mesh.publish(|group| own(group, 2));
+        mesh.run(5).await;
+        if crashes {
+            mesh.nodes.remove(0);
+        }
+        mesh.run(1).await;
+        mesh.restart(0);
+        mesh.run(50).await;
+        let rollback = mesh.status(usize::from(!crashes)).rollback;
+        assert_eq!(rollback.is_some(), crashes, "{rollback:?}");
+        assert!(rollback.is_none_or(|it| it.reason.contains("\"n0\"")));
+    }
 }
 
 #[tokio::test(start_paused = true)]
