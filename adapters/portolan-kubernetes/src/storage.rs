@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const FORBIDDEN: u16 = 403;
 
 /// The reads run beside the watch, so a slow or failed one delays no event.
 #[derive(Clone, Default)]
@@ -33,7 +34,10 @@ impl StorageCheck {
         *self.reached.borrow()
     }
 
-    /// Reads the metadata of one object at each scheduled time. A role can allow only requests with the field selector.
+    /// Reads the metadata of one object at each scheduled time.
+    ///
+    /// With a selector, the server reads objects from etcd until one matches, which can be all of them. So the read only has the
+    /// field selector if the server permits no read without it.
     pub(crate) async fn run<K>(
         self,
         api: Api<K>,
@@ -43,9 +47,10 @@ impl StorageCheck {
     where
         K: Resource + Clone + Debug + DeserializeOwned,
     {
-        let one = ListParams {
+        let mut one = ListParams::default().limit(1);
+        let selected = ListParams {
             field_selector,
-            ..ListParams::default().limit(1)
+            ..one.clone()
         };
         let mut next = self.next.subscribe();
         next.mark_changed();
@@ -56,8 +61,21 @@ impl StorageCheck {
             };
             sleep_until(time).await;
             let started = Instant::now();
-            let result = match timeout(TIMEOUT, api.list_metadata(&one)).await {
-                Ok(result) => result.map(drop).map_err(BoxError::from),
+            let read = async {
+                match api.list_metadata(&one).await {
+                    Err(kube::Error::Api(status))
+                        if status.code == FORBIDDEN
+                            && one.field_selector != selected.field_selector =>
+                    {
+                        api.list_metadata(&selected).await?;
+                        one.clone_from(&selected);
+                        Ok(())
+                    }
+                    result => result.map(drop),
+                }
+            };
+            let result = match timeout(TIMEOUT, read).await {
+                Ok(result) => result.map_err(BoxError::from),
                 Err(_) => Err(format!(
                     "no consistent read within {TIMEOUT:?}: the server is silent, overloaded, or without its etcd"
                 )

@@ -41,6 +41,10 @@ pub(super) struct Collection {
     pub(super) fault: Fault,
     /// The parameters of the first request of each list.
     pub(super) lists: Vec<String>,
+    /// The parameters of each read of a single object.
+    pub(super) reads: Vec<String>,
+    /// If set, the server forbids each request whose parameters lack this text.
+    pub(super) required: Option<&'static str>,
     objects: BTreeMap<String, Value>,
     /// The version is the number of events.
     events: Vec<Value>,
@@ -116,11 +120,15 @@ impl Server {
         }
         let mut collection = self.collection(namespace);
         let is_streaming = query.contains_key("sendInitialEvents");
-        let is_list = !query.contains_key("watch") && query.get("limit") != Some(&"1");
-        if is_streaming || (is_list && !query.contains_key("continue")) {
+        if query.get("limit") == Some(&"1") {
+            collection.reads.push(text.to_owned());
+        } else if is_streaming || !(query.contains_key("watch") || query.contains_key("continue")) {
             collection.lists.push(text.to_owned());
         }
         let (status, lines) = match fault {
+            _ if collection.required.is_some_and(|it| !text.contains(it)) => {
+                (403, stream::iter([failure(403)]).boxed())
+            }
             _ if !query.contains_key("watch") => {
                 (200, stream::iter([collection.page(&query)]).boxed())
             }

@@ -174,6 +174,31 @@ async fn a_server_without_its_storage_makes_the_source_unavailable() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_check_of_the_storage_has_a_selector_only_if_the_role_requires_one() {
+    let bed = Bed::new(
+        &Server::default(),
+        &Config::default().fields("a").labels("b"),
+    );
+    for (required, is_current, selected) in [
+        (None, true, false),
+        (Some("nothing is permitted"), false, false),
+        (None, true, false),
+        (Some("fieldSelector=a"), true, true),
+    ] {
+        bed.server.collection(0).required = required;
+        let status = bed.after(Fault::None, 60).await;
+        assert_eq!(status.starts_with("current"), is_current, "{status}");
+        bed.server.collection(0).reads.clear();
+        bed.after(Fault::None, 20).await;
+        let reads = bed.server.collection(0).reads.clone();
+        assert_eq!(reads.is_empty(), !is_current, "{required:?}");
+        for read in reads {
+            assert_eq!(read.contains("Selector"), selected, "{required:?}: {read}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_server_gets_longer_watches_and_no_lists() {
     let bed = Bed::loaded().await;
     let mut prompt = 0;

@@ -1,17 +1,23 @@
 use std::fs;
 use std::future::pending;
 
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use kube::api::PostParams;
+use kube::core::Request;
 use kube::runtime::watcher::Config;
 use portolan::prelude::*;
+use portolan::translator::{BoxError, Follower};
 use portolan_adapter_examples::gateway;
 use portolan_adapter_examples::local::{ApiServer, SimulatedNode, until};
 use portolan_harness::Forwarder;
+use portolan_kubernetes::{KubernetesSource, Watches};
 use portolan_replicas::Replica;
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::{TestResult, outage, reports};
+use crate::{TestResult, confirms, outage, reports};
 
 /// One test, because the API server takes long to start.
 #[tokio::test]
@@ -95,5 +101,43 @@ async fn a_node_follows_an_outage_a_restart_and_an_expired_watch() -> TestResult
         (0, 0),
         "{holdings:?}"
     );
+    a_selector_without_a_match_causes_no_scan(&server).await
+}
+
+/// The server must have no cache.
+async fn a_selector_without_a_match_causes_no_scan(server: &ApiServer) -> TestResult {
+    const SECRETS: u64 = 100;
+    let all = Api::<Secret>::namespaced(server.admin.clone(), "default");
+    for number in 0..SECRETS {
+        let mut secret = Secret::default();
+        secret.metadata.name = Some(format!("s{number}"));
+        all.create(&PostParams::default(), &secret).await?;
+    }
+    let rule = json!({"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["missing"], "verbs": ["list", "watch"]});
+    let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "gateway"}, "rules": [rule]});
+    server.permit(&role.to_string()).await?;
+    let restricted = Api::namespaced(server.client(server.port)?, "default");
+    for (api, fields) in [(all, "type=missing"), (restricted, "metadata.name=missing")] {
+        let mut watches = Watches::default();
+        watches.add(api, Config::default().fields(fields));
+        let source = KubernetesSource::new(watches, || Ok::<_, BoxError>(()));
+        let source = Follower::spawn("secrets", source, drop);
+        source.loaded().await;
+        let before = fetched_secrets(server).await?;
+        confirms(&source).await?;
+        let fetched = fetched_secrets(server).await? - before;
+        assert!(fetched < SECRETS, "{fields}: {fetched}");
+    }
     Ok(())
+}
+
+/// The number of Secrets that lists have read from etcd.
+async fn fetched_secrets(server: &ApiServer) -> TestResult<u64> {
+    let request = Request::new("").get("metrics", &kube::api::GetParams::default())?;
+    let metrics = server.admin.request_text(request).await?;
+    let line = metrics.lines().find(|line| {
+        line.starts_with("apiserver_storage_list_fetched_objects_total") && line.contains("secrets")
+    });
+    let (_, count) = line.and_then(|it| it.rsplit_once(' ')).ok_or("no metric")?;
+    Ok(count.parse()?)
 }
