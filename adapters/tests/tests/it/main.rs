@@ -7,6 +7,7 @@ mod decisions;
 mod etcd;
 mod gateway;
 mod kubernetes;
+mod manifests;
 mod replicas;
 
 use std::time::{Duration, Instant};
