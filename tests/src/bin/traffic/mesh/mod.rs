@@ -33,10 +33,11 @@ pub(crate) async fn run(envoy: &Path, groups: usize) -> Result<(), TestError> {
         stop.send_replace(true);
         Ok(())
     };
-    tokio::try_join!(
-        changes,
-        move_endpoints(&replicas, &nodes, &upstreams, stopped)
-    )?;
+    let moves = move_endpoints(&replicas, &nodes, &upstreams, stopped);
+    if let Err(error) = tokio::try_join!(changes, moves) {
+        replicas.print_rollouts()?;
+        return Err(error);
+    }
     nodes.expect_no_loss().await
 }
 

@@ -123,7 +123,8 @@ impl Nodes {
 
     /// Until a change passes, the other Envoys only get their first routes.
     pub(super) async fn expect_only_canaries_saw(&self, release: u32) -> Result<(), TestError> {
-        self.all_streams(|it| it.releases.iter().all(|it| it == "release-1"))?;
+        self.all_streams(|it| it.releases.iter().all(|it| it == "release-1"))
+            .map_err(|error| format!("release {release} reached other nodes: {error}"))?;
         let mut reached = BTreeSet::new();
         for (number, (envoy, ..)) in self.envoys.iter().enumerate() {
             let stat = async |name| envoy.stat(&format!("http.*.rds.{TABLE}.{name}")).await;

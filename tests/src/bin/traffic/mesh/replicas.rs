@@ -185,6 +185,18 @@ impl Replicas {
         Ok(())
     }
 
+    /// On a slow machine, one change can become several rollouts. Those without the labelled nodes then add canaries of their own.
+    pub(super) fn print_rollouts(&self) -> Result<(), TestError> {
+        let status = self.steering(0)?.fleet_status();
+        for event in status.events.iter().rev() {
+            eprintln!("{:.0?} ago: {}", event.at.elapsed()?, event.text);
+        }
+        for it in status.rollouts {
+            eprintln!("rollout {} has {} groups: {:?}", it.id, it.groups, it.names);
+        }
+        Ok(())
+    }
+
     /// The number of writes and deletions that the decision store has had.
     pub(super) async fn writes(&self) -> Result<u64, TestError> {
         Ok(self.decisions.list("none").await?.0)
