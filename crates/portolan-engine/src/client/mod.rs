@@ -1,6 +1,7 @@
 //! The client of one stream, as far as the server knows it.
 
 mod delivered;
+pub(crate) mod doubt_marks;
 mod doubts;
 mod early_replies;
 mod in_flight;

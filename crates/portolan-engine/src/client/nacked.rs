@@ -19,7 +19,7 @@ pub(crate) struct NackedResources {
     pub(crate) suspects: Suspects,
     /// For types whose SotW responses hold every subscribed resource.
     pub(crate) substitutes: Substitutes,
-    /// Only for a client and a type with false ACKs. They count in the status, and cause no response.
+    /// Only for a client and a type with false ACKs. They count in the status.
     pub(crate) doubts: Option<Box<Doubts>>,
     pub(crate) retry: NackRetry,
     pub(crate) messages: NackMessages,

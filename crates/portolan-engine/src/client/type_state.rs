@@ -98,10 +98,7 @@ impl TypeState {
     /// Ends the doubts about resources that the client no longer needs in their NACKed version.
     pub(crate) fn review_doubts(&mut self, set: &ResourceSet) {
         if let Some(doubts) = &mut self.nacked.doubts {
-            doubts.retain(|name, version| {
-                let current = set.entry(name).filter(|it| self.subscription.covers(it));
-                current.is_some_and(|it| it.version() == version)
-            });
+            doubts.review(set, |it| self.subscription.covers(it));
         }
     }
 

@@ -99,6 +99,9 @@ impl TypeState {
         let Some(doubts) = &mut self.nacked.doubts else {
             return;
         };
+        if error.is_none() {
+            doubts.acked(nonce);
+        }
         let is_invalid =
             error.is_some_and(|it| !LACKING.iter().any(|text| it.message.contains(text)));
         let acked = &self.nacked.substitutes;

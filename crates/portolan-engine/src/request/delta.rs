@@ -48,6 +48,9 @@ pub(super) fn handle(
         let early = client.early_replies(at);
         if !versions.is_empty() {
             client.restore_doubts(at);
+            if let Some(doubts) = &mut client.types[at].nacked.doubts {
+                doubts.read_versions(&versions);
+            }
         }
         let unacked = client.unacked_of(at).cloned();
         let state = &mut client.types[at];

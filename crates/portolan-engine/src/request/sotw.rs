@@ -31,6 +31,9 @@ pub(super) fn handle(
 
     if is_first && !request.version.is_empty() {
         client.restore_doubts(at);
+        if let Some(doubts) = &mut client.types[at].nacked.doubts {
+            doubts.read_version(&request.version);
+        }
     }
     let is_trusted = client
         .unacked_of(at)

@@ -34,7 +34,10 @@ fn payload(state: &TypeState, set: &ResourceSet, names: &[Name], reason: Reason)
 impl Turn {
     /// The next response with suspects, after everything else of the turn.
     pub(super) fn send_suspects(&self, client: &mut Client, now: Duration) -> Option<Response> {
-        (0..client.types.len()).find_map(|at| self.send_group(client, at, now))
+        (0..client.types.len()).find_map(|at| {
+            let suspects = self.send_group(client, at, now);
+            suspects.or_else(|| self.send_mark(client, at, now))
+        })
     }
 
     fn send_group(&self, client: &mut Client, at: usize, now: Duration) -> Option<Response> {

@@ -4,6 +4,7 @@ mod diff;
 mod encoding;
 mod find_invalid;
 mod full_state;
+mod mark_doubts;
 mod partial;
 mod refresh;
 mod resend_endpoints;

@@ -64,6 +64,7 @@ impl Client {
             generation: id.generation,
             reason: payload.reason,
         };
+        state.mark_doubts(&mut response);
         state.subscription.spellings().respell(&mut response);
         response
     }

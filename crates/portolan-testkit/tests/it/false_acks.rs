@@ -32,8 +32,8 @@ impl Client for Skipping {
                 .last
                 .insert(resource.name().to_string(), resource.clone());
             resource.name() == self.invalid.name()
-                && resource.same_content(&self.invalid)
-                && !last.is_some_and(|it| it.same_content(resource))
+                && resource.body() == self.invalid.body()
+                && last.is_none_or(|it| it.body() != resource.body())
         });
         if is_nacked {
             let error = Some(ErrorDetail::new(13, "Failed to load private key"));
@@ -80,6 +80,10 @@ fn start(
 
 fn reconnect(pair: &mut Pair<Skipping>, url: &TypeUrl, names: &[String]) {
     pair.connect();
+    resume(pair, url, names);
+}
+
+fn resume(pair: &mut Pair<Skipping>, url: &TypeUrl, names: &[String]) {
     let (client, names) = (&mut pair.client.inner, names.iter().map(String::as_str));
     let held = client.resources(url);
     let versions = held
@@ -155,6 +159,54 @@ fn a_resource_that_envoy_skips_stays_nacked_until_it_is_corrected() {
                     pair.transcript()
                 );
             }
+        }
+    }
+}
+
+#[test]
+fn a_server_without_a_record_of_the_nack_reports_it_until_the_resource_is_corrected() {
+    for url in [SECRET, EXTENSION_CONFIG] {
+        for variant in [Variant::Sotw, Variant::Delta] {
+            for (count, bad, first) in [(1, 0, 1), (1, 0, 2), (2, 1, 1), (5, 3, 2), (60, 33, 1)] {
+                let names = names(count);
+                let case = format!("{url} {variant:?} {count} {bad} {first}");
+                let (source, mut pair) = start(&url, variant, &names, bad, first);
+                source.put(resources(&url, &names, 2));
+                pair.drive();
+                let restart = |pair: &mut Pair<Skipping>| {
+                    pair.take_events();
+                    pair.connect_to(&source);
+                    resume(pair, &url, &names);
+                    is_rejecting(pair)
+                };
+                for _ in 0..3 {
+                    let is_rejecting = restart(&mut pair);
+                    assert_eq!(is_rejecting, Some(true), "{case}\n{}", pair.transcript());
+                }
+                source.put(resources(&url, &names[bad..=bad], 3));
+                pair.drive();
+                assert_eq!(is_rejecting(&mut pair), Some(false), "{case}");
+                let is_rejecting = restart(&mut pair);
+                assert_eq!(is_rejecting, Some(false), "{case}\n{}", pair.transcript());
+            }
+        }
+    }
+}
+
+#[test]
+fn after_a_restart_a_change_of_a_valid_secret_does_not_hide_the_invalid_one() {
+    for variant in [Variant::Sotw, Variant::Delta] {
+        let names = names(3);
+        let (source, mut pair) = start(&SECRET, variant, &names, 0, 1);
+        source.put(resources(&SECRET, &names[..1], 2));
+        pair.drive();
+        for revision in 3..6 {
+            pair.connect_to(&source);
+            resume(&mut pair, &SECRET, &names);
+            source.put(resources(&SECRET, &names[1..], revision));
+            pair.drive();
+            let is_rejecting = is_rejecting(&mut pair);
+            assert_eq!(is_rejecting, Some(true), "{}", pair.transcript());
         }
     }
 }
