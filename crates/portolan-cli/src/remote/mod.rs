@@ -3,22 +3,21 @@
 mod tls;
 
 use std::error::Error;
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use http::{Method, Request, StatusCode, Uri, header};
-use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::{self, Client};
+use hyper_util::rt::TokioExecutor;
 use portolan::admin::Token;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use self::tls::{Tls, TlsArgs};
+use self::tls::TlsArgs;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:18001";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,11 +70,11 @@ impl From<String> for Failure {
 pub(crate) struct Remote {
     /// Without a final slash.
     base: String,
-    uri: Uri,
     has_url_flag: bool,
     token: Option<Token>,
-    tls: Option<Tls>,
-    /// Without TLS, only a trial shows the protocol: a tonic server speaks only HTTP/2, and many proxies only HTTP/1.1.
+    connector: HttpsConnector<HttpConnector>,
+    /// Whether HTTP/2 is used without ALPN. Without TLS, only a trial shows the protocol: a tonic server speaks only HTTP/2, and many
+    /// proxies only HTTP/1.1.
     is_http2: Option<bool>,
 }
 
@@ -107,16 +106,15 @@ impl Remote {
                 .map(|text| Token::new(&text).map_err(|error| format!("PORTOLAN_TOKEN: {error}")))
                 .transpose()?,
         };
-        let tls = args
-            .tls
-            .load(uri.scheme_str() == Some("https"), host(&uri))?;
+        let (is_https, mut tcp) = (uri.scheme_str() == Some("https"), HttpConnector::new());
+        tcp.enforce_http(false);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         Ok(Self {
             base,
-            uri,
             has_url_flag: args.url.is_some(),
             token,
-            tls,
-            is_http2: None,
+            connector: (tcp, args.tls.load(is_https)?).into(),
+            is_http2: is_https.then_some(false),
         })
     }
 
@@ -152,8 +150,10 @@ impl Remote {
         let exchange = async {
             let is_http2 = self.is_http2.unwrap_or_default();
             let first = self.exchange(&method, path, &body, is_http2).await;
-            let is_other_protocol =
-                |error: &BoxError| self.tls.is_none() && error.is::<hyper::Error>();
+            let is_other_protocol = |error: &BoxError| {
+                let error = error.downcast_ref::<legacy::Error>();
+                error.is_some_and(|error| !error.is_connect())
+            };
             match first {
                 Err(error) if self.is_http2.is_none() && is_other_protocol(&error) => {
                     let second = self.exchange(&method, path, &body, true).await;
@@ -218,45 +218,13 @@ impl Remote {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
         let request = request.body(Body::from(body.clone()))?;
-        let default_port = if self.tls.is_some() { 443 } else { 80 };
-        let port = self.uri.port_u16().unwrap_or(default_port);
-        let connecting =
-            timeout(CONNECT_TIMEOUT, TcpStream::connect((host(&self.uri), port))).await;
-        let connection = connecting.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-        match &self.tls {
-            Some(tls) => {
-                let (connection, is_http2) = tls.connect(connection).await?;
-                send(connection, request, is_http2).await
-            }
-            None => send(connection, request, is_http2).await,
-        }
+        // Each request has a new connection, because a command must not fail on one that the server has closed.
+        let client = Client::builder(TokioExecutor::new())
+            .http2_only(is_http2)
+            .build(self.connector.clone());
+        let (head, body) = client.request(request).await?.into_parts();
+        Ok((head.status, to_bytes(Body::new(body), MAX_BYTES).await?))
     }
-}
-
-async fn send(
-    connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    mut request: Request<Body>,
-    is_http2: bool,
-) -> Result<(StatusCode, Bytes), BoxError> {
-    let connection = TokioIo::new(connection);
-    let response = if is_http2 {
-        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), connection).await?;
-        tokio::spawn(connection);
-        sender.send_request(request).await?
-    } else {
-        let uri = request.uri().clone();
-        let host = uri.authority().map_or("", |authority| authority.as_str());
-        request.headers_mut().insert(header::HOST, host.parse()?);
-        *request.uri_mut() = uri
-            .path_and_query()
-            .map_or("/", |path| path.as_str())
-            .parse()?;
-        let (mut sender, connection) = http1::handshake(connection).await?;
-        tokio::spawn(connection);
-        sender.send_request(request).await?
-    };
-    let (head, body) = response.into_parts();
-    Ok((head.status, to_bytes(Body::new(body), MAX_BYTES).await?))
 }
 
 pub(crate) fn typed<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {
@@ -277,12 +245,10 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     value.map(|value| value.to_string_lossy().into_owned())
 }
 
-fn host(uri: &Uri) -> &str {
-    uri.host().unwrap_or_default().trim_matches(['[', ']'])
-}
-
 fn with_causes(error: &(dyn Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |&error| error.source());
+    // The client's own error only names its kind.
+    let causes = causes.filter(|error| !error.is::<legacy::Error>() || error.source().is_none());
     let mut texts: Vec<_> = causes.map(ToString::to_string).collect();
     texts.dedup();
     texts.join(": ")

@@ -1,15 +1,11 @@
 //! TLS for a control plane with an `https` address.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 #[derive(Debug, clap::Args)]
@@ -25,23 +21,16 @@ pub(super) struct TlsArgs {
     key: Option<PathBuf>,
 }
 
-pub(super) struct Tls {
-    connector: TlsConnector,
-    name: ServerName<'static>,
-}
-
 impl TlsArgs {
-    pub(super) fn load(&self, is_https: bool, host: &str) -> Result<Option<Tls>, String> {
-        if !is_https {
-            return match self.ca.is_some() || self.cert.is_some() {
-                true => Err("--ca and --cert need a --url that starts with https://".to_owned()),
-                false => Ok(None),
-            };
+    pub(super) fn load(&self, is_https: bool) -> Result<ClientConfig, String> {
+        if !is_https && (self.ca.is_some() || self.cert.is_some()) {
+            return Err("--ca and --cert need a --url that starts with https://".to_owned());
         }
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(match &self.ca {
             Some(file) => certificates("--ca", file)?,
-            None => rustls_native_certs::load_native_certs().certs,
+            None if is_https => rustls_native_certs::load_native_certs().certs,
+            None => Vec::new(),
         });
         let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
         let config = config
@@ -58,26 +47,7 @@ impl TlsArgs {
             None => config.with_no_client_auth(),
         };
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Some(Tls {
-            connector: Arc::new(config).into(),
-            name: ServerName::try_from(host.to_owned())
-                .map_err(|error| format!("--url: {error}"))?,
-        }))
-    }
-}
-
-impl Tls {
-    /// Also returns whether the server chose HTTP/2.
-    pub(super) async fn connect(
-        &self,
-        connection: TcpStream,
-    ) -> io::Result<(TlsStream<TcpStream>, bool)> {
-        let connection = self
-            .connector
-            .connect(self.name.clone(), connection)
-            .await?;
-        let is_http2 = connection.get_ref().1.alpn_protocol() == Some(b"h2");
-        Ok((connection, is_http2))
+        Ok(config)
     }
 }
 
