@@ -56,6 +56,7 @@ mod fleet_commands;
 mod group;
 mod groups;
 mod hold;
+mod inspection;
 mod key;
 mod ledger;
 #[cfg(feature = "metrics")]
@@ -74,6 +75,8 @@ mod store_error;
 mod stores;
 mod view;
 
+#[doc(hidden)]
+pub use crate::archive::PastUpdate;
 pub use crate::builder::SteeringBuilder;
 pub use crate::cache::SteeredCache;
 pub use crate::config::{ConfigId, InvalidConfigId};

@@ -15,6 +15,7 @@ use prost::Message;
 
 use super::secrets::{Secrets, has_inline_secret};
 use super::state::Archive;
+use super::updates::{PastUpdate, Updates};
 use crate::config::{Config, ConfigId, Omitted, label_of};
 use crate::config_types::ConfigTypes;
 use crate::store_error::StoreError;
@@ -51,6 +52,25 @@ struct StoredArchive {
     /// JSON. Earlier releases stored none.
     #[prost(bytes = "vec", tag = "8")]
     answers: Vec<u8>,
+    /// Earlier releases stored none.
+    #[prost(message, repeated, tag = "9")]
+    updates: Vec<StoredUpdate>,
+}
+
+#[derive(Message)]
+struct StoredUpdate {
+    #[prost(string, tag = "1")]
+    type_url: String,
+    #[prost(string, repeated, tag = "2")]
+    names: Vec<String>,
+    #[prost(uint32, tag = "3")]
+    more: u32,
+    #[prost(uint32, tag = "4")]
+    count: u32,
+    #[prost(uint64, tag = "5")]
+    first_nanos: u64,
+    #[prost(uint64, tag = "6")]
+    last_nanos: u64,
 }
 
 #[derive(Message)]
@@ -131,6 +151,7 @@ impl Encoder {
             key: archive.key,
             timeline: Vec::new(),
             answers: Vec::new(),
+            updates: Vec::new(),
             sent: archive
                 .sent
                 .iter()
@@ -153,6 +174,7 @@ impl Encoder {
         let timeline = StoredArchive {
             timeline: serde_json::to_vec(&archive.timeline).expect("a period has no map"),
             answers: serde_json::to_vec(&archive.answers).expect("answers have no map"),
+            updates: archive.updates.0.iter().map(StoredUpdate::of).collect(),
             ..StoredArchive::default()
         };
         [
@@ -308,6 +330,9 @@ impl StoredArchive {
             types: ConfigTypes::default(),
             timeline: Vec::new(),
             answers: serde_json::from_slice(&self.answers).unwrap_or_default(),
+            updates: Updates(Vec::from_iter(
+                self.updates.into_iter().map(StoredUpdate::restore),
+            )),
             earlier: None,
             ledger: serde_json::from_slice(&self.ledger)?,
         };
@@ -351,6 +376,33 @@ fn restore_sets(
         sets.push((url, set.clone(), Arc::clone(omitted)));
     }
     Ok(sets)
+}
+
+impl StoredUpdate {
+    fn of(update: &PastUpdate) -> Self {
+        let [first_nanos, last_nanos] =
+            [update.first, update.last].map(|at| at.duration_since(UNIX_EPOCH).map_or(0, nanos));
+        Self {
+            type_url: update.type_url.to_string(),
+            names: update.names.iter().map(ToString::to_string).collect(),
+            more: update.more,
+            count: update.count,
+            first_nanos,
+            last_nanos,
+        }
+    }
+
+    fn restore(self) -> PastUpdate {
+        PastUpdate {
+            type_url: self.type_url.into(),
+            names: self.names.into_iter().map(Into::into).collect(),
+            more: self.more,
+            count: self.count,
+            first: UNIX_EPOCH + Duration::from_nanos(self.first_nanos),
+            last: UNIX_EPOCH + Duration::from_nanos(self.last_nanos),
+            publication: Some(0),
+        }
+    }
 }
 
 impl StoredResource {

@@ -4,6 +4,7 @@ mod codec;
 mod secrets;
 mod state;
 mod timeline;
+mod updates;
 
 pub(crate) use self::codec::{Encoder, decode};
 pub(crate) use self::secrets::Secrets;
@@ -14,3 +15,4 @@ pub(crate) use self::timeline::Period;
 pub(crate) fn has_inline_secret(resource: &portolan_core::Resource) -> bool {
     secrets::has_inline_secret(resource)
 }
+pub use self::updates::PastUpdate;

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
 use super::timeline::{Answers, Period};
+use super::updates::Updates;
 use crate::config::{Config, ConfigId};
 use crate::config_types::ConfigTypes;
 use crate::decisions::Change;
@@ -27,6 +28,7 @@ pub(crate) struct Archive {
     pub(crate) timeline: Vec<Period>,
     /// An entry for each configuration of the history. Earlier releases stored none.
     pub(crate) answers: Vec<Answers>,
+    pub(crate) updates: Updates,
     /// The archive from before an absence of all nodes, and the length to which the history may grow. It joins this one with the
     /// first period, so the returning group starts like a new one: its nodes may have had newer configurations from another server.
     pub(crate) earlier: Option<(Box<Self>, usize)>,
@@ -89,6 +91,11 @@ impl Archive {
 
     /// Adds the newest model. `is_first` is set for the first one of this process.
     pub(crate) fn add_model(&mut self, mut model: Config, is_first: bool, settings: &Settings) {
+        if let Some(previous) = self.history.last() {
+            let snapshots = [&previous.snapshot, &model.snapshot];
+            self.updates
+                .note(snapshots, &settings.types, settings.clock.time());
+        }
         let previous = self.model().map(|previous| previous.id);
         if is_first || previous != Some(model.id) {
             let target = settings.target(model.id, previous);
@@ -151,6 +158,12 @@ impl Archive {
     }
 
     fn join_earlier(&mut self, mut earlier: Self, max: usize) {
+        if let Some((last, first)) = earlier.history.last().zip(self.history.first()) {
+            let snapshots = [&last.snapshot, &first.snapshot];
+            earlier.updates.note(snapshots, &self.types, first.since);
+        }
+        self.updates
+            .join_earlier(std::mem::take(&mut earlier.updates));
         let same = self.history.first_mut().zip(earlier.model());
         if let Some((first, last)) = same.filter(|(first, last)| first.id == last.id) {
             (first.since, first.label) = (last.since, last.label.clone());

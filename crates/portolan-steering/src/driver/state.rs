@@ -96,6 +96,7 @@ impl Driver {
             let (snapshot, content) = group.snapshot().filter(|_| !group.is_parked()).unzip();
             let wakes_all = group.note_cached(snapshot.as_ref(), content);
             group.generation = outlet(snapshot, wakes_all).generation();
+            group.archive.updates.published(group.generation.get());
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use portolan_core::Snapshot;
+
 use super::state::Group;
 use crate::config::{Config, ConfigId};
 use crate::decisions::Until;
@@ -27,7 +29,7 @@ pub struct Placement {
 pub struct PlacedNode {
     /// The id of the node.
     pub id: String,
-    /// The configuration that its stream has loaded.
+    /// The configuration that its stream has loaded, or else the assigned one.
     pub config: ConfigId,
     /// The step that has reached the node or will reach it, from 1.
     pub step: usize,
@@ -79,7 +81,11 @@ impl Group {
         };
         let streams = self.streams.values().filter(|it| it.ended.is_none());
         let nodes = streams.filter_map(|stream| {
-            let (config, rank) = (stream.loaded.as_ref()?.origin, rollout.rank(&stream.node));
+            // A stream loads no whole configuration while the model is from the disk, but a canary remains one.
+            let loaded = stream.loaded.as_ref().map(|it| it.origin);
+            let assigned = || rollout.config_of(plan, &stream.node, stream.chosen_in);
+            let config = loaded.or_else(assigned).or_else(|| self.served())?;
+            let rank = rollout.rank(&stream.node);
             let selects = |step: &Step| step.share().is_some_and(|share| rank < share.into());
             let by_share = plan.steps.iter().position(selects);
             // A step can draft a node ahead of the plan.
@@ -122,6 +128,12 @@ impl Group {
         self.archive.config(had)?;
         let is_in_use = self.served() == Some(id) || self.variant_of(id, "")?.content == had;
         (!is_in_use).then_some(had)
+    }
+
+    pub(crate) fn without_quarantined(&mut self, id: ConfigId) -> Option<Snapshot> {
+        self.decisions().quarantine.fallbacks().next()?;
+        let variant = self.variant_of(id, "")?;
+        (variant.content != id).then_some(variant.snapshot)
     }
 
     /// Keeps the served configuration without its quarantined parts for a later rollback.

@@ -248,6 +248,7 @@ impl Group {
     pub(crate) fn clear(&mut self) {
         self.archive.history.clear();
         self.archive.timeline.clear();
+        self.archive.updates.0.clear();
         (self.archive.answers, self.archive.earlier) = (Vec::new(), None);
         self.membership.parked = None;
         self.staging.discard();
