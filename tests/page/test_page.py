@@ -101,11 +101,14 @@ class PageTest(unittest.TestCase):
         expect(notices.locator(".steps [aria-current]")).to_contain_text("100 %: 3 nodes (edge-1, ")
         expect(self.page.locator("#headline")).to_contain_text("3 on a new configuration")
         self.fleet.publish("edge", "cart", "search", "invalid-2")
-        problems = self.page.locator("#problems")
-        expect(problems).to_contain_text("failed in step 1: 3 nodes NACKed", timeout=60_000)
-        expect(group).to_contain_text("model, rolled back", timeout=60_000)
+        expect(group).to_contain_text("failed in step 1: 3 nodes NACKed", timeout=60_000)
+        expect(group).to_contain_text("invalid-2 is left out for all nodes", timeout=60_000)
+        # The quarantine ends the automatic rollback after a moment, but not that of an operator.
+        self.fleet.send("rollback", "edge")
+        expect(group).to_contain_text("model, rolled back")
         expect(notices).to_contain_text("A release would send")
-        expect(notices).to_contain_text("added cluster invalid-2")
+        expect(notices).to_contain_text("added cluster search")
+        expect(notices).not_to_contain_text("added cluster invalid-2")
         self.page.get_by_role("link", name="Nodes", exact=True).click()
         expect(self.rows().locator(".state")).to_have_text(["Rolled back"] * 3)
 
@@ -221,6 +224,24 @@ class PageTest(unittest.TestCase):
         expect(node).to_contain_text("connect_timeout must be more than 0s")
         self.page.go_back()
         expect(node).to_be_hidden()
+
+    def test_a_node_shows_its_last_step_aside(self) -> None:
+        self.fleet.publish("edge", "web")
+        self.fleet.connect("edge-1")
+        path = "api/v1/nodes/edge-1"
+        self.open()
+        self.expect_names("edge-1")
+        # The clients of this fleet have no routes. The tests of the command cover the server's part.
+        node = self.page.request.get(self.fleet.address + path).json()
+        node["streams"][0]["types"][0]["stepped_aside"] = {
+            "count": 3,
+            "at": node["since"],
+            "text": MARKUP,
+        }
+        self.page.route(f"**/{path}", lambda route: route.fulfill(json=node))
+        self.rows().first.click()
+        aside = self.page.locator("#node .aside")
+        expect(aside).to_contain_text(f"ago. {MARKUP}. This stream has 2 earlier ones.")
 
     def test_the_keyboard_filters_moves_opens_and_closes(self) -> None:
         self.fleet.publish("edge", "web")
@@ -360,7 +381,8 @@ class PageTest(unittest.TestCase):
             self.fleet.publish("edge", *SERVICES, f"search*{endpoints}")
         self.open("#view=group&name=edge")
         history, url = self.page.locator(".history"), self.fleet.address.rstrip("/")
-        expect(history.locator("tbody tr")).to_have_count(2)
+        expect(history.locator("tbody tr:not(.empty)")).to_have_count(2)
+        expect(history.locator("tbody tr.empty")).to_contain_text(['endpoints of "search"'] * 11)
         expect(history.locator(".fields")).to_contain_text("added cluster search")
         expect(history.locator(".drains")).to_have_text("No listener drains its connections.")
         first = history.locator("tbody code").last.inner_text()

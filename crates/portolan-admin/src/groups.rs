@@ -1,6 +1,6 @@
 //! `GET /api/v1/groups` and below: the publications of the node groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -13,11 +13,13 @@ use portolan_server::{NodeStatus, StreamStatus, XdsServer};
 use portolan_steering::{ConfigId, Steering};
 use serde::Serialize;
 
-use crate::api::{ChangeCounts, GroupJson, GroupProblemsJson, GroupsJson};
+use crate::api::{
+    ChangeCounts, DifferenceEnd, DifferenceJson, GroupJson, GroupProblemsJson, GroupsJson,
+};
 use crate::blocking::Blocking;
 use crate::findings::Findings;
-use crate::gaps::{Gap, GapKind, Origins, lines, titles};
-use crate::history::{Difference, Types};
+use crate::gaps::{Origins, lines, titles};
+use crate::history::Types;
 use crate::query::Query;
 use crate::reply::{Json, Problem};
 use crate::secret_summary::SecretSummary;
@@ -153,14 +155,29 @@ pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<Group
             }
         }
         let (gaps, steering) = (groups.origins.gaps(), groups.origins.steering.as_ref());
-        let (problems, all) = (titles(&gaps), groups.store.groups());
+        let (problems, mut all) = (titles(&gaps), groups.store.groups());
+        let cached: HashSet<_> = all.iter().map(|group| group.name.clone()).collect();
+        // The cache forgets a group without nodes, but steering keeps it.
+        let kept = steering.into_iter().flat_map(Steering::group_names);
+        all.extend(
+            kept.filter(|it| !cached.contains(it))
+                .map(|name| StoredGroup {
+                    name,
+                    last: None,
+                    configuration: None,
+                }),
+        );
         let describe = |group: &StoredGroup| {
             let (name, last) = (group.name.as_str(), group.last.as_ref());
             let (configuration, first) = group.configuration(steering).unzip();
             // The publications start anew with each process, but a store keeps the time of steering.
             let placement = steering.and_then(|steering| steering.placement(name));
-            let since = placement.filter(|it| Some(it.served) == configuration);
-            let since = since.and_then(|it| it.since).map(crate::time::text);
+            // The history has no entry for the content of a snapshot without its quarantined parts.
+            let served = placement
+                .filter(|it| it.since.is_some())
+                .map(|it| it.served);
+            let configuration = served.or(configuration);
+            let since = placement.and_then(|it| it.since).map(crate::time::text);
             GroupJson {
                 name: name.to_owned(),
                 nodes: nodes.get(name).copied().unwrap_or_default(),
@@ -204,11 +221,14 @@ pub(crate) async fn get(
 ) -> Result<Json<GroupDetails>, Problem> {
     let read = |groups: &Groups| {
         let gaps = groups.origins.gaps();
-        // The cache forgets a group without nodes, but its rollback lasts.
-        let is_rolled_back =
-            |gap: &Gap| gap.kind == GapKind::Rollback && gap.group.as_ref() == Some(&name);
+        // The cache has no group without nodes, but that can have a history, or a problem in its source.
+        let is_known = || {
+            let steering = groups.origins.steering.as_ref();
+            steering.is_some_and(|it| it.placement(&name).is_some())
+                || gaps.iter().any(|gap| gap.group.as_ref() == Some(&name))
+        };
         let publications = match groups.publications(&name) {
-            Err(_) if gaps.iter().any(is_rolled_back) => Vec::new(),
+            Err(_) if is_known() => Vec::new(),
             publications => publications?,
         };
         let nodes = groups.origins.xds.status().nodes();
@@ -364,7 +384,7 @@ pub(crate) async fn diff(
     State(groups): State<Arc<Groups>>,
     Path(name): Path<String>,
     uri: Uri,
-) -> Result<Json<Difference<u64>>, Problem> {
+) -> Result<Json<DifferenceJson>, Problem> {
     let query = Query::of(&uri);
     let number = |name| query.get(name).map(|_| query.number(name)).transpose();
     let (from, to) = (number("from")?, number("to")?);
@@ -384,10 +404,8 @@ pub(crate) async fn diff(
             let found = found.map(PastPublication::snapshot);
             found.ok_or_else(|| Problem::not_found(format!("publication {number} is not stored")))
         };
-        Ok(Difference::between(
-            [(from, find(from)?), (to, find(to)?)],
-            Types::All,
-        ))
+        let end = |number| find(number).map(|it| (DifferenceEnd::Publication(number), it));
+        Ok(DifferenceJson::between([end(from)?, end(to)?], Types::All))
     };
     groups.run(read).await
 }

@@ -12,7 +12,7 @@ use portolan_server::{
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::api::{NodeDescription, NodeVerdict};
+use crate::api::{NodeDescription, NodeVerdict, StepAsideJson, TypeVerdictJson};
 use crate::nack::Nack;
 use crate::reply::{Json, Problem};
 use crate::type_names::type_name;
@@ -152,11 +152,9 @@ impl Stream {
 
 #[derive(Serialize)]
 struct Type {
-    #[serde(rename = "type")]
-    name: String,
-    type_url: String,
     #[serde(flatten)]
-    verdict: NodeVerdict,
+    state: TypeVerdictJson,
+    type_url: String,
     latest_version: Option<String>,
     sent_version: Option<String>,
     acked_version: Option<String>,
@@ -166,8 +164,6 @@ struct Type {
     wildcard: bool,
     nack: Option<Nack>,
     delays: Vec<Delay>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stepped_aside: Option<SteppedAside>,
 }
 
 impl Type {
@@ -182,9 +178,12 @@ impl Type {
                 .count()
         });
         Self {
-            name: type_name(ty.type_url()).into_owned(),
+            state: TypeVerdictJson {
+                name: type_name(ty.type_url()).into_owned(),
+                verdict,
+                stepped_aside: StepAsideJson::of(ty),
+            },
             type_url: ty.type_url().to_string(),
-            verdict,
             latest_version: latest.map(ToString::to_string),
             sent_version: sent.map(ToString::to_string),
             acked_version: ty.accepted_version().map(ToString::to_string),
@@ -193,31 +192,23 @@ impl Type {
             wildcard: ty.is_wildcard(),
             nack: ty.rejection().map(|nack| Nack::of(nack, holdings)),
             delays: Delay::of(ty),
-            stepped_aside: SteppedAside::of(ty),
         }
     }
 }
 
-/// The number of units that were sent before their clusters were active, and the last of them.
-#[derive(Serialize)]
-struct SteppedAside {
-    count: u64,
-    name: String,
-    cluster: Option<String>,
-    reason: &'static str,
-    cause: Option<String>,
-    #[serde(with = "crate::time")]
-    at: SystemTime,
-}
-
-impl SteppedAside {
+impl StepAsideJson {
     fn of(ty: &TypeStatus) -> Option<Self> {
         let last = ty.transition().last_step_aside()?;
+        let mut text = format!("{} was sent without waiting", last.name());
+        text.extend(last.awaits().map(|it| format!(" for the cluster {it}")));
+        text += &format!(": {}", last.reason());
+        text.extend(last.cause().map(|it| format!(" ({it})")));
         Some(Self {
+            text,
             count: ty.transition().stepped_aside(),
             name: last.name().to_string(),
             cluster: last.awaits().map(ToString::to_string),
-            reason: last.reason().as_str(),
+            reason: last.reason().as_str().to_owned(),
             cause: last.cause().map(ToString::to_string),
             at: last.at(),
         })

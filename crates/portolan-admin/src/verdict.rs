@@ -3,10 +3,12 @@
 use std::time::SystemTime;
 
 use portolan_core::ResourceTypes;
-use portolan_core::well_known::{CLUSTER, ENDPOINT};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
 
 use crate::api::{NodeState, NodeVerdict};
+
+const UNPUBLISHED: &str = "nothing is published for its group";
 
 impl NodeVerdict {
     fn latest(since: SystemTime) -> Self {
@@ -56,7 +58,7 @@ impl NodeVerdict {
     fn of_stream(stream: &StreamStatus, types: &ResourceTypes) -> Self {
         let connected = Self::latest(stream.connected_since());
         let of_types = stream.types().iter();
-        let of_types = of_types.map(|ty| Self::of_type(stream, ty, types));
+        let of_types = of_types.map(|ty| Self::of_responses(stream, ty, types));
         let mut worst = of_types.fold(connected, Self::worse);
         // A missing ACK of clusters or an old NACK is more urgent, but would hide the change that waits.
         let delay = stream
@@ -68,35 +70,27 @@ impl NodeVerdict {
         {
             *reason += &format!("; {delay}");
         }
-        match stream.unsettled_since() {
-            Some(since) if worst.state == NodeState::Latest => {
-                Self::of_unsettled(stream, types, since).unwrap_or(worst)
-            }
+        match worst.state {
+            NodeState::Latest => Self::of_unsettled(stream, types).unwrap_or(worst),
             _ => worst,
         }
     }
 
     /// Explains why a stream has not settled although it has ACKed all responses. Returns `None` if only removals are left: a
     /// listener drains for ten minutes, and requests follow the new configuration in that time.
-    fn of_unsettled(
-        stream: &StreamStatus,
-        types: &ResourceTypes,
-        since: SystemTime,
-    ) -> Option<Self> {
+    fn of_unsettled(stream: &StreamStatus, types: &ResourceTypes) -> Option<Self> {
         let all = || stream.types().iter();
-        // Each type can have its own source, and one without a publication answers nothing.
-        let unanswered = all().find(|ty| {
-            let is_subscribed = ty.is_wildcard() || ty.names() > 0;
-            is_subscribed && ty.sent().is_none() && ty.accepted_version().is_none()
-        });
+        let unanswered = all().find_map(|ty| Self::of_unanswered(stream, ty, types));
+        let Some(since) = stream.unsettled_since() else {
+            return unanswered;
+        };
         let has = |url| all().any(|ty| *ty.type_url() == url);
         let reason = if stream.generation().is_none() {
-            "nothing is published for its group".to_owned()
+            UNPUBLISHED.to_owned()
         } else if has(ENDPOINT) && !has(CLUSTER) && all().any(TypeStatus::is_wildcard) {
             "has not requested clusters".to_owned()
-        } else if let Some(ty) = unanswered {
-            let ty = types.get(ty.type_url().as_str());
-            format!("waits for the source of {}", ty.short_name())
+        } else if unanswered.is_some() {
+            return unanswered;
         } else if all().any(|ty| ty.transition().delayed_removals_len() > 0) {
             return None;
         } else {
@@ -106,6 +100,14 @@ impl NodeVerdict {
     }
 
     pub(crate) fn of_type(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Self {
+        let verdict = Self::of_responses(stream, ty, types);
+        match verdict.state {
+            NodeState::Latest => Self::of_unanswered(stream, ty, types).unwrap_or(verdict),
+            _ => verdict,
+        }
+    }
+
+    fn of_responses(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Self {
         let resource_type = || types.get(ty.type_url().as_str());
         if let Some(rejection) = ty.rejection() {
             return Self {
@@ -114,7 +116,8 @@ impl NodeVerdict {
                 reason: Some(format!(
                     "{} NACK: {}",
                     resource_type().short_name(),
-                    rejection.message()
+                    // Envoy ends some messages with a line break, which the engine has escaped.
+                    rejection.message().trim_end_matches("\\n")
                 )),
             };
         }
@@ -126,6 +129,37 @@ impl NodeVerdict {
         let accepted = ty.accepted().map(|accepted| accepted.at());
         let latest = || Self::latest(accepted.unwrap_or_else(|| stream.connected_since()));
         Self::of_delay(ty, types).unwrap_or_else(latest)
+    }
+
+    /// Each type can have its own source, and one without a publication answers nothing. A stream stays settled if it requests such a
+    /// type later. Then only a wildcard and secrets count: in SotW, the request for another name that does not exist has no answer.
+    fn of_unanswered(
+        stream: &StreamStatus,
+        ty: &TypeStatus,
+        types: &ResourceTypes,
+    ) -> Option<Self> {
+        let is_needed = stream.unsettled_since().is_some() || *ty.type_url() == SECRET;
+        let is_subscribed = ty.is_wildcard() || (ty.names() > 0 && is_needed);
+        if !is_subscribed || ty.sent().is_some() || ty.accepted_version().is_some() {
+            return None;
+        }
+        // A client requests a type after the response that refers to it.
+        let acks = stream
+            .types()
+            .iter()
+            .filter_map(|ty| Some(ty.accepted()?.at()));
+        let since = stream.unsettled_since().or_else(|| acks.max());
+        let reason = match stream.generation() {
+            None => UNPUBLISHED.to_owned(),
+            Some(_) => {
+                let ty = types.get(ty.type_url().as_str());
+                format!("waits for the source of {}", ty.short_name())
+            }
+        };
+        Some(Self::behind(
+            since.unwrap_or_else(|| stream.connected_since()),
+            reason,
+        ))
     }
 
     /// The first delayed update of a type.

@@ -7,7 +7,7 @@ use portolan_steering::{ConfigId, EventKind, Until};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::NamedReason;
+use super::{DifferenceJson, NamedReason};
 
 #[derive(Debug, Deserialize, Serialize)]
 pub struct HistoryJson {
@@ -63,6 +63,7 @@ pub struct ChangeCounts {
 
 #[derive(Debug, Deserialize, Serialize)]
 pub struct UpdateJson {
+    /// 0 if the change is from before a restart.
     pub publication: u64,
     pub at: Option<String>,
     /// Names the changed resources, such as `the endpoints of "web"`.
@@ -209,7 +210,7 @@ pub struct CommandReport {
     /// The affected nodes on this replica.
     pub nodes: usize,
     /// The change for the nodes, if the command affects one group.
-    pub diff: Option<Value>,
+    pub diff: Option<DifferenceJson>,
     /// The target of a rollback of one group.
     pub to: Option<ConfigId>,
     /// Identifies the state for which the plan was made.

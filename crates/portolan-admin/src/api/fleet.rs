@@ -96,6 +96,43 @@ pub struct NodeJson<'a> {
     pub assigned: Option<AssignmentJson>,
 }
 
+/// The part of `nodes/{id}` that the command reads.
+#[derive(Debug, Deserialize)]
+pub struct NodeStreamsJson {
+    pub group: Option<String>,
+    pub streams: Vec<StreamTypesJson>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct StreamTypesJson {
+    pub types: Vec<TypeVerdictJson>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub struct TypeVerdictJson {
+    #[serde(rename = "type")]
+    pub name: String,
+    #[serde(flatten)]
+    pub verdict: NodeVerdict,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stepped_aside: Option<StepAsideJson>,
+}
+
+/// The number of updates that were sent before their clusters were active, and the last of them.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct StepAsideJson {
+    pub count: u64,
+    pub name: String,
+    pub cluster: Option<String>,
+    pub reason: String,
+    pub cause: Option<String>,
+    #[serde(with = "crate::time")]
+    pub at: SystemTime,
+    /// The same as a sentence.
+    #[serde(default)]
+    pub text: String,
+}
+
 /// The node's description of itself.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct NodeDescription<'a> {
@@ -214,7 +251,7 @@ pub struct GroupJson {
 }
 
 /// The part of `groups/{name}` that the command reads.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 pub struct GroupProblemsJson {
     #[serde(default)]
     pub problems: Vec<ProblemJson>,

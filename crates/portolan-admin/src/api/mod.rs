@@ -8,7 +8,9 @@
 )]
 
 mod changes;
+mod difference;
 mod fleet;
 
 pub use self::changes::*;
+pub use self::difference::*;
 pub use self::fleet::*;

@@ -19,7 +19,7 @@ impl Desk {
         };
         let (steering, history) = (self.steering()?, self.histories.of(&group)?);
         let named = history.find(arguments.to.as_deref().unwrap_or("previous"))?;
-        let stand_in = named.as_nodes_had_it(&group);
+        let stand_in = named.as_nodes_had_it();
         let (target, name) = (
             stand_in.as_ref().unwrap_or(named),
             arguments.describe_target(),
@@ -144,7 +144,7 @@ impl Desk {
             ] => {
                 let history = self.histories.of(group)?;
                 let [from, to] = [from, to].map(|id| history.find(&id.to_string()).ok());
-                let stand_in = to.and_then(|to| to.as_nodes_had_it(group));
+                let stand_in = to.and_then(Entry::as_nodes_had_it);
                 let ends = from.zip(stand_in.as_ref().or(to));
                 ends.map(|(from, to)| from.preview_to(to))
             }

@@ -11,6 +11,7 @@ use super::Desk;
 use super::plan::{Plan, all_succeeded, fingerprint, nothing_to_do};
 use super::request::{Arguments, Command, Signature};
 use crate::api::AffectedGroup;
+use crate::history::Entry;
 use crate::reply::Problem;
 
 /// The number of groups whose commands wait for the store at the same time.
@@ -42,6 +43,7 @@ impl Desk {
             // This replica can lack the configuration that the nodes have.
             let served = history.find(&status.served.to_string()).ok();
             plan.report.diff = served.map(|served| served.preview_to(history.model()));
+            plan.report.warnings.extend(withheld(history.model()));
         }
         Ok(plan)
     }
@@ -75,6 +77,8 @@ impl Desk {
                 true => base.preview_to(target),
                 false => target.preview_to(base),
             });
+            let sent = target.filter(|_| completes);
+            plan.report.warnings.extend(sent.and_then(withheld));
         }
         Ok(plan)
     }
@@ -175,6 +179,14 @@ impl Desk {
             .extend(outdated.into_iter().chain(warning));
         Ok((plan, statuses))
     }
+}
+
+fn withheld(sent: &Entry) -> Option<String> {
+    sent.without_quarantined()?;
+    Some(format!(
+        "the quarantined changes of {} stay withheld, so the difference lacks them; `portolan release-quarantine` sends them",
+        sent.json.id
+    ))
 }
 
 /// `None` if the command would not change the group.

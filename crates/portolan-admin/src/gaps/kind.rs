@@ -144,7 +144,7 @@ const ADVICE: [(GapKind, &str, &str); 19] = [
     (
         GapKind::Restored,
         "A stored snapshot is served",
-        "Make the source available and valid. Until then, new nodes get the snapshot from before the restart.",
+        "Make the source available and valid. Until then, running nodes keep their configuration and count as behind, because they get no response. New nodes get the snapshot from before the restart, with its secrets only if these are stored.",
     ),
     (
         GapKind::Rollback,

@@ -4,13 +4,10 @@ use portolan_cache::CONFIGURATION;
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_files::Printer;
 use portolan_steering::Steering;
-use serde::Serialize;
-use serde_json::Value;
 
-use super::drains::Drain;
 use super::fields::Fields;
 use super::updates::describe_updates;
-use crate::api::ChangeCounts;
+use crate::api::{ChangeCounts, DifferenceEnd, DifferenceJson, DrainJson, ResourceChangeJson};
 use crate::type_names::type_name;
 
 /// The number of shown resources, and of shown drains.
@@ -29,25 +26,13 @@ pub(crate) fn is_configuration(url: &TypeUrl, steering: Option<&Steering>) -> bo
     steering.is_some_and(|steering| steering.steers(url)) || CONFIGURATION.contains(url)
 }
 
-/// The difference between two snapshots, which have names of type `N`.
-#[derive(Debug, Serialize)]
-pub(crate) struct Difference<N> {
-    from: N,
-    to: N,
-    omitted: usize,
-    changes: Vec<ShownChange>,
-    drains: Vec<Drain>,
-    omitted_drains: usize,
-    #[cfg(feature = "explain")]
-    requests: portolan_explain::Impact,
-    /// Names the changed resources of the types that the comparison does not cover.
-    pub(super) also_changed: Option<String>,
-}
-
-impl<N> Difference<N> {
-    pub(crate) fn between([(from, old), (to, new)]: [(N, &Snapshot); 2], types: Types<'_>) -> Self {
+impl DifferenceJson {
+    pub(crate) fn between(
+        [(from, old), (to, new)]: [(DifferenceEnd, &Snapshot); 2],
+        types: Types<'_>,
+    ) -> Self {
         let changes = changes(old, new, types);
-        let mut drains: Vec<_> = changes.iter().flat_map(Drain::all).collect();
+        let mut drains: Vec<_> = changes.iter().flat_map(DrainJson::all).collect();
         let omitted_drains = drains.len().saturating_sub(MAX_CHANGES);
         drains.truncate(MAX_CHANGES);
         Self {
@@ -57,13 +42,17 @@ impl<N> Difference<N> {
             changes: changes
                 .into_iter()
                 .take(MAX_CHANGES)
-                .map(ShownChange::of)
+                .map(ResourceChangeJson::of)
                 .collect(),
-            drains,
+            drains: Some(drains),
             omitted_drains,
             #[cfg(feature = "explain")]
-            requests: portolan_explain::Evaluator::new(old)
-                .compare(&portolan_explain::Evaluator::new(new)),
+            requests: Some(serde_json::json!(
+                portolan_explain::Evaluator::new(old)
+                    .compare(&portolan_explain::Evaluator::new(new))
+            )),
+            #[cfg(not(feature = "explain"))]
+            requests: None,
             also_changed: match types {
                 Types::All => None,
                 Types::Configuration(steering) => describe_updates(old, new, steering),
@@ -121,19 +110,7 @@ fn changes(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Vec<Change> {
     changes
 }
 
-#[derive(Debug, Serialize)]
-struct ShownChange {
-    #[serde(rename = "type")]
-    type_name: String,
-    name: String,
-    change: &'static str,
-    before: Option<Value>,
-    after: Option<Value>,
-    #[serde(flatten)]
-    fields: Fields,
-}
-
-impl ShownChange {
+impl ResourceChangeJson {
     fn of(change: Change) -> Self {
         let show = |resource: Resource| {
             Printer::new().json(resource.type_url().as_str(), &resource.body())
@@ -148,10 +125,11 @@ impl ShownChange {
         Self {
             type_name: type_name(&change.type_url).into_owned(),
             name: change.name,
-            change: kind,
+            change: kind.to_owned(),
             before,
             after,
-            fields,
+            fields: Some(fields.fields),
+            omitted_fields: fields.omitted_fields,
         }
     }
 }

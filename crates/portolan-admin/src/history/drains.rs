@@ -10,18 +10,10 @@ use portolan_core::well_known::{FILTER_CHAIN, LISTENER};
 use portolan_core::{Resource, Snapshot};
 use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
 use prost::Message as _;
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::difference::Change;
-
-#[derive(Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Drain {
-    /// `None` for a filter chain that is a resource of its own.
-    listener: Option<String>,
-    /// The name or the position. `None` for the whole listener.
-    filter_chain: Option<String>,
-}
+use crate::api::DrainJson;
 
 /// The drains between two snapshots, in the form of the JSON API.
 #[doc(hidden)]
@@ -30,7 +22,7 @@ pub fn drains_between(old: &Snapshot, new: &Snapshot) -> Vec<Value> {
     let mut drains = Vec::new();
     for type_url in [FILTER_CHAIN, LISTENER] {
         for before in old.set(&type_url).into_iter().flat_map(|set| set.iter()) {
-            drains.extend(Drain::all(&Change {
+            drains.extend(DrainJson::all(&Change {
                 type_url: type_url.clone(),
                 name: before.name().to_string(),
                 before: Some(before.clone()),
@@ -41,7 +33,7 @@ pub fn drains_between(old: &Snapshot, new: &Snapshot) -> Vec<Value> {
     drains.iter().map(|drain| json!(drain)).collect()
 }
 
-impl Drain {
+impl DrainJson {
     pub(super) fn all(change: &Change) -> Vec<Self> {
         let Some(before) = &change.before else {
             return Vec::new();
@@ -179,7 +171,7 @@ mod tests {
             before: listener().to_resource().build().ok(),
             after: after.to_resource().build().ok(),
         };
-        let drains = Drain::all(&change).into_iter();
+        let drains = DrainJson::all(&change).into_iter();
         drains.map(|drain| drain.filter_chain).collect()
     }
 

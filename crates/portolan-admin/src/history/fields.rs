@@ -2,25 +2,17 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use serde::Serialize;
 use serde_json::{Map, Value};
+
+use crate::api::FieldChangeJson;
 
 /// The number of listed fields of a resource.
 const MAX_FIELDS: usize = 200;
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default)]
 pub(super) struct Fields {
-    fields: Vec<Field>,
-    omitted_fields: usize,
-}
-
-/// A field that was added, changed or removed, or a list whose elements have another order.
-#[derive(Debug, Serialize)]
-struct Field {
-    /// For example `virtual_hosts[shop].routes[0].route.cluster`.
-    path: String,
-    before: Option<Value>,
-    after: Option<Value>,
+    pub(super) fields: Vec<FieldChangeJson>,
+    pub(super) omitted_fields: usize,
 }
 
 impl Fields {
@@ -44,7 +36,7 @@ impl Fields {
                 }
             }
             _ if self.fields.len() == MAX_FIELDS => self.omitted_fields += 1,
-            _ => self.fields.push(Field {
+            _ => self.fields.push(FieldChangeJson {
                 path: path.to_owned(),
                 before: before.cloned(),
                 after: after.cloned(),
@@ -126,7 +118,8 @@ mod tests {
 
     fn lines(before: &Value, after: &Value) -> Vec<String> {
         let fields = Fields::between(before, after).fields.into_iter();
-        let line = |f: Field| format!("{}: {} > {}", f.path, json!(f.before), json!(f.after));
+        let line =
+            |f: FieldChangeJson| format!("{}: {} > {}", f.path, json!(f.before), json!(f.after));
         fields.map(line).collect()
     }
 

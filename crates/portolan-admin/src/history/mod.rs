@@ -18,10 +18,12 @@ use portolan_cache::PastPublication;
 use portolan_core::Snapshot;
 use portolan_steering::{ConfigId, GroupStatus, Reception, Steering};
 
-pub(crate) use self::difference::{Difference, Types, is_configuration};
+pub(crate) use self::difference::{Types, is_configuration};
 pub use self::drains::drains_between;
-use self::updates::{describe_updates, updates};
-use crate::api::{ChangeCounts, ConfigurationJson, HistoryJson, Reach};
+use self::updates::{describe_updates, published_updates, steered_updates};
+use crate::api::{
+    ChangeCounts, ConfigurationJson, DifferenceEnd, DifferenceJson, HistoryJson, Reach,
+};
 use crate::blocking::Blocking;
 use crate::groups::{GroupStore, label};
 use crate::query::Query;
@@ -66,7 +68,7 @@ impl Histories {
         let history = History {
             name: group.to_owned(),
             steered: steered.is_some(),
-            entries: steered.unwrap_or_else(|| Entry::all_published(&published)),
+            entries: steered.unwrap_or_else(|| Entry::all_published(group, &published)),
         };
         match history.entries.is_empty() {
             true => Err(Problem::unknown_group(group)),
@@ -87,6 +89,7 @@ pub(crate) struct History {
 pub(crate) struct Entry {
     pub(crate) json: ConfigurationJson,
     snapshot: Snapshot,
+    group: String,
     /// `None` without steering.
     pub(crate) reception: Option<Reception>,
     steering: Option<Steering>,
@@ -212,6 +215,7 @@ impl Entry {
             Some(Self {
                 json,
                 snapshot: steering.configuration(&status.name, config.id)?,
+                group: status.name.clone(),
                 reception,
                 steering: Some(steering.clone()),
             })
@@ -220,7 +224,7 @@ impl Entry {
     }
 
     /// Like steering, lists a configuration that returned once, with its first label.
-    fn all_published(published: &[PastPublication]) -> Vec<Self> {
+    fn all_published(group: &str, published: &[PastPublication]) -> Vec<Self> {
         let mut entries = Vec::<Self>::new();
         for (age, past) in published.iter().rev().enumerate() {
             let (id, label) = (ConfigId::of(past.snapshot()), label(past.snapshot()));
@@ -245,6 +249,7 @@ impl Entry {
             entries.push(Self {
                 json,
                 snapshot: past.snapshot().clone(),
+                group: group.to_owned(),
                 reception: None,
                 steering: None,
             });
@@ -257,7 +262,7 @@ impl Entry {
     }
 
     /// The configuration that a rollback to this entry sends, if the nodes had it without quarantined parts.
-    pub(crate) fn as_nodes_had_it(&self, group: &str) -> Option<Self> {
+    pub(crate) fn as_nodes_had_it(&self) -> Option<Self> {
         let (id, steering) = (self.stand_in()?, self.steering.clone()?);
         Some(Self {
             json: ConfigurationJson {
@@ -265,7 +270,8 @@ impl Entry {
                 label: None,
                 ..self.json.clone()
             },
-            snapshot: steering.configuration(group, id)?,
+            snapshot: steering.configuration(&self.group, id)?,
+            group: self.group.clone(),
             reception: self.reception,
             steering: Some(steering),
         })
@@ -279,16 +285,29 @@ impl Entry {
         }
     }
 
-    pub(crate) fn difference_to(&self, to: &Self) -> Difference<ConfigId> {
-        let ends = [(self.json.id, &self.snapshot), (to.json.id, &to.snapshot)];
-        Difference::between(ends, Types::Configuration(self.steering.as_ref()))
+    /// The configuration without its quarantined changes, if it has any.
+    pub(crate) fn without_quarantined(&self) -> Option<Snapshot> {
+        let steering = self.steering.as_ref()?;
+        let sent = steering.without_quarantined(&self.group, self.json.id)?;
+        Some(sent).filter(|sent| steering.config_id(sent) != steering.config_id(&self.snapshot))
     }
 
-    /// The difference for the preview of a command, which changes no other type.
-    pub(crate) fn preview_to(&self, to: &Self) -> serde_json::Value {
-        let mut difference = self.difference_to(to);
-        difference.also_changed = None;
-        serde_json::json!(difference)
+    /// The change for the nodes. A command sends no quarantined change, and changes no other type.
+    pub(crate) fn preview_to(&self, to: &Self) -> DifferenceJson {
+        let [old, new] = [self, to].map(|it| {
+            it.without_quarantined()
+                .unwrap_or_else(|| it.snapshot.clone())
+        });
+        DifferenceJson {
+            also_changed: None,
+            ..self.difference([&old, &new], to)
+        }
+    }
+
+    fn difference(&self, [old, new]: [&Snapshot; 2], to: &Self) -> DifferenceJson {
+        let [from, to] = [self, to].map(|it| DifferenceEnd::Configuration(it.json.id));
+        let types = Types::Configuration(self.steering.as_ref());
+        DifferenceJson::between([(from, old), (to, new)], types)
     }
 }
 
@@ -312,15 +331,18 @@ async fn list(
                 ..new.json.clone()
             }
         });
-        let publications = histories.store.and_then(|store| store.publications(&name));
+        let updates = match histories.steering.filter(|_| history.steered) {
+            Some(steering) => steered_updates(&steering.updates(&name)),
+            None => {
+                let publications = histories.store.and_then(|store| store.publications(&name));
+                published_updates(&publications.unwrap_or_default())
+            }
+        };
         Ok(Json(HistoryJson {
             steered: history.steered,
             entries: entries.collect(),
             previous: history.previous().ok().map(|entry| entry.json.id),
-            updates: updates(
-                &publications.unwrap_or_default(),
-                histories.steering.as_ref(),
-            ),
+            updates,
             name,
         }))
     };
@@ -331,13 +353,16 @@ async fn diff(
     State(histories): State<Histories>,
     Path(name): Path<String>,
     uri: Uri,
-) -> Result<Json<Difference<ConfigId>>, Problem> {
+) -> Result<Json<DifferenceJson>, Problem> {
     let blocking = histories.blocking.clone();
     let read = move || {
         let (history, query) = (histories.of(&name)?, Query::of(&uri));
         let from = history.find(query.get("from").as_deref().unwrap_or("previous"))?;
         let to = history.find(query.get("to").as_deref().unwrap_or("model"))?;
-        Ok(Json(from.difference_to(to)))
+        Ok(Json(match query.get("as_sent") {
+            Some(_) => from.preview_to(to),
+            None => from.difference([&from.snapshot, &to.snapshot], to),
+        }))
     };
     blocking.run(read).await
 }

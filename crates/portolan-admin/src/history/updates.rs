@@ -2,8 +2,8 @@
 
 use portolan_cache::PastPublication;
 use portolan_core::well_known::{ENDPOINT, SECRET};
-use portolan_core::{LogLimit, Snapshot};
-use portolan_steering::Steering;
+use portolan_core::{LogLimit, Snapshot, TypeUrl};
+use portolan_steering::{PastUpdate, Steering};
 
 use super::is_configuration;
 use crate::api::UpdateJson;
@@ -13,14 +13,34 @@ use crate::type_names::type_name;
 /// The number of named resources of each type.
 const MAX_NAMES: usize = 3;
 
-/// Takes the publications oldest first, and returns the updates newest first.
-pub(super) fn updates(
-    publications: &[PastPublication],
-    steering: Option<&Steering>,
-) -> Vec<UpdateJson> {
+/// Takes the updates oldest first, and returns them newest first.
+pub(super) fn steered_updates(updates: &[PastUpdate]) -> Vec<UpdateJson> {
+    let updates = updates.iter().rev().map(|update| {
+        let names = update.names.iter().map(|name| name.as_str());
+        let mut text = describe(&update.type_url, names);
+        match (update.count, update.more) {
+            (_, 0) => {}
+            (1, more) => text += &format!(" and {more} more"),
+            _ => text += " and others",
+        }
+        if update.count > 1 {
+            let first = humantime::format_rfc3339_seconds(update.first);
+            text += &format!(", in {} changes since {first}", update.count);
+        }
+        UpdateJson {
+            publication: update.publication.unwrap_or_default(),
+            at: Some(crate::time::text(update.last)),
+            text,
+        }
+    });
+    updates.collect()
+}
+
+/// Without steering, only the last publications are known. Takes them oldest first, and returns the updates newest first.
+pub(super) fn published_updates(publications: &[PastPublication]) -> Vec<UpdateJson> {
     let updates = publications.windows(2).rev().filter_map(|pair| {
         Some(UpdateJson {
-            text: describe_updates(pair[0].snapshot(), pair[1].snapshot(), steering)?,
+            text: describe_updates(pair[0].snapshot(), pair[1].snapshot(), None)?,
             publication: pair[1].generation().get(),
             at: published_at(&pair[1]),
         })
@@ -43,16 +63,19 @@ pub(super) fn describe_updates(
         let mut names: Vec<_> = diff.names().map(|name| name.as_str()).collect();
         names.sort_unstable();
         let more = names.len().checked_sub(1)?.saturating_sub(MAX_NAMES - 1);
-        let first = names.iter().take(MAX_NAMES).map(|name| format!("{name:?}"));
-        let mut text = match url {
-            url if *url == ENDPOINT => "the endpoints of ".to_owned(),
-            url if *url == SECRET => "the secret ".to_owned(),
-            url => format!("the {} ", type_name(url)),
-        };
-        text += &Vec::from_iter(first).join(", ");
+        let mut text = describe(url, names.into_iter().take(MAX_NAMES));
         text.extend((more > 0).then(|| format!(" and {more} more")));
         Some(text)
     });
     let texts: Vec<_> = texts.collect();
     (!texts.is_empty()).then(|| LogLimit::cut(texts.join("; ")))
+}
+
+fn describe<'a>(url: &TypeUrl, names: impl Iterator<Item = &'a str>) -> String {
+    let names = Vec::from_iter(names.map(|name| format!("{name:?}"))).join(", ");
+    match url {
+        url if *url == ENDPOINT => format!("the endpoints of {names}"),
+        url if *url == SECRET => format!("the secret {names}"),
+        url => format!("the {} {names}", type_name(url)),
+    }
 }

@@ -137,11 +137,12 @@ function row(entry, from, to) {
 
 /** @param {Update} update */
 function updateRow({ publication, at, text }) {
+  const subject = publication > 0 ? `Publication ${publication}` : "The source";
   return h(
     "tr.empty",
-    { "data-key": publication },
+    { "data-key": `${at} ${text}` },
     h("td", { colspan: 2 }),
-    h("td", { colspan: 3 }, `Publication ${publication} changed ${text}`),
+    h("td", { colspan: 3 }, `${subject} changed ${text}`),
     h("td", since(at)),
   );
 }

@@ -67,7 +67,7 @@ function describe(node) {
       ["Replica", listed?.replica],
     ]),
     node.streams.map(stream),
-    !replica && remedies(node),
+    !listed?.replica && remedies(node),
     ended,
     h("p.dump", h("a", { href: dump }, "Resources that this node was sent"), " (JSON)"),
   ];
@@ -132,7 +132,13 @@ function typeEntry(type) {
       ]),
     type.nack ? nack(type.nack) : type.reason && h("p", type.reason),
     type.delays.map(delay),
+    type.stepped_aside && stepAside(type.stepped_aside),
   );
+}
+
+function stepAside({ at, text, count: total }) {
+  const earlier = total > 1 && ` This stream has ${count(total - 1, "earlier one")}.`;
+  return h("p.aside", "Stepped aside ", since(at), ` ago. ${text}.`, earlier);
 }
 
 function nack({ message, since: start, resources, findings = [] }) {

@@ -45,7 +45,9 @@ const MAX_GROUPS = 5;
 export function showProblems(problems) {
   const list = /** @type {HTMLElement} */ (document.getElementById("problems"));
   list.hidden = problems.length === 0;
-  render(list, problems.map(line));
+  // The list scrolls, so a warning must not push a problem out of sight.
+  const sorted = [...problems].sort((a, b) => Number(a.warning) - Number(b.warning));
+  render(list, sorted.map(line));
 }
 
 /**

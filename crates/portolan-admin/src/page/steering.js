@@ -106,7 +106,7 @@ function steps({ step, soak_ends, waits_for }, nodes) {
 /** The change that the nodes of a rolled-back group would get from a release. */
 function release(difference, group) {
   const history = group && `api/v1/groups/${encodeURIComponent(group.name)}/history`;
-  const path = group ? `${history}/diff?from=${group.served}&to=${group.model}` : null;
+  const path = group ? `${history}/diff?from=${group.served}&to=${group.model}&as_sent` : null;
   if (path !== difference.path) difference.load(path);
   if (!difference.data) return null;
   const title = h("b", "A release would send");

@@ -1,5 +1,6 @@
 //! A server with its admin routes, and clients that call both without a transport.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -99,4 +100,21 @@ pub(crate) async fn text(response: Response) -> String {
 pub(crate) async fn connect(xds: &XdsServer, id: &str, cluster: &str) -> Delta {
     let opened = Delta::open_as(xds.ads(), build::node(id, cluster), &[]).await;
     opened.unwrap().reading_ahead()
+}
+
+/// The seeds in `PORTOLAN_SEEDS`.
+pub(crate) fn seeds() -> Range<u64> {
+    let seeds = std::env::var("PORTOLAN_SEEDS").unwrap_or_else(|_| "0..6".to_owned());
+    let (first, end) = seeds.split_once("..").unwrap();
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
+/// A function that returns numbers below its argument.
+pub(crate) fn random(mut state: u64) -> impl FnMut(u64) -> u64 {
+    move |below| {
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
+        (state >> 33) % below
+    }
 }

@@ -189,3 +189,25 @@ async fn summaries_read_only_the_nodes_whose_streams_changed() {
     clients.remove(0);
     assert_eq!(update().await, (1, String::new()));
 }
+
+#[tokio::test]
+async fn a_node_is_behind_if_it_requests_a_secret_without_a_source_after_it_has_settled() {
+    let bed = Bed::new();
+    let mut stored = portolan_core::Snapshot::builder();
+    stored.cover_only([CLUSTER]);
+    let _ = bed.snapshots.set(&"edge".to_owned(), stored.build());
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    client.accept().await.unwrap();
+    let path = "/api/v1/nodes/n";
+    bed.json_when(path, |node| node["state"] == "latest").await;
+    client.subscribe(&portolan_core::well_known::SECRET, &["s"]);
+    let has_secrets = |node: &serde_json::Value| node["streams"][0]["types"][1].is_object();
+    let node = bed.json_when(path, has_secrets).await;
+    assert_eq!(node["reason"], "waits for the source of SDS");
+    let types = &node["streams"][0]["types"];
+    assert_eq!(
+        [&types[0]["state"], &types[1]["state"]],
+        ["latest", "behind"]
+    );
+}

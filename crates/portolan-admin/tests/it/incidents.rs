@@ -19,12 +19,13 @@ use portolan_translator::{GroupWatch, PublishLoop, Publisher};
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use prost::Message as _;
 use serde_json::{Value, json};
+use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::bed::{Bed, connect, json};
 
-/// The versions of the clusters `a` and `b`. Nodes NACK the version `!`.
+/// The versions of the clusters `a` and `b`, and then the address of an endpoint, if there is one. Nodes NACK the version `!`.
 type Model = &'static str;
 
 fn translate(
@@ -33,26 +34,68 @@ fn translate(
     out: &mut SnapshotBuilder,
 ) -> Result<(), ResourceError> {
     for (name, version) in ["a", "b"].into_iter().zip(model.chars()) {
-        out.add(&Cluster {
-            alt_stat_name: format!("{version}{group}"),
-            ..build::static_cluster(name, [])
-        })?;
+        out.add(&cluster(name, version, group))?;
     }
+    out.add(&build::assignment(
+        "c",
+        model.get(2..).and_then(|it| it.parse().ok()),
+    ))?;
     Ok(())
 }
 
-fn in_steps() -> SteeringBuilder {
+pub(crate) fn cluster(name: &str, version: char, group: &str) -> Cluster {
+    Cluster {
+        alt_stat_name: format!("{version}{group}"),
+        ..build::static_cluster(name, [])
+    }
+}
+
+pub(crate) fn in_steps() -> SteeringBuilder {
     let canary = Step::nodes(|node| node.id().ends_with("canary"));
     let plan = RolloutPlan::new([canary.with_soak_time(Duration::from_secs(10))]);
     Steering::builder().with_rollout(plan).keeping_histories()
 }
 
+#[derive(Default)]
+pub(crate) struct Nodes {
+    tasks: JoinSet<()>,
+    /// The version of each cluster of each node.
+    versions: Arc<Mutex<BTreeMap<(String, String), char>>>,
+}
+
+impl Nodes {
+    pub(crate) async fn connect(&mut self, bed: &Bed, group: &str, role: &str) {
+        let (id, versions) = (format!("{group}-{role}"), Arc::clone(&self.versions));
+        let mut client = connect(&bed.xds, &id, group).await;
+        client.subscribe(&CLUSTER, &["*"]);
+        self.tasks.spawn(async move {
+            while let Ok(Some(response)) = client.responses.message().await {
+                let clusters = response.resources.iter().map(|it| {
+                    let cluster = Cluster::decode(&*it.resource.as_ref().unwrap().value).unwrap();
+                    let version = cluster.alt_stat_name.chars().next().unwrap();
+                    ((id.clone(), cluster.name), version)
+                });
+                let clusters: Vec<_> = clusters.collect();
+                if clusters.iter().any(|(_, version)| *version == '!') {
+                    client.nack(&response, "cluster a is invalid");
+                } else {
+                    versions.lock().unwrap().extend(clusters);
+                    client.ack(&response);
+                }
+            }
+        });
+        sleep(Duration::from_secs(1)).await;
+    }
+
+    pub(crate) fn versions(&self) -> String {
+        self.versions.lock().unwrap().values().collect()
+    }
+}
+
 struct Plane {
     bed: Bed,
     publisher: Publisher<Model, String>,
-    nodes: JoinSet<()>,
-    /// The version of each cluster of each node.
-    versions: Arc<Mutex<BTreeMap<(String, String), char>>>,
+    nodes: Nodes,
 }
 
 impl Plane {
@@ -79,8 +122,7 @@ impl Plane {
                 routes,
             },
             publisher,
-            nodes: JoinSet::new(),
-            versions: Arc::default(),
+            nodes: Nodes::default(),
         };
         plane.commit(model, 1).await;
         for group in groups {
@@ -91,30 +133,11 @@ impl Plane {
     }
 
     async fn connect(&mut self, group: &str, role: &str) {
-        let (id, versions) = (format!("{group}-{role}"), Arc::clone(&self.versions));
-        let mut client = connect(&self.bed.xds, &id, group).await;
-        client.subscribe(&CLUSTER, &["*"]);
-        self.nodes.spawn(async move {
-            while let Ok(Some(response)) = client.responses.message().await {
-                let clusters = response.resources.iter().map(|it| {
-                    let cluster = Cluster::decode(&*it.resource.as_ref().unwrap().value).unwrap();
-                    let version = cluster.alt_stat_name.chars().next().unwrap();
-                    ((id.clone(), cluster.name), version)
-                });
-                let clusters: Vec<_> = clusters.collect();
-                if clusters.iter().any(|(_, version)| *version == '!') {
-                    client.nack(&response, "cluster a is invalid");
-                } else {
-                    versions.lock().unwrap().extend(clusters);
-                    client.ack(&response);
-                }
-            }
-        });
-        sleep(Duration::from_secs(1)).await;
+        self.nodes.connect(&self.bed, group, role).await;
     }
 
     fn versions(&self) -> String {
-        self.versions.lock().unwrap().values().collect()
+        self.nodes.versions()
     }
 
     async fn commit(&self, model: Model, seconds: u64) {
@@ -202,10 +225,6 @@ fn what_the_nodes_had_during_a_quarantine_survives_a_restart() {
         let disk = DiskStore::open(store).unwrap();
         Plane::start(steering.with_disk(disk), model, &["edge"]).await
     }
-    let runtime = || {
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.enable_all().start_paused(true).build().unwrap()
-    };
     let directory = tempfile::tempdir().unwrap();
     let store = directory.path().join("store");
     runtime().block_on(async {
@@ -225,7 +244,7 @@ fn what_the_nodes_had_during_a_quarantine_survives_a_restart() {
 #[tokio::test(start_paused = true)]
 async fn the_first_change_has_its_steps_after_an_absence_of_all_nodes() {
     let mut plane = Plane::start(in_steps(), "11", &["edge"]).await;
-    plane.nodes.shutdown().await;
+    plane.nodes.tasks.shutdown().await;
     sleep(Duration::from_secs(90)).await;
     plane.commit("22", 2).await;
     plane.connect("edge", "other").await;
@@ -257,7 +276,7 @@ async fn a_rollback_stays_in_the_status_without_nodes() {
     let mut plane = Plane::start(in_steps(), "11", &["edge"]).await;
     plane.commit("22", 60).await;
     plane.roll_back().await;
-    plane.nodes.shutdown().await;
+    plane.nodes.tasks.shutdown().await;
     sleep(Duration::from_secs(90)).await;
     assert!(plane.bed.snapshots.groups().is_empty());
     for path in ["/api/v1/fleet?fresh", "/api/v1/groups/edge"] {
@@ -265,5 +284,94 @@ async fn a_rollback_stays_in_the_status_without_nodes() {
         assert_eq!(answer["problems"][0]["cause"], "rollback", "{answer}");
     }
     plane.give("release", json!({ "group": "edge" })).await;
-    assert_eq!(plane.bed.get("/api/v1/groups/edge").await.status(), 404);
+    let group = plane.bed.json("/api/v1/groups/edge").await;
+    assert_eq!(group["problems"], json!([]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_with_one_configuration_stays_in_the_status_without_nodes() {
+    let mut plane = Plane::start(in_steps(), "11", &["edge"]).await;
+    let before = plane.bed.json("/api/v1/groups").await;
+    plane.nodes.tasks.shutdown().await;
+    sleep(Duration::from_secs(90)).await;
+    assert!(plane.bed.snapshots.groups().is_empty());
+    let groups = plane.bed.json("/api/v1/groups").await;
+    for field in ["name", "configuration", "configured_at"] {
+        assert_eq!(groups["groups"][0][field], before["groups"][0][field]);
+    }
+    assert_eq!(plane.bed.json("/api/v1/groups/edge").await["name"], "edge");
+    assert_eq!(plane.bed.get("/api/v1/groups/shop").await.status(), 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_preview_lacks_the_changes_that_stay_quarantined() {
+    let steering = in_steps().with_quarantine().with_quorum(2);
+    let plane = Plane::start(steering, "11", &["edge"]).await;
+    plane.commit("!2", 60).await;
+    let groups = plane.bed.json("/api/v1/groups").await;
+    let history = plane.bed.json("/api/v1/groups/edge/history").await;
+    assert_eq!(
+        groups["groups"][0]["configuration"],
+        history["entries"][0]["id"]
+    );
+    let changed = |report: &Value| {
+        let changes = report["changes"].as_array().unwrap().iter();
+        Value::from_iter(changes.map(|it| it["name"].clone()))
+    };
+    assert_eq!(changed(&plane.roll_back().await["diff"]), json!(["b"]));
+
+    let path = "/api/v1/groups/edge/history/diff?from=served";
+    assert_eq!(changed(&plane.bed.json(path).await), json!(["a", "b"]));
+    let banner = plane.bed.json(&format!("{path}&as_sent")).await;
+    assert_eq!(changed(&banner), json!(["b"]));
+    for (command, versions) in [("release", "1211"), ("complete-rollout", "1212")] {
+        let report = plane.give(command, json!({ "group": "edge" })).await;
+        assert_eq!(changed(&report["diff"]), json!(["b"]), "{command}");
+        assert!(report["warnings"].to_string().contains("stay withheld"));
+        assert_eq!(plane.versions(), versions);
+    }
+}
+
+#[test]
+fn changes_of_endpoints_survive_an_absence_of_all_nodes_and_a_restart() {
+    async fn updates(plane: &Plane) -> Vec<Value> {
+        let history = plane.bed.json("/api/v1/groups/edge/history").await;
+        history["updates"].as_array().unwrap().clone()
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let start = async |model| {
+        let disk = DiskStore::open(directory.path().join("store")).unwrap();
+        Plane::start(in_steps().with_disk(disk), model, &["edge"]).await
+    };
+    let before = runtime().block_on(async {
+        let mut plane = start("11").await;
+        for model in ["11127.0.0.1:1", "11127.0.0.1:2"].repeat(6) {
+            plane.commit(model, 2).await;
+        }
+        let groups = plane.bed.json("/api/v1/groups").await;
+        let newest = updates(&plane).await.remove(0);
+        assert_eq!(newest["publication"], groups["groups"][0]["publication"]);
+        assert_eq!(newest["text"], "the endpoints of \"c\"");
+        plane.nodes.tasks.shutdown().await;
+        sleep(Duration::from_secs(90)).await;
+        plane.commit("11127.0.0.1:3", 2).await;
+        plane.connect("edge", "other").await;
+        sleep(Duration::from_secs(60)).await;
+        updates(&plane).await
+    });
+    assert_eq!(before.len(), 13, "{before:?}");
+    let after = runtime().block_on(async { updates(&start("11127.0.0.1:3").await).await });
+    let without_number = |mut update: Value| {
+        update["publication"] = 0.into();
+        update
+    };
+    assert_eq!(
+        after,
+        Vec::from_iter(before.into_iter().map(without_number))
+    );
+}
+
+fn runtime() -> Runtime {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().start_paused(true).build().unwrap()
 }

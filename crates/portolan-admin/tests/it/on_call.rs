@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::bed::{Bed, connect, json};
+use crate::bed::{Bed, connect, json, random, seeds};
 
 const NODES: usize = 3;
 
@@ -250,6 +250,9 @@ impl Process {
             |it| it.entries == entries.len(),
             &entries.clone().into(),
         );
+        let groups = self.bed.json("/api/v1/groups").await;
+        assert_eq!(groups["groups"][0]["nodes"], 0, "{groups}");
+        self.bed.json("/api/v1/groups/edge").await;
         self.connect().await;
     }
 
@@ -353,20 +356,21 @@ async fn live(store: &Path, world: &Shared, random: &mut impl FnMut(u64) -> u64)
 
 #[test]
 fn commands_send_only_what_they_showed_and_statements_agree_with_the_nodes() {
-    let seeds = std::env::var("PORTOLAN_SEEDS").unwrap_or_else(|_| "0..6".to_owned());
-    let (first, end) = seeds.split_once("..").unwrap();
     let mut outcomes = BTreeSet::new();
-    for seed in first.parse::<u64>().unwrap()..end.parse().unwrap() {
+    for seed in seeds() {
         println!("seed {seed}");
-        let (directory, world, mut state) = (tempfile::tempdir().unwrap(), Shared::default(), seed);
-        let mut random = |below: u64| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            (state >> 33) % below
-        };
-        for _ in 0..3 {
-            world.with(|world| (world.is_invalid = false, world.steps.push("start")));
+        let (directory, world) = (tempfile::tempdir().unwrap(), Shared::default());
+        let mut random = random(seed);
+        for start in 0..3 {
+            let is_invalid = start > 0 && random(2) == 0;
+            world.with(|world| world.is_invalid = is_invalid);
+            let step = if is_invalid { "invalid start" } else { "start" };
+            world.with(|world| {
+                (
+                    world.steps.push(step),
+                    world.outcomes.insert(step.to_owned()),
+                )
+            });
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             let runtime = runtime.enable_all().start_paused(true).build().unwrap();
             runtime.block_on(live(&directory.path().join("store"), &world, &mut random));
@@ -374,6 +378,7 @@ fn commands_send_only_what_they_showed_and_statements_agree_with_the_nodes() {
         world.with(|world| outcomes.append(&mut world.outcomes));
     }
     for outcome in [
+        "invalid start",
         "rollback planned",
         "release planned",
         "release outdated",

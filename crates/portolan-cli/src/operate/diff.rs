@@ -1,10 +1,10 @@
 //! `portolan diff`
 
-use serde_json::Value;
+use portolan::admin::api::{DifferenceJson, ResourceChangeJson};
 
 use super::Exit;
-use super::output::{Fields as _, Lines, print_json};
-use crate::remote::{Failure, Remote, encode};
+use super::output::{Lines, print_json};
+use crate::remote::{Failure, Remote, encode, typed};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -37,15 +37,10 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
         print_json(&diff);
         return Ok(Exit::Good);
     }
-    let mut lines = Lines::default();
-    let end = |field| {
-        diff[field]
-            .as_str()
-            .map_or_else(|| diff[field].to_string(), str::to_owned)
-    };
-    lines.add(format_args!("From {} to {}:", end("from"), end("to")));
+    let (diff, mut lines): (DifferenceJson, _) = (typed(&diff)?, Lines::default());
+    lines.add(format_args!("From {} to {}:", diff.from, diff.to));
     describe(&diff, usize::MAX, &mut lines);
-    if let Some(resources) = diff["also_changed"].as_str() {
+    if let Some(resources) = diff.also_changed {
         lines.gap();
         lines.add(format_args!(
             "Also changed, but no part of a configuration: {resources}. --publications shows the last change."
@@ -56,65 +51,68 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
 }
 
 /// Describes at most `max` resources, `max` fields of each, and `max` drains.
-pub(super) fn describe(diff: &Value, max: usize, lines: &mut Lines) {
-    let omitted = |value: &Value, list, field| {
-        value
-            .number(field)
-            .saturating_add(value.list(list).len().saturating_sub(max) as u64)
-    };
+pub(super) fn describe(diff: &DifferenceJson, max: usize, lines: &mut Lines) {
     lines.gap();
-    if diff.list("changes").is_empty() {
+    if diff.changes.is_empty() {
         return lines.add("No resource differs.");
     }
-    for change in diff.list("changes").iter().take(max) {
-        let [kind, type_name, name] = ["change", "type", "name"].map(|field| change.text(field));
-        lines.add(format_args!("{kind} {type_name} {name}"));
-        if kind == "added" {
-            let mut resource = change["after"].clone();
-            resource
-                .as_object_mut()
-                .map(|fields| fields.remove("@type"));
-            lines.add(format_args!("  + {resource}"));
-        } else if kind == "changed" && change["fields"].as_array().is_some_and(Vec::is_empty) {
-            lines.add("  only in its version, or in redacted or unknown fields");
-        }
-        for field in change.list("fields").iter().take(max) {
-            lines.add(format_args!("  {}", field.text("path")));
-            for (sign, value) in [('-', &field["before"]), ('+', &field["after"])] {
-                if !value.is_null() {
-                    lines.add(format_args!("    {sign} {value}"));
-                }
-            }
-        }
-        lines.omitted(omitted(change, "fields", "omitted_fields"), "field");
+    for change in diff.changes.iter().take(max) {
+        describe_change(change, max, lines);
     }
-    lines.omitted(omitted(diff, "changes", "omitted"), "resource");
-    if let Some(requests) = diff.get("requests") {
+    lines.omitted(omitted(&diff.changes, diff.omitted, max), "resource");
+    if let Some(requests) = &diff.requests {
         lines.gap();
         crate::explain::describe_requests(requests, max)
             .iter()
             .for_each(|line| lines.add(line));
     }
-    describe_drains(diff, max, lines);
-    lines.omitted(omitted(diff, "drains", "omitted_drains"), "drain");
+    let Some(drains) = &diff.drains else {
+        return;
+    };
+    lines.gap();
+    lines.add(match drains.is_empty() {
+        true => "No listener drains its connections.",
+        false => "Envoy drains the connections of:",
+    });
+    for drain in drains.iter().take(max) {
+        let chain = drain
+            .filter_chain
+            .iter()
+            .map(|it| format!("filter chain {it}"));
+        let listener = drain.listener.iter().map(|it| format!("listener {it}"));
+        lines.add(format_args!(
+            "  {}",
+            Vec::from_iter(chain.chain(listener)).join(" of ")
+        ));
+    }
+    lines.omitted(omitted(drains, diff.omitted_drains, max), "drain");
 }
 
-fn describe_drains(diff: &Value, max: usize, lines: &mut Lines) {
-    lines.gap();
-    match diff["drains"].as_array() {
-        Some(drains) if drains.is_empty() => lines.add("No listener drains its connections."),
-        Some(_) => lines.add("Envoy drains the connections of:"),
-        None => {}
+fn describe_change(change: &ResourceChangeJson, max: usize, lines: &mut Lines) {
+    let kind = &change.change;
+    lines.add(format_args!("{kind} {} {}", change.type_name, change.name));
+    if kind == "added" {
+        let mut resource = change.after.clone().unwrap_or_default();
+        resource
+            .as_object_mut()
+            .map(|fields| fields.remove("@type"));
+        lines.add(format_args!("  + {resource}"));
+    } else if kind == "changed" && change.fields.as_ref().is_some_and(Vec::is_empty) {
+        lines.add("  only in its version, or in redacted or unknown fields");
     }
-    for drain in diff.list("drains").iter().take(max) {
-        lines.add(
-            match (drain["listener"].as_str(), drain["filter_chain"].as_str()) {
-                (Some(listener), Some(chain)) => {
-                    format!("  filter chain {chain} of listener {listener}")
-                }
-                (Some(listener), None) => format!("  listener {listener}"),
-                (None, chain) => format!("  filter chain {}", chain.unwrap_or_default()),
-            },
-        );
+    let fields = change.fields.as_deref().unwrap_or_default();
+    for field in fields.iter().take(max) {
+        lines.add(format_args!("  {}", field.path));
+        for (sign, value) in [('-', &field.before), ('+', &field.after)] {
+            if let Some(value) = value {
+                lines.add(format_args!("    {sign} {value}"));
+            }
+        }
     }
+    lines.omitted(omitted(fields, change.omitted_fields, max), "field");
+}
+
+/// The entries that the control plane or this command leaves out.
+fn omitted<T>(listed: &[T], unlisted: usize, max: usize) -> u64 {
+    unlisted.saturating_add(listed.len().saturating_sub(max)) as u64
 }

@@ -50,7 +50,10 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
     let decisions = decisions.into_iter().flatten();
     let decisions = decisions.map(|it| (parse_time(&it.at), it.text));
     let updates = history.updates.iter().map(|it| {
-        let text = format!("publication {} changed {}", it.publication, it.text);
+        let text = match it.publication {
+            0 => format!("the source changed {}", it.text),
+            number => format!("publication {number} changed {}", it.text),
+        };
         (it.at.as_deref().and_then(parse_time), text)
     });
     // A decision can have the time of the change that caused it.

@@ -5,7 +5,6 @@ use std::time::SystemTime;
 
 use portolan::core::internal::text::abbreviate;
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::print::say;
 use crate::terminal::escape;
@@ -88,27 +87,6 @@ pub(super) fn print_json(value: &impl Serialize) {
         .map(escape)
         .collect();
     say(lines.join("\n"));
-}
-
-/// Reads fields that an older or newer control plane may lack.
-pub(super) trait Fields {
-    fn text(&self, field: &str) -> &str;
-    fn number(&self, field: &str) -> u64;
-    fn list(&self, field: &str) -> &[Value];
-}
-
-impl Fields for Value {
-    fn text(&self, field: &str) -> &str {
-        self[field].as_str().unwrap_or_default()
-    }
-
-    fn number(&self, field: &str) -> u64 {
-        self[field].as_u64().unwrap_or_default()
-    }
-
-    fn list(&self, field: &str) -> &[Value] {
-        self[field].as_array().map_or(&[], Vec::as_slice)
-    }
 }
 
 /// The time that has passed, in its largest unit.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use portolan::admin::api::{
     CommandRecord, CommandsJson, FleetJson, GroupJson, GroupProblemsJson, GroupRolloutJson,
-    GroupsJson, NodeCounts, NodeJson, NodeState, PATIENCE, ProblemJson, SharedRolloutJson,
-    SteeredGroupJson, SteeringJson,
+    GroupsJson, NodeCounts, NodeJson, NodeState, NodeStreamsJson, PATIENCE, ProblemJson,
+    SharedRolloutJson, SteeredGroupJson, SteeringJson, TypeVerdictJson,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -23,6 +23,9 @@ const MAX_BACKOFF: Duration = Duration::from_secs(150);
 pub(crate) struct Args {
     /// Only this node group.
     group: Option<String>,
+    /// Only this node, with the state of each type and its last step aside.
+    #[arg(long, value_name = "ID", conflicts_with = "group")]
+    node: Option<String>,
     /// List all nodes and groups, instead of the 20 most urgent or recent ones.
     #[arg(long)]
     long: bool,
@@ -37,6 +40,9 @@ pub(super) struct FleetOverview {
     fleet_rollback: Value,
     pub(super) groups: Vec<GroupJson>,
     pub(super) commands: Vec<CommandRecord>,
+    /// Those of the node in `--node`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) types: Vec<TypeVerdictJson>,
     state: &'static str,
 }
 
@@ -54,8 +60,21 @@ pub(super) enum ListedRollout {
 
 pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
     let mut status = FleetOverview::read(remote).await?;
-    if let Some(group) = &args.group {
-        let details: GroupProblemsJson = remote.read(&format!("groups/{}", encode(group))).await?;
+    let mut group = args.group;
+    if let Some(id) = &args.node {
+        let node: NodeStreamsJson = remote.read(&format!("nodes/{}", encode(id))).await?;
+        status.types = node.streams.into_iter().flat_map(|it| it.types).collect();
+        status.fleet.nodes.retain(|it| it.id == **id);
+        status.recount();
+        group = node.group;
+    }
+    if let Some(group) = &group {
+        let details = remote.read(&format!("groups/{}", encode(group))).await;
+        let details: GroupProblemsJson = match details {
+            // A node can be in a group without a publication.
+            Err(_) if args.node.is_some() => GroupProblemsJson::default(),
+            details => details?,
+        };
         status.narrow(group, details.problems);
         let steering = remote.read(&format!("steering/{}", encode(group))).await;
         status.rollouts = steering.into_iter().filter_map(own_rollout).collect();
@@ -96,6 +115,7 @@ impl FleetOverview {
             fleet_rollback,
             groups: groups.groups,
             commands: commands.log,
+            types: Vec::new(),
             state: "",
         })
     }
@@ -113,6 +133,10 @@ impl FleetOverview {
             problem.group_count == 0 || is_elsewhere
         });
         fleet.problems.extend(problems);
+        self.recount();
+    }
+
+    fn recount(&mut self) {
         let mut summary = NodeCounts::default();
         for node in &self.fleet.nodes {
             summary.add(node.verdict.state, self.age(node), node.assigned.as_ref());

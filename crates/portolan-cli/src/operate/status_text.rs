@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::SystemTime;
 
 use portolan::admin::api::{
-    NodeCounts, NodeJson, NodeRole, NodeState, ProblemJson, Remedy, StageJson,
+    NodeCounts, NodeJson, NodeRole, NodeState, ProblemJson, Remedy, StageJson, TypeVerdictJson,
 };
 
 use super::Exit;
@@ -37,6 +37,7 @@ pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, url: Opti
         }
     }
     describe_nodes(&status.fleet.nodes, max, &mut lines);
+    describe_types(&status.types, &mut lines);
     describe_changes(status, max, &mut lines);
     lines
 }
@@ -150,13 +151,10 @@ fn describe_nodes(nodes: &[NodeJson<'_>], max: usize, lines: &mut Lines) {
     nodes.sort_by_key(|node| Reverse(node.verdict.state));
     let rows = nodes.iter().take(max).map(|node| {
         let state = match (node.verdict.state, node.assigned.map(|it| it.role)) {
-            (NodeState::Nacking, _) => "nacking",
-            (NodeState::Behind, _) => "behind",
-            (NodeState::Disconnected, _) => "disconnected",
-            (NodeState::Latest, None) => "latest",
             (NodeState::Latest, Some(NodeRole::Canary)) => "canary",
             (NodeState::Latest, Some(NodeRole::Waiting)) => "waiting",
             (NodeState::Latest, Some(NodeRole::RolledBack)) => "rolled back",
+            (state, _) => state_name(state),
         };
         let has = || node.assigned.map(|it| format!("has {}", it.configuration));
         [
@@ -173,6 +171,38 @@ fn describe_nodes(nodes: &[NodeJson<'_>], max: usize, lines: &mut Lines) {
     });
     lines.table(["NODE", "GROUP", "STATE", "FOR", "REASON"], rows);
     lines.omitted(nodes.len().saturating_sub(max) as u64, "node");
+}
+
+fn state_name(state: NodeState) -> &'static str {
+    match state {
+        NodeState::Nacking => "nacking",
+        NodeState::Behind => "behind",
+        NodeState::Disconnected => "disconnected",
+        NodeState::Latest => "latest",
+    }
+}
+
+fn describe_types(types: &[TypeVerdictJson], lines: &mut Lines) {
+    let rows = types.iter().map(|TypeVerdictJson { name, verdict, .. }| {
+        let (state, reason) = (state_name(verdict.state), verdict.reason.clone());
+        [
+            name.clone(),
+            state.to_owned(),
+            age(verdict.since),
+            reason.unwrap_or_default(),
+        ]
+    });
+    lines.table(["TYPE", "STATE", "FOR", "REASON"], rows);
+    let rows = types.iter().filter_map(|ty| {
+        let last = ty.stepped_aside.as_ref()?;
+        Some([
+            ty.name.clone(),
+            last.count.to_string(),
+            age(last.at),
+            last.text.clone(),
+        ])
+    });
+    lines.table(["STEPPED ASIDE", "TIMES", "AGO", "LAST"], rows);
 }
 
 fn describe_problem(problem: &ProblemJson, lines: &mut Lines) {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use portolan::core::well_known::ENDPOINT;
+use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
 
@@ -139,4 +139,35 @@ fn the_own_certificate_is_a_warning_and_a_metric_in_the_last_tenth_of_its_life()
         assert!(start.elapsed() < Duration::from_secs(60), "no metric");
         std::thread::sleep(Duration::from_millis(500));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_of_a_node_has_its_last_step_aside() {
+    let directory = TempDir::new().unwrap();
+    let route_to = |cluster: &str| {
+        let text = format!(
+            "- {{\"@type\": {CLUSTER}, name: {cluster}, type: STRICT_DNS}}
+- {{\"@type\": {ROUTE}, name: r, virtual_hosts: [{{name: all, domains: [a], routes: [{{match: {{prefix: /}}, route: {{cluster: {cluster}}}}}]}}]}}"
+        );
+        fs::write(directory.path().join("all.yaml"), text).unwrap();
+    };
+    route_to("old");
+    let (server, url) = serve(directory.path(), &[]);
+    let mut client = server.client("edge").await;
+    client.accept().await.unwrap();
+    client.subscribe(&LISTENER, &["*"]);
+    client.accept().await.unwrap();
+    client.subscribe(&ROUTE, &["r"]);
+    client.accept().await.unwrap();
+    let status = ["status", "--node", "proxy"];
+    let (_, text) = eventually(&url, &status, "1 on the latest");
+    assert!(text.contains("route ") && !text.contains("ASIDE"), "{text}");
+
+    route_to("new");
+    eventually(&url, &status, "waits for the cluster new");
+    let end = ["end-delays", "--node", "proxy", "-y", "--wait", "0s"];
+    expect(&url, &end, "", 0, "");
+    let text = "r was sent without waiting for the cluster new: an operator";
+    eventually(&url, &status, text);
+    expect(&url, &["status", "--node", "other"], "", 2, "not connected");
 }
