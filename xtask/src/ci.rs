@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::workspace::Workspace;
 use crate::{
-    adapters, alerts, api, attack, codegen, conformance, day, dependencies, docs, features,
+    adapters, alerts, api, attack, book, codegen, conformance, day, dependencies, docs, features,
     first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, mistakes, msrv,
     package, page, prose, quick, scripts, settings, sizes, status, test, traffic, validate_diff,
     words, workflows,
@@ -31,6 +31,7 @@ pub(crate) const CI: &[Gate] = &[
     gate("words", "no machine paths, no registry hosts", words::run),
     gate("prose", "texts use the terms of the protocol", prose::run),
     gate("links", "relative links in Markdown lead to a file and a heading", links::run),
+    gate("book", "mdBook builds the manual, and its links work", book::run),
     gate("settings", "the reference of the settings follows the rustdoc", settings::check),
     gate("dependencies", "permissive licences, one version of each crate, and few of them", dependencies::run),
     gate("workflows", "actionlint on the workflow files", workflows::run),

@@ -4,6 +4,7 @@ mod adapters;
 mod alerts;
 mod api;
 mod attack;
+mod book;
 mod ci;
 mod clients;
 mod codegen;

@@ -1,0 +1,129 @@
+//! The chapters of the book. They come from the tables in `docs/README.md`, so the manual has one list of its pages.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
+
+use super::page::path_in_book;
+use super::{SETTINGS, resolve};
+
+const INDEX: &str = "docs/README.md";
+
+pub(super) struct Contents {
+    summary: String,
+    /// The chapters, and the other files of `docs/`.
+    files: BTreeSet<String>,
+}
+
+impl Contents {
+    /// Each section of the index is a part, and each page in a first column a chapter. A listed `README.md` has the other
+    /// pages of its directory below it.
+    ///
+    /// Returns an error if a page of `docs/` is not in the book.
+    pub(super) fn new(files: &[String], read: impl Fn(&str) -> Result<String>) -> Result<Self> {
+        let mut contents = Self {
+            summary: "# Summary\n\n".to_owned(),
+            files: BTreeSet::new(),
+        };
+        contents.add("", "Portolan", "README.md");
+        contents.add("", "Contents", INDEX);
+        for line in read(INDEX)?.lines() {
+            if let Some(part) = line.strip_prefix("## ") {
+                contents.summary += &format!("\n# {part}\n\n");
+            }
+            for (title, link) in links_of_first_cell(line) {
+                let path = resolve(INDEX, link);
+                if !path.ends_with(".md") {
+                    continue;
+                }
+                ensure!(files.contains(&path), "{INDEX} lists {link}: no such page");
+                contents.add("- ", title, &path);
+                let Some(directory) = path.strip_suffix("README.md") else {
+                    continue;
+                };
+                let is_below = |file: &&String| {
+                    let name = file.strip_prefix(directory);
+                    name.is_some_and(|name| name.ends_with(".md") && !name.contains('/'))
+                };
+                for page in files.iter().filter(is_below) {
+                    let text = read(page)?;
+                    let title = text.lines().find_map(|line| line.strip_prefix("# "));
+                    let title = title.with_context(|| format!("{page} has no title"))?;
+                    contents.add("  - ", title, page);
+                }
+            }
+        }
+        let in_docs = |file: &&String| file.starts_with("docs/") && *file != SETTINGS;
+        for file in files.iter().filter(in_docs) {
+            let is_new = contents.files.insert(file.clone());
+            ensure!(!(is_new && file.ends_with(".md")), "list {file} in {INDEX}");
+        }
+        Ok(contents)
+    }
+
+    /// The `SUMMARY.md` for mdBook.
+    pub(super) fn summary(&self) -> &str {
+        &self.summary
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().map(String::as_str)
+    }
+
+    pub(super) fn contains(&self, path: &str) -> bool {
+        self.files.contains(path)
+    }
+
+    fn add(&mut self, bullet: &str, title: &str, path: &str) {
+        if self.files.insert(path.to_owned()) {
+            self.summary += &format!("{bullet}[{title}]({})\n", path_in_book(path));
+        }
+    }
+}
+
+/// The text and the target of each link in the first cell of a table row.
+fn links_of_first_cell(line: &str) -> impl Iterator<Item = (&str, &str)> {
+    let cell = line.strip_prefix('|').and_then(|row| row.split('|').next());
+    let links = cell.unwrap_or_default().split('[').skip(1);
+    links.filter_map(|link| link.split_once(')')?.0.split_once("]("))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    const TEXT: &str = "# Manual\n## Guide\n| page | subject |\n|---|---|\n| [A](a.md), [Safety](../SECURITY.md) | see [B](b.md) |\n\
+                        | [Section](a.md#x), [Files](api) | |\n## Internals\n| [Decisions](adr/README.md) | |\n";
+
+    pub(in crate::book) fn contents(further: &[&str]) -> Result<Contents> {
+        let files = ["SECURITY.md", "docs/a.md", "docs/a.svg", "docs/adr/1.md"];
+        let files = [
+            &files,
+            &["docs/adr/README.md", INDEX, SETTINGS][..],
+            further,
+        ]
+        .concat();
+        let files: Vec<String> = files.into_iter().map(str::to_owned).collect();
+        Contents::new(&files, |path| match path {
+            INDEX => Ok(TEXT.to_owned()),
+            _ => Ok("# One\n".to_owned()),
+        })
+    }
+
+    #[test]
+    fn the_chapters_follow_the_tables_of_the_index() {
+        let contents = contents(&[]).unwrap();
+        assert_eq!(
+            contents.summary(),
+            "# Summary\n\n[Portolan](index.md)\n[Contents](docs/index.md)\n\n# Guide\n\n- [A](docs/a.md)\n- [Safety](SECURITY.md)\n\n\
+             # Internals\n\n- [Decisions](docs/adr/index.md)\n  - [One](docs/adr/1.md)\n"
+        );
+        assert!(contents.contains("docs/a.svg") && !contents.contains(SETTINGS));
+    }
+
+    #[test]
+    fn a_page_that_the_index_does_not_list_is_an_error() {
+        let error = contents(&["docs/b.md"]).err().unwrap();
+        assert_eq!(error.to_string(), "list docs/b.md in docs/README.md");
+    }
+}
