@@ -27,23 +27,11 @@ mod message_types {}
 #[doc = include_str!("../../docs/guide/multi-tenant-gateway.md")]
 mod multi_tenant_gateway {}
 
-#[doc = include_str!("../../docs/operate/observability.md")]
-mod observability {}
-
-#[doc = include_str!("../../docs/operate/restart.md")]
-mod restart {}
-
-#[doc = include_str!("../../docs/operate/rollback.md")]
-mod rollback {}
-
-#[doc = include_str!("../../docs/operate/rollouts.md")]
-mod rollouts {}
+#[doc = include_str!("../../docs/guide/steering.md")]
+mod steering {}
 
 #[doc = include_str!("../../docs/guide/tls-and-admission.md")]
 mod tls_and_admission {}
-
-#[doc = include_str!("../../docs/operate/transitions.md")]
-mod transitions {}
 
 #[doc = include_str!("../../docs/guide/testing.md")]
 mod testing {}

@@ -33,8 +33,9 @@
 //! }
 //! ```
 //!
-//! Nodes with the same `cluster` form a group, and the translator runs for a group when its first node connects. So this first `publish` returns `Ok` without a translation,
-//! even if the translator would fail. To find such errors at the start, call [`ControlPlane::validate`] before it.
+//! Nodes with the same `cluster` form a group, and the translator runs for a group when its first node connects. So this first
+//! `publish` returns `Ok` without a translation, even if the translator would fail. To find such errors at the start, call
+//! [`ControlPlane::validate`] before it.
 //!
 //! # Why Portolan
 //!
@@ -43,24 +44,12 @@
 //! - **A failed translation does not reach your proxies.** If building the resources fails, panics or takes too long, the
 //!   proxies keep their last known good configuration. The same applies to an update that would delete most of their
 //!   resources, but their endpoints and secrets then [still follow](translator::PastDenial) the model.
-//! - **The cost depends on the change**, not on the number of resources. All streams share the encoded resources.
+//! - **The cost of delivery depends on the change**, not on the number of resources. All streams share the encoded resources. A
+//!   translator like the one above still builds all resources for each change; a [tracked] one reruns only the affected functions.
 //! - **You see the state of each proxy**: which version it uses, which resources it NACKed, and why. See
 //!   [`XdsServer::status`](server::XdsServer::status).
 //!
 //! The page `docs/benchmarks.md` in the repository has the measurements.
-//!
-//! # Supported services
-//!
-//! | service | SotW | delta | `Fetch` |
-//! |---|---|---|---|
-//! | ADS, for all types and [types of your own](core::ResourceType) | yes | yes | |
-//! | LDS, RDS, SRDS, CDS, EDS, SDS, RTDS, ECDS | yes | yes | yes |
-//! | VHDS, LEDS | | yes | |
-//! | rate limit configurations | yes | | yes |
-//!
-//! TTLs, aliases, `xdstp` names, glob collections, resource errors and on-demand resources are supported. The feature
-//! `load-reports` adds load reporting (LRS), and the feature `rest` the REST variant of the protocol. Dynamic parameters
-//! are not supported.
 //!
 //! # Connecting Envoy
 //!
@@ -158,6 +147,8 @@
 //!
 //! - A control plane that reads a file: `quickstart`
 //! - A typical configuration, with TLS, JWTs, rate limits and a canary: `edge_gateway`
+//! - A gateway for many tenants: `multi_tenant_gateway`
+//! - A store, the fleet page, commands and metrics: `production`
 //! - Groups of nodes and authentication: `custom_node_hash`, `callbacks_and_admission`, `mtls_identity`
 //! - Large or partial updates: `sidecar_mesh`, `incremental_translator`, `linear_endpoints`, `mux`, `on_demand_virtual_hosts`
 //! - Checks before an update, and its result: `publish_gate`, `wait_for_acks`, `metrics_prometheus`
@@ -166,27 +157,8 @@
 //!
 //! # Features
 //!
-//! | feature | adds |
-//! |---|---|
-//! | `admin` | the module `admin`, and `ControlPlane::admin`: a page and JSON with the status of each node |
-//! | `steering` | the module `steering`, and `ControlPlaneBuilder::with_steering`: rollbacks, rollouts in steps, quarantine |
-//! | `store` | `steering`, and `steering::DiskStore` for restarts without the source |
-//! | `tls-ring`, `tls-aws-lc` | TLS with certificates that are renewed without a restart |
-//! | `health` | the gRPC health service, which reports the readiness of the control plane |
-//! | `load-reports` | the load reporting service (LRS), see `XdsServer::load_reports` |
-//! | `reflection` | the gRPC reflection service with the schema of the xDS APIs |
-//! | `metrics` | metrics through the `metrics` facade, for any recorder that you install |
-//! | `consistency` (default) | the module `consistency`, and checks that report inconsistent resources; with `ControlPlaneBuilder::with_checks` they can deny them |
-//! | `schema` | `consistency`, and `consistency::schema`, which validates fields with the rules of the API's schema |
-//! | `files` | the module `files`: resources from JSON and YAML files, and the bootstraps of gRPC clients |
-//! | `directory` | the module `directory`: a source that follows the files in a directory |
-//! | `rest` | the module `rest`: the REST variant of the protocol |
-//! | `replicas` | the module `replicas`: owners of node groups, bootstraps with failover, and the balancer |
-//! | `testing` | the module `testing`, which runs a translator in a test and writes its result as YAML |
-//! | `envoy-gate` | the module `envoy_gate`: a gate that validates each snapshot with a real Envoy |
-//! | `clusters`, `extensions`, `http-filters`, `load-balancing`, `network-filters`, `services`, `telemetry`, `transport-sockets` | more messages of the xDS APIs, see [`types`]; by default only the common ones. `http-filters` also adds the builder `build::ext_authz` |
-//! | `full-types` | all of these messages |
-//! | `envoy-types` | messages of the crate `envoy-types` as [resources] |
+//! Only `consistency` is on by default. A feature with a crate of its own adds a module, such as `admin`, `steering` or `files`. The page
+//! `docs/reference/features.md` in the repository lists all features, and the supported parts of the protocol.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
