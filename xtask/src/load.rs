@@ -9,6 +9,18 @@ use crate::{go, grpc, interop};
 /// Runs a program of `benches/load`. Without Go or its modules, its table does not include go-control-plane. With
 /// `--release` as the first argument, the build has no link-time optimization.
 pub(crate) fn run(workspace: &Workspace, program: &str, arguments: &[&str]) -> Result<()> {
+    run_beside(workspace, program, "load", arguments)
+}
+
+/// Like [`run`] for the program `sidecars`, with a real Envoy.
+pub(crate) fn sidecars(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+    let envoy = format!("--envoy={}", interop::envoy(workspace)?.display());
+    let arguments = [arguments, &[envoy.as_str()]].concat();
+    run_beside(workspace, "sidecars", "sidecars", &arguments)
+}
+
+/// `peer` is a directory in `benches/peers/go`.
+fn run_beside(workspace: &Workspace, program: &str, peer: &str, arguments: &[&str]) -> Result<()> {
     let (profile, arguments) = match arguments {
         ["--release", rest @ ..] => ("--release", rest),
         all => ("--profile=lto", all),
@@ -18,7 +30,8 @@ pub(crate) fn run(workspace: &Workspace, program: &str, arguments: &[&str]) -> R
     succeed(workspace.cargo(["build"]).args(package))?;
     let mut cargo = workspace.cargo(["run"]);
     cargo.args(package).args(["--bin", program, "--"]);
-    match go::build(workspace, "benches/peers/go/load", "go-load-server") {
+    let directory = format!("benches/peers/go/{peer}");
+    match go::build(workspace, &directory, &format!("go-{peer}-server")) {
         Ok(peer) => {
             cargo.arg("--peer").arg(peer);
         }

@@ -93,6 +93,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest),
         ["traffic", "--steering"] => traffic::steering(&workspace).map(drop),
         [program @ ("compare" | "storm"), rest @ ..] => load::run(&workspace, program, rest),
+        ["sidecars", rest @ ..] => load::sidecars(&workspace, rest),
         ["scale", rest @ ..] => load::scale(&workspace, rest),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
         ["validate-diff", rest @ ..] => validate_diff::run(&workspace, rest),
@@ -159,6 +160,10 @@ const CHORES: &[(&str, &str)] = &[
     (
         "scale",
         "find the rate of changes that 50,000 streams with 10 of 100,000 assignments can follow",
+    ),
+    (
+        "sidecars",
+        "measure 2,000 sidecars with each feature of a production server; --help lists the options",
     ),
     (
         "storm",

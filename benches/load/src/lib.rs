@@ -7,10 +7,12 @@ mod ads;
 mod fleet;
 mod floor;
 mod http2;
+pub mod mesh;
 mod proxy;
 mod resources;
 mod response;
 mod server;
+mod sidecars;
 mod sparse;
 mod tls;
 
@@ -21,6 +23,7 @@ pub use proxy::{Proxy, ProxyStream};
 pub use resources::{assignment, cluster};
 pub use response::Response;
 pub use server::Server;
+pub use sidecars::{MeshChange, Sidecars};
 pub use sparse::Sparse;
 pub use tls::Certificates;
 
@@ -43,13 +46,4 @@ pub fn own_cpu_time() -> Result<std::time::Duration, Error> {
 #[must_use]
 pub fn resource_name(index: usize) -> String {
     format!("outbound|8080||service-{index:06}.production.svc.cluster.local")
-}
-
-/// The number of services in the mesh of the program `sidecars`.
-pub const SIDECAR_SERVICES: usize = 2000;
-
-/// The 100 services of a sidecar. All sidecars have service 0.
-pub fn sidecar_services(sidecar: usize) -> impl Iterator<Item = usize> {
-    let own = (0..99).map(move |step| 1 + (sidecar * 37 + step) % (SIDECAR_SERVICES - 1));
-    std::iter::once(0).chain(own)
 }

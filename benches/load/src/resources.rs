@@ -11,6 +11,7 @@ use portolan::types::envoy::config::core::v3::health_check::{HealthChecker, Http
 use portolan::types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan::types::prost_types::Duration;
 
+use crate::mesh::PORT;
 use crate::resource_name;
 
 fn seconds(seconds: i64) -> Option<Duration> {
@@ -66,8 +67,8 @@ pub fn cluster(index: usize, revision: usize) -> Cluster {
 /// Five endpoints for a cluster.
 #[must_use]
 pub fn assignment(index: usize, revision: usize) -> ClusterLoadAssignment {
-    let ip = |host| [10, (index / 250) as u8, (index % 250) as u8, host];
-    let endpoints = (1..=5).map(|host| ((ip(host), 8080 + revision as u16).into(), 1));
+    let ip = |host| [127, (index / 250) as u8, (index % 250) as u8, host];
+    let endpoints = (1..=5).map(|host| ((ip(host), (PORT + revision) as u16).into(), 1));
     zoned_assignment(
         resource_name(index),
         [weighted_zone("eu-central-1a", endpoints)],

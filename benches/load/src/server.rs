@@ -75,6 +75,14 @@ impl Server {
         })
     }
 
+    /// Kills the process, and waits until its port is free.
+    ///
+    /// # Errors
+    /// The server has ended before.
+    pub async fn kill(mut self) -> Result<(), Error> {
+        Ok(self.process.kill().await?)
+    }
+
     /// The address of the discovery service.
     #[must_use]
     pub fn address(&self) -> SocketAddr {

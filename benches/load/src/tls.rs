@@ -24,7 +24,7 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Creates the keys, and writes the files of the server.
+    /// Creates the keys, and writes them to files.
     ///
     /// # Errors
     /// The temporary directory cannot be written.
@@ -54,6 +54,8 @@ impl Certificates {
             ..ring::default_provider()
         };
         let (mut roots, (own, key)) = (RootCertStore::empty(), issue("client.example")?);
+        std::fs::write(directory.path().join("client.pem"), own.pem())?;
+        std::fs::write(directory.path().join("client.key"), key.serialize_pem())?;
         roots.add(authority.der().clone())?;
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
         let mut client = ClientConfig::builder_with_provider(Arc::new(provider))
@@ -67,7 +69,7 @@ impl Certificates {
         Ok(Self { directory, client })
     }
 
-    /// The directory with `ca.pem`, `server.pem` and `server.key`.
+    /// The directory with `ca.pem`, `server.pem`, `server.key`, `client.pem` and `client.key`.
     #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory.path()

@@ -47,7 +47,7 @@ func makeAssignment(i, revision int) types.Resource {
 	zone := &endpoint.LocalityLbEndpoints{Locality: &core.Locality{Zone: "eu-central-1a"}, LoadBalancingWeight: u32(5)}
 	for host := 1; host <= 5; host++ {
 		address := &core.Address{Address: &core.Address_SocketAddress{SocketAddress: &core.SocketAddress{
-			Address:       fmt.Sprintf("10.%d.%d.%d", i/250, i%250, host),
+			Address:       fmt.Sprintf("127.%d.%d.%d", i/250, i%250, host),
 			PortSpecifier: &core.SocketAddress_PortValue{PortValue: uint32(8080 + revision)},
 		}}}
 		zone.LbEndpoints = append(zone.LbEndpoints, &endpoint.LbEndpoint{

@@ -1,17 +1,17 @@
-// go-control-plane with a snapshot for each node, for benches/load/src/bin/sidecars.rs, which describes the commands. It does by
-// hand what a tracked translator does: nodes share their messages, an index leads from a service to its nodes, and a change keeps
-// the other types of a snapshot.
+// go-control-plane with a snapshot for each node, for benches/load/src/bin/sidecars, which describes the commands. It does by
+// hand what a tracked translator does: nodes share their messages, and a change keeps the other types of a snapshot.
 package main
 
 import (
 	"bufio"
 	"context"
+	"flag"
 	"fmt"
 	"log"
 	"net"
 	"os"
+	"sync"
 
-	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/types"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/v3"
@@ -21,26 +21,27 @@ import (
 
 func main() {
 	listener, err := net.Listen("tcp", os.Args[1])
-	if err != nil {
-		log.Fatal(err)
-	}
+	check(err)
+	directory := flag.String("tls", "", "require mutual TLS with the files in this directory")
+	check(flag.CommandLine.Parse(os.Args[2:]))
 	m := &mesh{cache: cache.NewSnapshotCache(true, byCluster{}, nil)}
-	transport := grpc.NewServer()
+	transport := grpc.NewServer(tlsOptions(*directory)...)
 	discovery.RegisterAggregatedDiscoveryServiceServer(transport, server.NewServer(context.Background(), m.cache, nil))
 	go func() { log.Fatal(transport.Serve(listener)) }()
 	fmt.Println(listener.Addr())
 
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var command string
-		var first, second int
-		if _, err := fmt.Sscan(lines.Text(), &command, &first, &second); err != nil {
-			log.Fatal(err)
-		}
+		var first, second, third int
+		// Only `load` has three numbers.
+		_, _ = fmt.Sscan(lines.Text(), &command, &first, &second, &third)
 		switch command {
 		case "load":
-			m.load(first, second)
+			m.load(first, second, third)
 		case "endpoints":
-			m.changeEndpoints(first, second)
+			m.changeEndpoints(first)
+		case "routes":
+			go m.changeRoutes(first)
 		default:
 			log.Fatal("unknown command: ", command)
 		}
@@ -48,63 +49,64 @@ func main() {
 	}
 }
 
-// byCluster puts nodes into the group of their cluster.
-type byCluster struct{}
-
-func (byCluster) ID(node *core.Node) string { return node.GetCluster() }
-
 type mesh struct {
 	cache       cache.SnapshotCache
 	assignments []types.Resource
-	// By node.
-	clusters []cache.Resources
-	// The nodes of each service.
-	users [][]int
+	nodes       []node
 }
 
-// servicesOf equals sidecar_services in benches/load/src/lib.rs.
-func (m *mesh) servicesOf(node int) []int {
-	services := []int{0}
-	for step := range 99 {
-		services = append(services, 1+(node*37+step)%(len(m.assignments)-1))
-	}
-	return services
+type node struct {
+	sync.Mutex
+	resources [types.UnknownType]cache.Resources
 }
 
-func (m *mesh) load(nodes, services int) {
+func (m *mesh) load(nodes, endpoints, routes int) {
 	var clusters []types.Resource
 	for i := range services {
-		clusters = append(clusters, makeCluster(i, 0))
-		m.assignments = append(m.assignments, makeAssignment(i, 0))
-	}
-	m.users = make([][]int, services)
-	for node := range nodes {
-		var own []types.Resource
-		for _, i := range m.servicesOf(node) {
-			own = append(own, clusters[i])
-			m.users[i] = append(m.users[i], node)
+		revision := 0
+		if i <= edited {
+			revision = endpoints
 		}
-		m.clusters = append(m.clusters, cache.NewResources("0", own))
-		m.publish(node, 0)
+		clusters = append(clusters, makeService(i))
+		m.assignments = append(m.assignments, makeAssignment(i, revision))
+	}
+	listeners := cache.NewResources("0", []types.Resource{makeListener()})
+	m.nodes = make([]node, nodes)
+	for n := range nodes {
+		resources := &m.nodes[n].resources
+		resources[types.Cluster] = cache.NewResources("0", selection(clusters, n))
+		resources[types.Listener] = listeners
+		resources[types.Endpoint] = cache.NewResources(fmt.Sprint(endpoints), selection(m.assignments, n))
+		m.publish(n, types.Route, routes, makeRoutes(n, routes))
 	}
 }
 
-func (m *mesh) changeEndpoints(service, revision int) {
-	m.assignments[service] = makeAssignment(service, revision)
-	for _, node := range m.users[service] {
-		m.publish(node, revision)
-	}
-}
-
-func (m *mesh) publish(node, revision int) {
+func selection(all []types.Resource, node int) []types.Resource {
 	var own []types.Resource
-	for _, i := range m.servicesOf(node) {
-		own = append(own, m.assignments[i])
+	for _, i := range servicesOf(node) {
+		own = append(own, all[i])
 	}
-	var snapshot cache.Snapshot
-	snapshot.Resources[types.Cluster] = m.clusters[node]
-	snapshot.Resources[types.Endpoint] = cache.NewResources(fmt.Sprint(revision), own)
-	if err := m.cache.SetSnapshot(context.Background(), fmt.Sprint("g", node), &snapshot); err != nil {
-		log.Fatal(err)
+	return own
+}
+
+func (m *mesh) changeEndpoints(revision int) {
+	m.assignments[edited] = makeAssignment(edited, revision)
+	for n := range min(subscribers, len(m.nodes)) {
+		m.publish(n, types.Endpoint, revision, selection(m.assignments, n)...)
 	}
+}
+
+func (m *mesh) changeRoutes(revision int) {
+	for n := range m.nodes {
+		m.publish(n, types.Route, revision, makeRoutes(n, revision))
+	}
+}
+
+// publish replaces one type of a node.
+func (m *mesh) publish(n int, kind types.ResponseType, revision int, resources ...types.Resource) {
+	node := &m.nodes[n]
+	node.Lock()
+	defer node.Unlock()
+	node.resources[kind] = cache.NewResources(fmt.Sprint(revision), resources)
+	check(m.cache.SetSnapshot(context.Background(), fmt.Sprint("g", n), &cache.Snapshot{Resources: node.resources}))
 }

@@ -1,0 +1,69 @@
+//! The real Envoy among the sidecars. Its admin interface is too slow for a measurement, so it is read after each phase.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use portolan_harness::{Envoy, ensure, eventually};
+use portolan_load::{Error, mesh};
+
+/// Starts sidecar 0. `tls` is the directory of its certificates.
+pub(crate) async fn start(
+    program: &Path,
+    server: SocketAddr,
+    is_sotw: bool,
+    tls: Option<&Path>,
+) -> Result<Envoy, Error> {
+    let (port, api) = (server.port(), if is_sotw { "GRPC" } else { "DELTA_GRPC" });
+    let mut yaml = format!(
+        r"
+node: {{ id: sidecar-0, cluster: g0 }}
+admin: {{ address: {{ socket_address: {{ address: 127.0.0.1, port_value: 0 }} }} }}
+dynamic_resources:
+  ads_config: {{ api_type: {api}, grpc_services: [envoy_grpc: {{ cluster_name: xds }}] }}
+  cds_config: {{ ads: {{}}, initial_fetch_timeout: 0s }}
+  lds_config: {{ ads: {{}}, initial_fetch_timeout: 0s }}
+static_resources:
+  clusters:
+  - name: xds
+    http2_protocol_options: {{}}
+    load_assignment:
+      cluster_name: xds
+      endpoints: [lb_endpoints: [endpoint: {{ address: {{ socket_address: {{ address: 127.0.0.1, port_value: {port} }} }} }}]]
+"
+    );
+    if let Some(directory) = tls.map(Path::display) {
+        yaml += &format!(
+            r#"
+    transport_socket:
+      name: tls
+      typed_config:
+        "@type": type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext
+        common_tls_context:
+          alpn_protocols: [h2]
+          tls_certificates:
+          - certificate_chain: {{ filename: "{directory}/client.pem" }}
+            private_key: {{ filename: "{directory}/client.key" }}
+          validation_context: {{ trusted_ca: {{ filename: "{directory}/ca.pem" }} }}
+"#
+        );
+    }
+    Envoy::start_yaml(program, &yaml).await
+}
+
+/// Waits until the Envoy uses these revisions of the edited endpoints and of its routes.
+pub(crate) async fn confirm(envoy: &Envoy, endpoints: usize, routes: usize) -> Result<(), Error> {
+    let expected = [
+        format!(r#""port_value":{}"#, mesh::PORT + endpoints),
+        format!(r#""timeout":"{}s""#, mesh::TIMEOUT + routes),
+    ];
+    // Envoy waits for up to 30 s between its attempts to reconnect.
+    let limit = Duration::from_secs(90);
+    let has_both = || async {
+        let dump = envoy.json("/config_dump?include_eds").await?.to_string();
+        let missing = expected.iter().find(|text| !dump.contains(*text));
+        ensure(missing.is_none(), format!("no {missing:?}"))
+    };
+    let confirmed = eventually("the changes in Envoy", limit, has_both).await;
+    Ok(confirmed.map_err(|error| format!("{error}\n{}", envoy.log()))?)
+}

@@ -1,0 +1,266 @@
+//! Clients that subscribe and reconnect like an Envoy in the [mesh](crate::mesh).
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use portolan::core::TypeUrl;
+use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan::server::Variant;
+use portolan::types::envoy::config::core::v3::Node;
+use portolan::types::envoy::config::core::v3::address::Address;
+use portolan::types::envoy::config::core::v3::socket_address::PortSpecifier;
+use portolan::types::envoy::config::endpoint::v3::ClusterLoadAssignment;
+use portolan::types::envoy::config::endpoint::v3::lb_endpoint::HostIdentifier;
+use portolan::types::envoy::config::route::v3::VirtualHost;
+use portolan::types::envoy::config::route::v3::route::Action;
+use portolan::types::envoy::service::discovery::v3::{DeltaDiscoveryRequest, DiscoveryRequest};
+use prost::Message;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tokio_rustls::rustls::ClientConfig;
+
+use crate::ads::AdsStreams;
+use crate::mesh::{self, COMMON, EDITED};
+use crate::{Certificates, Error, Response, resource_name};
+
+/// In the order of Envoy's first requests.
+static TYPES: [TypeUrl; 4] = [CLUSTER, ENDPOINT, LISTENER, ROUTE];
+
+/// A revision of a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum MeshChange {
+    /// The number of a service, and the revision of its endpoints. Only [`COMMON`] and [`EDITED`] are counted.
+    Endpoints(usize, usize),
+    /// The revision of the routes.
+    Routes(usize),
+}
+
+/// Sidecars in the groups `g0`, `g1` and so on, until they are dropped. A sidecar that loses its stream reconnects with its
+/// versions within 500 ms, the first interval of Envoy's backoff.
+#[derive(Debug)]
+pub struct Sidecars {
+    shared: Arc<Shared>,
+    _clients: JoinSet<()>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    server: SocketAddr,
+    variant: Variant,
+    tls: Option<Arc<ClientConfig>>,
+    /// The number of sidecars that have ACKed each change.
+    acks: watch::Sender<BTreeMap<MeshChange, usize>>,
+}
+
+impl Sidecars {
+    /// Starts the sidecars with these numbers, which connect at once.
+    #[must_use]
+    pub fn start(
+        server: SocketAddr,
+        numbers: std::ops::Range<usize>,
+        variant: Variant,
+        tls: Option<&Certificates>,
+    ) -> Self {
+        let shared = Arc::new(Shared {
+            server,
+            variant,
+            tls: tls.map(|certificates| Arc::clone(&certificates.client)),
+            acks: watch::Sender::default(),
+        });
+        let sidecar = |number| Sidecar {
+            number,
+            shared: Arc::clone(&shared),
+            resources: Default::default(),
+            changes: Vec::new(),
+        };
+        Self {
+            _clients: numbers.map(sidecar).map(Sidecar::run).collect(),
+            shared,
+        }
+    }
+
+    /// Waits until this number of sidecars have written their ACK of a change.
+    pub async fn until_acked(&self, change: MeshChange, sidecars: usize) {
+        let is_acked = |acks: &BTreeMap<_, _>| acks.get(&change) >= Some(&sidecars);
+        // This cannot fail, because `self` contains the sender.
+        let _ = self.shared.acks.subscribe().wait_for(is_acked).await;
+    }
+}
+
+struct Sidecar {
+    number: usize,
+    shared: Arc<Shared>,
+    /// For each of the [`TYPES`].
+    resources: [Versions; 4],
+    /// The changes that the sidecar has ACKed.
+    changes: Vec<MeshChange>,
+}
+
+#[derive(Default)]
+struct Versions {
+    /// `None` before the first response.
+    of_type: Option<String>,
+    /// Only in delta.
+    by_name: HashMap<String, String>,
+}
+
+impl Sidecar {
+    async fn run(mut self) {
+        for attempt in self.number as u64.. {
+            let _ended = self.follow().await;
+            sleep(Duration::from_millis(attempt * 7919 % 500)).await;
+        }
+    }
+
+    async fn follow(&mut self) -> Result<(), Error> {
+        let shared = Arc::clone(&self.shared);
+        let from = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + self.number as u32);
+        let tls = shared.tls.as_ref();
+        let mut ads = AdsStreams::open(from, shared.server, shared.variant, 1, tls).await?;
+        ads.readers[0].keeps_bodies = true;
+        let mut requested = 0;
+        loop {
+            // A new Envoy requests a type when it has the previous one.
+            let received = self.resources.iter().take_while(|it| it.of_type.is_some());
+            for at in requested..TYPES.len().min(received.count() + 1) {
+                ads.send(0, &self.request(at, None), &Bytes::new())?;
+                requested += 1;
+            }
+            let mut response = ads.next().await?;
+            let at = TYPES.iter().position(|it| it.as_str() == response.type_url);
+            let at = at.ok_or("unknown type")?;
+            let changes = self.apply(at, &mut response)?;
+            ads.send(0, &self.request(at, Some(response.nonce)), &Bytes::new())?;
+            for change in changes {
+                if !self.changes.contains(&change) {
+                    self.changes.push(change);
+                    (shared.acks).send_modify(|acks| *acks.entry(change).or_default() += 1);
+                }
+            }
+        }
+    }
+
+    /// Stores the versions of a response, and returns its changes.
+    fn apply(&mut self, at: usize, response: &mut Response) -> Result<Vec<MeshChange>, Error> {
+        let (versions, mut changes) = (&mut self.resources[at], Vec::new());
+        versions.of_type = Some(response.version.clone());
+        let counted = [COMMON, EDITED].map(|service| (service, resource_name(service)));
+        for body in response.bodies.drain(..).map(Bytes::from) {
+            let any = match self.shared.variant {
+                Variant::Sotw => Any::decode(body)?,
+                _ => {
+                    let entry = DeltaResource::decode(body)?;
+                    versions.by_name.insert(entry.name, entry.version);
+                    entry.resource.ok_or("no body")?
+                }
+            };
+            if TYPES[at] == ROUTE {
+                changes.push(MeshChange::Routes(revision_of_routes(any.value)?));
+            } else if TYPES[at] == ENDPOINT {
+                let name = Named::decode(any.value.clone())?.name;
+                if let Some((service, _)) = counted.iter().find(|(_, it)| *it.as_bytes() == name) {
+                    changes.push(MeshChange::Endpoints(
+                        *service,
+                        revision_of_endpoints(any.value)?,
+                    ));
+                }
+            }
+        }
+        Ok(changes)
+    }
+
+    /// The first request of a type, or the ACK of a nonce.
+    fn request(&self, at: usize, nonce: Option<String>) -> Vec<u8> {
+        let (url, versions, is_first) = (&TYPES[at], &self.resources[at], nonce.is_none());
+        let (type_url, response_nonce) = (url.to_string(), nonce.unwrap_or_default());
+        let node = (is_first && at == 0).then(|| Node {
+            id: format!("sidecar-{}", self.number),
+            cluster: format!("g{}", self.number),
+            user_agent_name: "envoy".to_owned(),
+            ..Node::default()
+        });
+        let is_sotw = self.shared.variant == Variant::Sotw;
+        let names = match is_first || is_sotw {
+            true if *url == ENDPOINT => mesh::services_of(self.number).map(resource_name).collect(),
+            true if *url == ROUTE => vec![mesh::ROUTES.to_owned()],
+            _ => Vec::new(),
+        };
+        if is_sotw {
+            let request = DiscoveryRequest {
+                node,
+                type_url,
+                response_nonce,
+                version_info: versions.of_type.clone().unwrap_or_default(),
+                resource_names: names,
+                ..DiscoveryRequest::default()
+            };
+            return request.encode_to_vec();
+        }
+        let mut request = DeltaDiscoveryRequest {
+            node,
+            type_url,
+            response_nonce,
+            resource_names_subscribe: names,
+            ..DeltaDiscoveryRequest::default()
+        };
+        if is_first {
+            (request.initial_resource_versions).extend(versions.by_name.clone());
+        }
+        request.encode_to_vec()
+    }
+}
+
+fn revision_of_routes(body: Bytes) -> Result<usize, Error> {
+    let first = Named::decode(body)?.entries.into_iter().next();
+    let mut host = VirtualHost::decode(first.ok_or("no virtual host")?)?;
+    match host.routes.pop().and_then(|route| route.action) {
+        Some(Action::Route(action)) => {
+            Ok(action.timeout.unwrap_or_default().seconds as usize - mesh::TIMEOUT)
+        }
+        _ => Err("no route".into()),
+    }
+}
+
+fn revision_of_endpoints(body: Bytes) -> Result<usize, Error> {
+    let zone = ClusterLoadAssignment::decode(body)?.endpoints.pop();
+    let host = zone.and_then(|mut zone| zone.lb_endpoints.pop()?.host_identifier);
+    if let Some(HostIdentifier::Endpoint(endpoint)) = host
+        && let Some(Address::SocketAddress(socket)) = endpoint.address.and_then(|it| it.address)
+        && let Some(PortSpecifier::PortValue(port)) = socket.port_specifier
+    {
+        return Ok(port as usize - mesh::PORT);
+    }
+    Err("no endpoint".into())
+}
+
+// These messages copy no body, because the clients share the cores with the server.
+
+#[derive(Message)]
+struct DeltaResource {
+    #[prost(string, tag = "1")]
+    version: String,
+    #[prost(message, optional, tag = "2")]
+    resource: Option<Any>,
+    #[prost(string, tag = "3")]
+    name: String,
+}
+
+#[derive(Message)]
+struct Any {
+    #[prost(bytes = "bytes", tag = "2")]
+    value: Bytes,
+}
+
+/// A route configuration with its virtual hosts, or an assignment with its zones.
+#[derive(Message)]
+struct Named {
+    #[prost(bytes = "bytes", tag = "1")]
+    name: Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    entries: Vec<Bytes>,
+}
