@@ -10,8 +10,12 @@ const MIN_BASE64: usize = 40;
 
 /// The value of a field without its keys, or `None` if it has none.
 pub(super) fn without_keys(value: &[u8]) -> Option<Vec<u8>> {
-    let is_key = || is_der_key(value) || is_base64_key(value);
-    without_secrets(value).or_else(|| is_key().then(|| REDACTED.into()))
+    without_secrets(value).or_else(|| is_binary_key(value).then(|| REDACTED.into()))
+}
+
+/// Whether the whole value of a field is a key in DER format, or a key in Base64.
+pub(super) fn is_binary_key(value: &[u8]) -> bool {
+    is_der_key(value) || is_base64_key(value)
 }
 
 /// Whether the value of a field has a key. For an encoded message, it finds only keys in the form of text.

@@ -2,6 +2,7 @@
 
 mod content;
 mod fields;
+mod plain;
 mod untyped;
 
 use std::collections::HashMap;
@@ -17,6 +18,7 @@ use prost_reflect::{DynamicMessage, MapKey, MessageDescriptor, ReflectMessage as
 use self::content::{has_key, is_web_key, may_have_key, without_keys};
 use self::fields::Sensitivity;
 pub(crate) use self::fields::is_sensitive;
+use self::plain::is_plain;
 use crate::encode::typed_struct;
 use crate::schema::Schema;
 
@@ -45,7 +47,9 @@ pub(crate) fn has_secret(type_url: &str, body: &[u8]) -> bool {
     let is_endpoints = [ENDPOINT, LOCALITY_ENDPOINT]
         .iter()
         .any(|url| url.as_str() == type_url);
-    (!is_endpoints || may_have_key(body)) && redacted(type_url, body).had_secret
+    (!is_endpoints || may_have_key(body))
+        && !is_plain(type_url, body)
+        && redacted(type_url, body).had_secret
 }
 
 #[derive(Default)]
