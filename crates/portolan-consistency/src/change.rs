@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use portolan_core::{Name, Resource, ResourceSet, ResourceTypes, Snapshot, TypeUrl};
 
 /// A resource, an error or a pending name that was added, updated or removed.
-pub(crate) struct Change {
+pub(crate) struct EntryChange {
     pub(crate) type_url: TypeUrl,
     pub(crate) name: Name,
     pub(crate) old: Option<Resource>,
@@ -12,7 +12,7 @@ pub(crate) struct Change {
     is_added_or_removed: bool,
 }
 
-impl Change {
+impl EntryChange {
     /// The old and the new resource, as far as they exist.
     pub(crate) fn sides(&self) -> impl Iterator<Item = &Resource> {
         [&self.old, &self.new].into_iter().flatten()
@@ -38,7 +38,7 @@ impl Change {
 }
 
 /// The differences between two snapshots. Without a previous snapshot, every resource is new.
-pub(crate) fn changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<Change> {
+pub(crate) fn changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<EntryChange> {
     let nothing = ResourceSet::empty();
     let set = |snapshot: Option<&Snapshot>, url: &TypeUrl| {
         let set = snapshot.and_then(|snapshot| snapshot.set(url));
@@ -47,7 +47,7 @@ pub(crate) fn changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<Change> 
     let mut changes = Vec::new();
     for url in types(before, now) {
         let (old, new) = (set(before, &url), set(Some(now), &url));
-        let change = |name: &Name| Change {
+        let change = |name: &Name| EntryChange {
             type_url: url.clone(),
             name: name.clone(),
             old: old.get(name).cloned(),

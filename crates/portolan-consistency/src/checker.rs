@@ -7,7 +7,7 @@ use portolan_core::well_known::{
 use portolan_core::{Lookup, Name, Reference, Resource, Snapshot, Strength, TypeUrl};
 use portolan_resources::{bound_addresses, inner_name};
 
-use crate::change::{Change, changes, cover_same_types};
+use crate::change::{EntryChange, changes, cover_same_types};
 use crate::cycles::{Cycles, cycle_of, members, shortest_cycle};
 use crate::finding::{FindingKey, short};
 use crate::report::Store;
@@ -205,7 +205,7 @@ impl Checker {
     }
 
     /// Checks the references to resources that were added or removed, by name and by alias.
-    fn check_referrers(&mut self, changes: &[Change], next: &Snapshot) {
+    fn check_referrers(&mut self, changes: &[EntryChange], next: &Snapshot) {
         let references = Arc::clone(&self.checks.references);
         for change in changes {
             for name in change.changed_names() {
@@ -218,7 +218,7 @@ impl Checker {
     }
 
     /// Checks whether the changed resources, and their previous and current targets, are referenced.
-    fn check_targets(&mut self, changes: &[Change], next: &Snapshot) {
+    fn check_targets(&mut self, changes: &[EntryChange], next: &Snapshot) {
         let mut affected = BTreeSet::new();
         for change in changes {
             affected.insert((change.type_url.clone(), change.name.clone()));
@@ -258,7 +258,7 @@ impl Checker {
     }
 
     /// Checks whether several resources have the same name or alias. The first of them gets no finding.
-    fn check_names(&mut self, changes: &[Change], next: &Snapshot) {
+    fn check_names(&mut self, changes: &[EntryChange], next: &Snapshot) {
         for change in changes {
             let names = change.sides().flat_map(|side| side.aliases().iter());
             for name in names.chain(change.changed_names()) {
@@ -273,7 +273,7 @@ impl Checker {
         }
     }
 
-    fn check_addresses(&mut self, changes: &[Change]) {
+    fn check_addresses(&mut self, changes: &[EntryChange]) {
         let mut touched = BTreeSet::new();
         for change in changes.iter().filter(|change| change.type_url == LISTENER) {
             for address in change.old.iter().flat_map(bound_addresses) {
@@ -334,7 +334,7 @@ impl Checker {
     }
 
     /// Reports each cycle once, at its first cluster.
-    fn check_cycles(&mut self, changes: &[Change], next: &Snapshot) {
+    fn check_cycles(&mut self, changes: &[EntryChange], next: &Snapshot) {
         let changed = changes.iter().filter(|change| change.type_url == CLUSTER);
         let mut affected: BTreeSet<_> = changed.map(|change| change.name.clone()).collect();
         for name in affected.clone() {

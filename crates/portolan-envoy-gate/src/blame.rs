@@ -1,7 +1,7 @@
 //! Finds the invalid resource by validating parts of the snapshot.
 
 use super::EnvoyGateError;
-use super::fold::{Fold, Key, Part};
+use super::fold::{Fold, FoldedResource, Key};
 use super::process::Run;
 
 /// How many resources that were inlined into the invalid part are left out in turn.
@@ -10,8 +10,8 @@ const MAX_PIECES: usize = 16;
 /// The first part that Envoy rejects together with the parts before it, and the message for it. A part can be invalid
 /// only in combination with others. `None` if Envoy's verdicts are inconsistent, or a run fails.
 pub(super) fn first(
-    parts: &[Part],
-    run: impl Fn(&[Part]) -> Result<Run, EnvoyGateError>,
+    parts: &[FoldedResource],
+    run: impl Fn(&[FoldedResource]) -> Result<Run, EnvoyGateError>,
 ) -> Option<(String, usize)> {
     let (mut accepted, mut rejected, mut reason) = (0, parts.len(), None);
     while rejected - accepted > 1 || reason.is_none() {
@@ -42,8 +42,8 @@ pub(super) fn first(
 /// itself.
 pub(super) fn piece(
     fold: &Fold<'_>,
-    parts: &[Part],
-    run: impl Fn(&[Part]) -> Result<Run, EnvoyGateError>,
+    parts: &[FoldedResource],
+    run: impl Fn(&[FoldedResource]) -> Result<Run, EnvoyGateError>,
 ) -> Key {
     let [before @ .., last] = parts else {
         unreachable!("the parts end with the invalid one");

@@ -33,7 +33,7 @@ const REDACTED: &[u8] = b"[redacted]";
 
 /// A secret, a cluster or a listener, with all resources that were inlined into it.
 #[derive(Clone, Debug)]
-pub(super) struct Part {
+pub(super) struct FoldedResource {
     owner: Key,
     pieces: Vec<Key>,
     body: Body,
@@ -55,7 +55,7 @@ pub(super) struct Fold<'a> {
     pieces: Vec<Key>,
 }
 
-impl Part {
+impl FoldedResource {
     pub(super) fn owner(&self) -> &Key {
         &self.owner
     }
@@ -77,7 +77,7 @@ impl<'a> Fold<'a> {
 
     /// Secrets, then the clusters that use them, then the listeners whose routes need these clusters. Last, each in a
     /// listener of its own, the route configurations that no listener uses.
-    pub(super) fn parts(&self) -> Result<Vec<Part>, EnvoyGateError> {
+    pub(super) fn parts(&self) -> Result<Vec<FoldedResource>, EnvoyGateError> {
         let mut parts = Vec::new();
         let mut inlined = BTreeSet::new();
         for url in [SECRET, CLUSTER, LISTENER] {
@@ -96,7 +96,11 @@ impl<'a> Fold<'a> {
     }
 
     /// Builds a part again, without one of its inlined resources.
-    pub(super) fn without(&self, piece: &Key, part: &Part) -> Result<Part, EnvoyGateError> {
+    pub(super) fn without(
+        &self,
+        piece: &Key,
+        part: &FoldedResource,
+    ) -> Result<FoldedResource, EnvoyGateError> {
         let mut fold = self.clone();
         fold.left_out = Some(piece.clone());
         let (url, name) = &part.owner;
@@ -106,7 +110,7 @@ impl<'a> Fold<'a> {
         }
     }
 
-    pub(super) fn bootstrap(&self, parts: &[Part]) -> Result<Bootstrap, EnvoyGateError> {
+    pub(super) fn bootstrap(&self, parts: &[FoldedResource]) -> Result<Bootstrap, EnvoyGateError> {
         let mut all = StaticResources::default();
         for part in parts {
             match &part.body {
@@ -129,7 +133,7 @@ impl<'a> Fold<'a> {
         })
     }
 
-    fn part(mut self, resource: &Resource) -> Result<Part, EnvoyGateError> {
+    fn part(mut self, resource: &Resource) -> Result<FoldedResource, EnvoyGateError> {
         let body = if *resource.type_url() == SECRET {
             Body::Secret(Box::new(decode(resource)?))
         } else if *resource.type_url() == CLUSTER {
@@ -141,7 +145,7 @@ impl<'a> Fold<'a> {
         } else {
             Body::Listener(Box::new(self.listener_of(resource)?))
         };
-        Ok(Part {
+        Ok(FoldedResource {
             owner: key(resource),
             pieces: self.pieces,
             body,

@@ -50,7 +50,7 @@ use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use prost::Message as _;
 
 pub use self::error::EnvoyGateError;
-use self::fold::{Fold, Key, Part};
+use self::fold::{Fold, FoldedResource, Key};
 use self::gate::Accepted;
 use self::process::Run;
 use self::proxies::Proxies;
@@ -156,7 +156,7 @@ impl EnvoyGate {
                 let first = blame::first(&parts, |parts| self.run(&fold, parts, until));
                 let (message, invalid) = match first {
                     Some((message, at)) => {
-                        let of = |parts: &[Part]| self.run(&fold, parts, until);
+                        let of = |parts: &[FoldedResource]| self.run(&fold, parts, until);
                         (message, Some(blame::piece(&fold, &parts[..=at], of)))
                     }
                     None => (message, None),
@@ -166,7 +166,12 @@ impl EnvoyGate {
         }
     }
 
-    fn run(&self, fold: &Fold<'_>, parts: &[Part], until: Instant) -> Result<Run, EnvoyGateError> {
+    fn run(
+        &self,
+        fold: &Fold<'_>,
+        parts: &[FoldedResource],
+        until: Instant,
+    ) -> Result<Run, EnvoyGateError> {
         let bootstrap = fold.bootstrap(parts)?.encode_to_vec();
         process::run(&self.binary, &bootstrap, until, self.deadline)
     }

@@ -1,6 +1,6 @@
 //! The state of a group that all replicas share, and the rules for its changes.
 //!
-//! The state is replicated without a leader: a replica applies its [`Change`]s to the newest stored state, and writes the result
+//! The state is replicated without a leader: a replica applies its [`DecisionChange`]s to the newest stored state, and writes the result
 //! by compare-and-swap. A change must therefore make sense in every phase, also in one that its replica has not seen.
 //!
 //! | change | `Follow` | `Rollout` | `Rollback`, until the model changes | `Rollback`, until released |
@@ -115,7 +115,7 @@ pub(crate) enum Phase {
 
 /// A replica applies a change to the newest decisions in the store, which may differ from those that it has seen.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Change {
+pub(crate) enum DecisionChange {
     /// The model of a replica changed.
     Model(Target),
     Rollback {
@@ -153,7 +153,7 @@ pub(crate) enum Change {
     Requested(String, Box<Self>),
 }
 
-impl Change {
+impl DecisionChange {
     /// The change without its author.
     pub(crate) fn bare(&self) -> &Self {
         match self {
@@ -251,19 +251,19 @@ impl Decisions {
     }
 
     /// Returns the events that the change caused.
-    pub(crate) fn apply(&mut self, change: &Change, at: SystemTime) -> Vec<Event> {
+    pub(crate) fn apply(&mut self, change: &DecisionChange, at: SystemTime) -> Vec<Event> {
         let earliest = self
             .decided()
             .and_then(|last| last.checked_add(Duration::from_nanos(1)));
         let at = earliest.map_or(at, |earliest| earliest.max(at));
         let phase = std::mem::discriminant(&self.phase);
         let requester = match change {
-            Change::Requested(requester, _) => Some(requester.as_str()),
+            DecisionChange::Requested(requester, _) => Some(requester.as_str()),
             _ => None,
         };
         let events = match change.bare() {
-            Change::Model(target) => self.model_changed(*target),
-            Change::Rollback {
+            DecisionChange::Model(target) => self.model_changed(*target),
+            DecisionChange::Rollback {
                 from,
                 to,
                 until,
@@ -274,23 +274,27 @@ impl Decisions {
                 reason.extend(warning.iter().flat_map(|warning| ["; ", warning]));
                 vec![self.hold(*until, Reason::of_group(reason))]
             }
-            Change::Release(target) => self.release(*target),
-            Change::Rollout(to, change) => self.change_rollout(*to, change),
-            Change::Quarantine(change) => self.change_quarantine(change, at),
-            Change::Retire(finding) => self.retire(finding, at),
-            Change::Restore(suspect) => self.restore(suspect),
-            Change::Enter(to) => self.enter(*to),
-            Change::Repeat { began, replica } => self.repeat(*began, *replica),
-            Change::FleetRollback { order, from, to } => self.follow_order(order, *from, *to, at),
-            Change::Retry(cohort, target) if self.failed_in == Some(*cohort) => {
+            DecisionChange::Release(target) => self.release(*target),
+            DecisionChange::Rollout(to, change) => self.change_rollout(*to, change),
+            DecisionChange::Quarantine(change) => self.change_quarantine(change, at),
+            DecisionChange::Retire(finding) => self.retire(finding, at),
+            DecisionChange::Restore(suspect) => self.restore(suspect),
+            DecisionChange::Enter(to) => self.enter(*to),
+            DecisionChange::Repeat { began, replica } => self.repeat(*began, *replica),
+            DecisionChange::FleetRollback { order, from, to } => {
+                self.follow_order(order, *from, *to, at)
+            }
+            DecisionChange::Retry(cohort, target) if self.failed_in == Some(*cohort) => {
                 self.resume(*target)
             }
-            Change::FleetRelease(id, target)
+            DecisionChange::FleetRelease(id, target)
                 if self.is_held_by_fleet() && self.order.as_ref().is_none_or(|it| it.id <= *id) =>
             {
                 self.resume(*target)
             }
-            Change::Retry(..) | Change::FleetRelease(..) | Change::Requested(..) => Vec::new(),
+            DecisionChange::Retry(..)
+            | DecisionChange::FleetRelease(..)
+            | DecisionChange::Requested(..) => Vec::new(),
         };
         if phase != std::mem::discriminant(&self.phase) {
             self.since = Some(at);

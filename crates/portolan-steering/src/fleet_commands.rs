@@ -9,7 +9,7 @@ use crate::config::ConfigId;
 use crate::coordinator::{BATCH, Joining};
 use crate::driver::Driver;
 use crate::fleet::{
-    FleetChange, FleetRollbackPreview, FleetStatus, GroupRollback, Unreadable, Verdict,
+    CohortVerdict, FleetChange, FleetRollbackPreview, FleetStatus, GroupRollback, Unreadable,
 };
 use crate::groups::Groups;
 use crate::order::{Order, Revision};
@@ -159,7 +159,7 @@ impl Steering {
             .state()
             .cohort(id)
             .is_some_and(|cohort| match completes {
-                true => cohort.verdict == Some(Verdict::Passed),
+                true => cohort.verdict == Some(CohortVerdict::Passed),
                 false => cohort.failure().is_some(),
             });
         has_effect.then_some(()).ok_or(SteeringError::RolloutEnded)

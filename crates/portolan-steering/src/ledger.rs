@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use crate::config::ConfigId;
-use crate::decisions::{Change, Decisions};
+use crate::decisions::{DecisionChange, Decisions};
 use crate::event::Event;
 use crate::quarantine::QuarantineChange;
 use crate::replication::{BACKLOG, Ledger, Link, Proposal, Replicated};
@@ -50,11 +50,11 @@ impl GroupLedger {
         self.ledger.set_link(link);
     }
 
-    pub(crate) fn push(&mut self, change: Change, at: SystemTime) {
+    pub(crate) fn push(&mut self, change: DecisionChange, at: SystemTime) {
         // Clients cause these changes, and repeat them after their next NACK.
         let is_vote = matches!(
             change,
-            Change::Quarantine(QuarantineChange::Vote(_) | QuarantineChange::Acked(..))
+            DecisionChange::Quarantine(QuarantineChange::Vote(_) | QuarantineChange::Acked(..))
         );
         if !is_vote || self.pending().len() <= BACKLOG {
             self.ledger.push(change, at);
@@ -93,7 +93,8 @@ impl GroupLedger {
         self.ledger.rebase(base, |pending| {
             let own = pending.split_off(inherited.min(pending.len()));
             pending.retain(|(change, at)| {
-                matches!(change, Change::Model(_)) || (decided < Some(*at) && is_recent(*at))
+                matches!(change, DecisionChange::Model(_))
+                    || (decided < Some(*at) && is_recent(*at))
             });
             pending.extend(own);
         });
@@ -119,7 +120,8 @@ impl GroupLedger {
         self.inherited = 0;
         if self.is_alone() {
             // The store then seems to have lost the result, and gets it as a whole. A model can change it without an event.
-            let is_model = |(change, _): &(Change, _)| matches!(change, Change::Model(_));
+            let is_model =
+                |(change, _): &(DecisionChange, _)| matches!(change, DecisionChange::Model(_));
             self.written = Some(now);
             self.ledger.rebase(self.state().clone(), |pending| {
                 *pending = Vec::from_iter(std::mem::take(pending).into_iter().rfind(is_model));
@@ -127,7 +129,7 @@ impl GroupLedger {
         }
         self.ledger.forget(|pending| {
             pending.dedup_by(|later, earlier| match (&later.0, &mut earlier.0) {
-                (Change::Model(later), Change::Model(earlier)) => {
+                (DecisionChange::Model(later), DecisionChange::Model(earlier)) => {
                     earlier.id = later.id;
                     true
                 }
@@ -138,9 +140,9 @@ impl GroupLedger {
 
     /// Drops the reports and votes of an earlier process. Its models, commands and verdicts remain.
     pub(crate) fn restarted(&mut self) {
-        use Change::{Enter, FleetRollback, Model, Release, Rollback, Rollout};
+        use DecisionChange::{Enter, FleetRollback, Model, Release, Rollback, Rollout};
         use RolloutChange::{Answer, Complete, Conclude, Fail, FailShared, Nacked};
-        let remains = |(change, _): &(Change, _)| match change.bare() {
+        let remains = |(change, _): &(DecisionChange, _)| match change.bare() {
             Model(_) | Enter(_) | FleetRollback { .. } | Rollback { .. } | Release(_) => true,
             Rollout(_, change) => matches!(
                 change,
@@ -159,11 +161,11 @@ impl GroupLedger {
         ids.extend(self.stored().configs());
         let pending = self.pending().iter();
         ids.extend(pending.filter_map(|(change, _)| match change.bare() {
-            Change::Model(target) => target.previous,
-            Change::Rollback { to, .. }
-            | Change::FleetRollback { to, .. }
-            | Change::Rollout(to, _) => Some(*to),
-            Change::Quarantine(QuarantineChange::Vote(vote)) => Some(vote.fallback),
+            DecisionChange::Model(target) => target.previous,
+            DecisionChange::Rollback { to, .. }
+            | DecisionChange::FleetRollback { to, .. }
+            | DecisionChange::Rollout(to, _) => Some(*to),
+            DecisionChange::Quarantine(QuarantineChange::Vote(vote)) => Some(vote.fallback),
             _ => None,
         }));
         ids
@@ -179,15 +181,15 @@ impl Deref for GroupLedger {
 }
 
 impl Replicated for Decisions {
-    type Change = Change;
+    type Change = DecisionChange;
 
-    fn replay(&mut self, change: &Change, at: SystemTime) -> Vec<Event> {
+    fn replay(&mut self, change: &DecisionChange, at: SystemTime) -> Vec<Event> {
         self.apply(change, at)
     }
 
     /// A rollout only advances through a shared store, because another replica may have stopped it.
-    fn anticipates(change: &Change, link: Link) -> bool {
+    fn anticipates(change: &DecisionChange, link: Link) -> bool {
         use RolloutChange::{Draft, Pass};
-        link == Link::Alone || !matches!(change, Change::Rollout(_, Pass(_) | Draft { .. }))
+        link == Link::Alone || !matches!(change, DecisionChange::Rollout(_, Pass(_) | Draft { .. }))
     }
 }

@@ -5,7 +5,7 @@ use portolan_core::{Resource, Snapshot, TypeUrl};
 
 use crate::archive::has_inline_secret;
 use crate::config::{ConfigId, Target, describe, set_of};
-use crate::decisions::{Change, Decisions, Until};
+use crate::decisions::{DecisionChange, Decisions, Until};
 use crate::driver::Driver;
 use crate::group::{Group, PlacedNode, Placement, PlannedStep, Reception};
 use crate::groups::Groups;
@@ -255,7 +255,7 @@ impl Steering {
             .reduce(|a, b| format!("{a}; {b}"));
         self.command(group, |state, model| {
             check_rollback(state, to)?;
-            Ok(vec![Change::Rollback {
+            Ok(vec![DecisionChange::Rollback {
                 from: model.id,
                 to,
                 until,
@@ -335,7 +335,7 @@ impl Steering {
                 .chain(&decisions.retired)
                 .cloned()
                 .map(QuarantineChange::Release)
-                .map(Change::Quarantine)
+                .map(DecisionChange::Quarantine)
                 .collect())
         })
         .await?;
@@ -386,7 +386,7 @@ impl Steering {
         };
         self.command(group, |state, model| {
             self.check_expected(state, Some(model.id))?;
-            Ok(vec![Change::Release(model)])
+            Ok(vec![DecisionChange::Release(model)])
         })
         .await?;
         retried.map(|()| has_effect)
@@ -448,7 +448,7 @@ impl Steering {
                 return Err(SteeringError::UnknownConfig(to));
             }
             ended = Some(to);
-            Ok(vec![Change::Rollout(to, change)])
+            Ok(vec![DecisionChange::Rollout(to, change)])
         })
         .await?;
         // The change has no effect if the rollout ended on another replica first.
@@ -463,7 +463,7 @@ impl Steering {
     async fn command(
         &self,
         name: &str,
-        changes: impl FnOnce(&mut Group, Target) -> Result<Vec<Change>, SteeringError>,
+        changes: impl FnOnce(&mut Group, Target) -> Result<Vec<DecisionChange>, SteeringError>,
     ) -> Result<(), SteeringError> {
         let driver = self.driver(name)?;
         driver.change(|group| {
@@ -472,7 +472,9 @@ impl Steering {
                 .ok_or_else(|| SteeringError::UnknownGroup(name.to_owned()))?;
             for change in changes(group, target)? {
                 group.command(match &self.requester {
-                    Some(requester) => Change::Requested(requester.to_string(), Box::new(change)),
+                    Some(requester) => {
+                        DecisionChange::Requested(requester.to_string(), Box::new(change))
+                    }
                     None => change,
                 });
             }

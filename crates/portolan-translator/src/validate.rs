@@ -9,7 +9,7 @@ use portolan_core::internal::catch_panic;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use crate::stages::{Judgement, Progress, Stages};
+use crate::stages::{Judgement, Stages, TranslationProgress};
 use crate::{Closed, Outcome, PublishError, PublishReport, Publisher, Reports, Revision};
 
 impl<M: Send + Sync + 'static, G: GroupKey, D: 'static> Publisher<M, G, D> {
@@ -64,7 +64,7 @@ async fn try_group<M: Send + Sync + 'static, G: GroupKey, D: 'static>(
     group: &G,
 ) -> PublishReport {
     let (began, deadline) = (Instant::now(), stages.deadline);
-    let progress = Arc::new(Progress::default());
+    let progress = Arc::new(TranslationProgress::default());
     let (stages, model, group) = (Arc::clone(stages), Arc::clone(model), group.clone());
     let watched = Arc::clone(&progress);
     let run = move || catch_panic(|| stages.dry_run(&model, &group, &watched));

@@ -76,14 +76,14 @@ impl ChangeCounts {
 }
 
 /// A resource that differs between two snapshots.
-pub(super) struct Change {
+pub(super) struct ChangedResource {
     pub(super) type_url: TypeUrl,
     pub(super) name: String,
     pub(super) before: Option<Resource>,
     pub(super) after: Option<Resource>,
 }
 
-fn changes(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Vec<Change> {
+fn changes(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Vec<ChangedResource> {
     let mut urls: Vec<_> = old.sets().chain(new.sets()).map(|(url, _)| url).collect();
     if let Types::Configuration(steering) = types {
         urls.retain(|url| is_configuration(url, steering));
@@ -100,7 +100,7 @@ fn changes(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Vec<Change> {
         let diff = new.diff_from(old);
         let mut names: Vec<_> = diff.names().collect();
         names.sort_unstable();
-        changes.extend(names.into_iter().map(|name| Change {
+        changes.extend(names.into_iter().map(|name| ChangedResource {
             type_url: url.clone(),
             name: name.to_string(),
             before: old.get(name).cloned(),
@@ -111,7 +111,7 @@ fn changes(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Vec<Change> {
 }
 
 impl ResourceChangeJson {
-    fn of(change: Change) -> Self {
+    fn of(change: ChangedResource) -> Self {
         let show = |resource: Resource| {
             Printer::new().json(resource.type_url().as_str(), &resource.body())
         };

@@ -12,7 +12,7 @@ use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use super::difference::Change;
+use super::difference::ChangedResource;
 use crate::api::DrainJson;
 
 /// The drains between two snapshots, in the form of the JSON API.
@@ -22,7 +22,7 @@ pub fn drains_between(old: &Snapshot, new: &Snapshot) -> Vec<Value> {
     let mut drains = Vec::new();
     for type_url in [FILTER_CHAIN, LISTENER] {
         for before in old.set(&type_url).into_iter().flat_map(|set| set.iter()) {
-            drains.extend(DrainJson::all(&Change {
+            drains.extend(DrainJson::all(&ChangedResource {
                 type_url: type_url.clone(),
                 name: before.name().to_string(),
                 before: Some(before.clone()),
@@ -34,7 +34,7 @@ pub fn drains_between(old: &Snapshot, new: &Snapshot) -> Vec<Value> {
 }
 
 impl DrainJson {
-    pub(super) fn all(change: &Change) -> Vec<Self> {
+    pub(super) fn all(change: &ChangedResource) -> Vec<Self> {
         let Some(before) = &change.before else {
             return Vec::new();
         };
@@ -165,7 +165,7 @@ mod tests {
     fn drains(edit: impl FnOnce(&mut Listener)) -> Vec<Option<String>> {
         let mut after = listener();
         edit(&mut after);
-        let change = Change {
+        let change = ChangedResource {
             type_url: LISTENER,
             name: "l".to_owned(),
             before: listener().to_resource().build().ok(),

@@ -22,13 +22,13 @@ pub(super) struct MuxView {
     shared: Arc<Shared>,
     routes: Arc<Routes>,
     /// By index of the part. `None` if the stream does not use it.
-    parts: Box<[Option<Part>]>,
+    parts: Box<[Option<SourceView>]>,
     state: RefCell<State>,
     /// Types with a NACK since the stream last settled without one.
     rejected: BTreeSet<TypeUrl>,
 }
 
-struct Part {
+struct SourceView {
     view: Box<dyn View>,
     settled: Option<Settlement>,
 }
@@ -82,7 +82,7 @@ impl MuxView {
             shared,
             routes,
             parts: parts
-                .map(|view| view.map(|view| Part { view, settled }))
+                .map(|view| view.map(|view| SourceView { view, settled }))
                 .collect(),
             state: RefCell::default(),
             rejected: BTreeSet::new(),

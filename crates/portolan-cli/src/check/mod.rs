@@ -15,7 +15,7 @@ use self::report::{Format, GroupReport, Report};
 use crate::explain::ExpectationFile;
 use crate::files::FileOptions;
 use crate::findings::{self, Found, Local};
-use crate::folders::{Folders, Verdict, is_excluded};
+use crate::folders::{Folders, GroupVerdict, is_excluded};
 use crate::print::short;
 
 /// Checks files of xDS resources, or a directory as `portolan serve` reads it.
@@ -86,7 +86,7 @@ fn of_directory(path: &Path, args: &Args) -> Result<Report, Vec<Found>> {
     let mut binary = args.envoy.as_deref();
     for (folder, group) in folders.groups() {
         let mut obstacle = group.verdict().obstacle();
-        if let Some(envoy) = binary.filter(|_| group.verdict() == Verdict::Served) {
+        if let Some(envoy) = binary.filter(|_| group.verdict() == GroupVerdict::Served) {
             let place = |url: &_, name: &_| folders.place(group, url, name);
             let proxies = &args.options.proxies();
             if let Some(mut found) = envoy::validate(envoy, group.snapshot(), proxies, place) {

@@ -13,7 +13,7 @@ use serde_saphyr::{Spanned, UserMessageFormatter};
 use super::source::{evaluator, external_clusters, serves_without_folder};
 use crate::files::External;
 use crate::findings::Found;
-use crate::folders::{Folders, Verdict};
+use crate::folders::{Folders, GroupVerdict};
 
 const MAX_BYTES: u64 = 1024 * 1024;
 
@@ -86,7 +86,7 @@ impl ExpectationFile {
         let mut found = self.without_folder(&names);
         for (folder, group) in folders
             .groups()
-            .filter(|(_, group)| group.verdict() != Verdict::Invalid)
+            .filter(|(_, group)| group.verdict() != GroupVerdict::Invalid)
         {
             let is_meant = |group: Option<&str>| match (group, folder) {
                 (None, None) => names.is_empty() || serves_without_folder(folders),

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::files::{External, FileOptions};
 use crate::findings::{self, Found, some_of};
-use crate::folders::{Folders, Group, Verdict};
+use crate::folders::{Folders, Group, GroupVerdict};
 use crate::print::complain;
 use crate::terminal::escape;
 
@@ -134,7 +134,7 @@ impl ConfigFiles {
 /// Whether nodes without a folder get listeners.
 pub(super) fn serves_without_folder(folders: &Folders) -> bool {
     let listeners = folders.shared().snapshot().set(&LISTENER);
-    folders.shared().verdict() != Verdict::Incomplete
+    folders.shared().verdict() != GroupVerdict::Incomplete
         && listeners.is_some_and(|set| !set.is_empty())
 }
 

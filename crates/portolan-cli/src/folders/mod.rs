@@ -48,13 +48,13 @@ pub(crate) struct Group {
     /// The result of the last check, and its findings.
     snapshot: Snapshot,
     findings: Vec<Finding>,
-    verdict: Verdict,
+    verdict: GroupVerdict,
     last_served: Option<Snapshot>,
 }
 
 /// Whether the nodes of a group receive the current files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum GroupVerdict {
     Served,
     Invalid,
     /// The shared resources refer to some that only folders have.
@@ -178,11 +178,11 @@ impl Folders {
         let group = &self.shared;
         let verdict = match group.files.contents().next() {
             _ if !is_readable || !others.is_empty() || group.files.layer.has_conflicts() => {
-                Verdict::Invalid
+                GroupVerdict::Invalid
             }
-            _ if is_incomplete => Verdict::Incomplete,
-            None if group.last_served.is_none() => Verdict::Blank,
-            _ => Verdict::Served,
+            _ if is_incomplete => GroupVerdict::Incomplete,
+            None if group.last_served.is_none() => GroupVerdict::Blank,
+            _ => GroupVerdict::Served,
         };
         self.shared.set(verdict);
     }
@@ -264,7 +264,7 @@ impl Folders {
         all.retain(|_| is_dropped.next() == Some(false));
         if self
             .groups()
-            .all(|(_, group)| group.verdict == Verdict::Blank)
+            .all(|(_, group)| group.verdict == GroupVerdict::Blank)
         {
             let message =
                 "has no JSON or YAML file with a value, so nodes keep the resources that they have";
@@ -297,7 +297,7 @@ impl Group {
             checker: None,
             snapshot: Snapshot::builder().build(),
             findings: Vec::new(),
-            verdict: Verdict::Blank,
+            verdict: GroupVerdict::Blank,
             last_served: None,
         }
     }
@@ -315,23 +315,23 @@ impl Group {
         let scopes = [shared, &self.files];
         let has_value = scopes.iter().any(|it| it.contents().next().is_some());
         let verdict = if has_errors || scopes.iter().any(|it| it.layer.has_conflicts()) {
-            Verdict::Invalid
+            GroupVerdict::Invalid
         } else if has_value || self.last_served.is_some() {
-            Verdict::Served
+            GroupVerdict::Served
         } else {
-            Verdict::Blank
+            GroupVerdict::Blank
         };
         self.set(verdict);
     }
 
-    fn set(&mut self, verdict: Verdict) {
+    fn set(&mut self, verdict: GroupVerdict) {
         self.verdict = verdict;
-        if verdict == Verdict::Served {
+        if verdict == GroupVerdict::Served {
             self.last_served = Some(self.snapshot.clone());
         }
     }
 
-    pub(crate) fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self) -> GroupVerdict {
         self.verdict
     }
 
@@ -340,7 +340,7 @@ impl Group {
         &self.snapshot
     }
 
-    /// The resources that last had the verdict [`Verdict::Served`].
+    /// The resources that last had the verdict [`GroupVerdict::Served`].
     pub(crate) fn last_served(&self) -> Option<&Snapshot> {
         self.last_served.as_ref()
     }
@@ -375,7 +375,7 @@ impl Group {
     }
 }
 
-impl Verdict {
+impl GroupVerdict {
     /// Why nodes do not receive the files.
     pub(crate) fn obstacle(self) -> Option<&'static str> {
         match self {

@@ -27,7 +27,7 @@ use super::protection::{Protected, Translated};
 use super::remembered::RememberedFolders;
 use crate::files::FileOptions;
 use crate::findings::{Found, some_of};
-use crate::folders::{Folders, Group, Listing, Scope, Settling, Verdict};
+use crate::folders::{Folders, Group, GroupVerdict, Listing, Scope, Settling};
 use crate::print::{complain, say};
 use crate::proxies::Proxies;
 use crate::terminal::escape;
@@ -151,7 +151,7 @@ pub(super) struct Resources {
 }
 
 /// The last valid resources of a group, or the reason why it has none.
-type Offer = Result<Snapshot, Verdict>;
+type Offer = Result<Snapshot, GroupVerdict>;
 
 impl Resources {
     /// Copies the resources of a group. After an error, its nodes keep the resources that they have.
@@ -176,7 +176,7 @@ impl Resources {
             let error = format!("{directory} has no resources for this group, because {reason}");
             // Beside other folders, a missing one is a removed group, whose stored snapshot must not be served.
             let is_removed = !self.groups.is_empty() && !self.groups.contains_key(group);
-            match is_removed && *verdict != Verdict::Invalid {
+            match is_removed && *verdict != GroupVerdict::Invalid {
                 true => error.into(),
                 false => Withheld(error).into(),
             }
@@ -315,7 +315,7 @@ impl Poller {
     fn withheld(&self) -> Option<PartlyInvalid> {
         let mut reasons = Vec::new();
         let groups = self.folders.groups();
-        let invalid = groups.filter(|(_, group)| group.verdict() == Verdict::Invalid);
+        let invalid = groups.filter(|(_, group)| group.verdict() == GroupVerdict::Invalid);
         let invalid: Vec<_> = invalid.map(|(folder, _)| folder).collect();
         let error = self.first_error.as_deref().unwrap_or_default();
         match &invalid[..] {
@@ -383,7 +383,7 @@ impl Poller {
         let path = self.folders.path().display();
         for scope in changed {
             let group = self.folders.group(scope);
-            if let Some(group) = group.filter(|group| group.verdict() == Verdict::Served) {
+            if let Some(group) = group.filter(|group| group.verdict() == GroupVerdict::Served) {
                 let len = group.snapshot().len();
                 match scope {
                     Some(name) => say(format_args!("{path}/{}: {len} resources", escape(name))),
@@ -416,7 +416,7 @@ impl Poller {
             None => {
                 let mut offers = resources.groups.values().chain([&resources.common]);
                 let mut verdicts = self.folders.groups().map(|(_, group)| group.verdict());
-                offers.any(Result::is_ok) || !verdicts.any(|it| it == Verdict::Invalid)
+                offers.any(Result::is_ok) || !verdicts.any(|it| it == GroupVerdict::Invalid)
             }
         };
         if must_publish {
@@ -438,7 +438,7 @@ impl Poller {
 
     fn resources(&self) -> Resources {
         let offer = |group: &Group| match (group.verdict(), group.last_served()) {
-            (Verdict::Served | Verdict::Invalid, Some(snapshot)) => Ok(snapshot.clone()),
+            (GroupVerdict::Served | GroupVerdict::Invalid, Some(snapshot)) => Ok(snapshot.clone()),
             (verdict, _) => Err(verdict),
         };
         let shared = self.folders.shared();
@@ -446,14 +446,14 @@ impl Poller {
         let groups = groups.filter_map(|(name, group)| Some((name?.to_owned(), offer(group))));
         let groups: BTreeMap<_, _> = groups.collect();
         let mut deleted = BTreeSet::new();
-        if let (Some(published), Verdict::Blank) = (&self.published, shared.verdict()) {
+        if let (Some(published), GroupVerdict::Blank) = (&self.published, shared.verdict()) {
             let served = published.groups.iter().filter(|(_, offer)| offer.is_ok());
             let known = served.map(|(name, _)| name).chain(&published.deleted);
             deleted.extend(known.filter(|name| !groups.contains_key(*name)).cloned());
         }
         let protected = Arc::clone(&self.protected.borrow());
         // A directory without any file may be a late mount, and its groups get their stored snapshots.
-        if shared.verdict() == Verdict::Blank && !groups.is_empty() {
+        if shared.verdict() == GroupVerdict::Blank && !groups.is_empty() {
             deleted.extend(protected.vanished().cloned());
         }
         let unmatched = self.published.as_ref().map(|it| Arc::clone(&it.unmatched));

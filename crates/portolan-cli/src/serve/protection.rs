@@ -11,7 +11,7 @@ use portolan::core::internal::lock;
 use portolan::core::{Name, Resource, Snapshot, TypeUrl, Version};
 use portolan::translator::Protection;
 
-use crate::folders::{Folders, Scope, Verdict};
+use crate::folders::{Folders, GroupVerdict, Scope};
 
 /// The protected resources for one state of the directory.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +52,10 @@ impl Protected {
         };
         for (folder, group) in folders.groups() {
             let scope = folder.map(str::to_owned);
-            if let Some(name) = scope.clone().filter(|_| group.verdict() == Verdict::Served) {
+            if let Some(name) = scope
+                .clone()
+                .filter(|_| group.verdict() == GroupVerdict::Served)
+            {
                 next.served.insert(name, group.own().clone());
             }
             let is_unread =

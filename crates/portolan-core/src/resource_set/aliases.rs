@@ -34,25 +34,25 @@ impl Aliases {
 
 /// The effect of a change on the aliases of a set.
 #[derive(Debug, Default)]
-pub(super) struct AliasChanges(BTreeMap<Entry, Change>);
+pub(super) struct AliasChanges(BTreeMap<Entry, AliasEdit>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
+enum AliasEdit {
     TakeOut,
     PutIn,
 }
 
 impl AliasChanges {
     pub(super) fn take_out(&mut self, resource: &Resource) {
-        self.note(resource, Change::TakeOut);
+        self.note(resource, AliasEdit::TakeOut);
     }
 
     /// Must be called after [`take_out`](Self::take_out) for the previous resource with this name.
     pub(super) fn put_in(&mut self, resource: &Resource) {
-        self.note(resource, Change::PutIn);
+        self.note(resource, AliasEdit::PutIn);
     }
 
-    fn note(&mut self, resource: &Resource, change: Change) {
+    fn note(&mut self, resource: &Resource, change: AliasEdit) {
         for alias in resource.aliases() {
             // The resource is found by its name anyway.
             if alias == resource.name() {
@@ -60,7 +60,7 @@ impl AliasChanges {
             }
             let entry = (alias.clone(), resource.name().clone());
             match (self.0.get(&entry), change) {
-                (Some(Change::TakeOut), Change::PutIn) => self.0.remove(&entry),
+                (Some(AliasEdit::TakeOut), AliasEdit::PutIn) => self.0.remove(&entry),
                 _ => self.0.insert(entry, change),
             };
         }
@@ -87,8 +87,8 @@ impl AliasChanges {
             let mut entries: BTreeSet<_> = run.iter().cloned().collect();
             while let Some((entry, change)) = changes.next_if(|(entry, _)| is_here(entry)) {
                 match change {
-                    Change::PutIn => entries.insert(entry),
-                    Change::TakeOut => entries.remove(&entry),
+                    AliasEdit::PutIn => entries.insert(entry),
+                    AliasEdit::TakeOut => entries.remove(&entry),
                 };
             }
             push(&mut runs, entries);

@@ -8,7 +8,7 @@ use portolan_core::{Resource, ResourceSet};
 use portolan_references::loses_subset;
 use portolan_references::pieces::{Piece, Pieces, decides};
 
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::Context;
 use super::delayed_removals::cannot_stay;
 use super::ground::Obstacle;
@@ -38,9 +38,9 @@ impl ReplacedBackends {
     /// none of their endpoints, or none of a subset.
     pub(super) fn of(
         cx: &Context<'_>,
-        clusters: &Change<'_>,
+        clusters: &TypeChange<'_>,
         had: &ResourceSet,
-        endpoints: Option<&Change<'_>>,
+        endpoints: Option<&TypeChange<'_>>,
     ) -> Self {
         let mut replaced = Self::default();
         for name in clusters.to.diff_from(had).names() {
@@ -81,7 +81,7 @@ impl ReplacedBackends {
     pub(super) fn mark(
         &self,
         cx: &Context<'_>,
-        (pieces, changes): (&Pieces<'_>, &[Change<'_>]),
+        (pieces, changes): (&Pieces<'_>, &[TypeChange<'_>]),
         affected: Affected,
         units: &mut [Unit],
     ) {

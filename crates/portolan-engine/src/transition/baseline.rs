@@ -13,7 +13,7 @@ use portolan_references::pieces::Pieces;
 
 use super::ClientState;
 use super::backends::{Affected, ReplacedBackends};
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::{Context, clusters_of, may_refer};
 use super::ground::Obstacle;
 use super::plan::Key;
@@ -122,9 +122,9 @@ impl Earlier {
     /// the same clusters in the newest publication.
     fn intact(&self, cx: &Context<'_>, sent: &Snapshot) -> Option<BTreeSet<Key>> {
         let had = |url| self.snapshot.set(url).cloned();
-        let clusters = Change::of(cx, cx.clusters()?, Some(sent))?;
+        let clusters = TypeChange::of(cx, cx.clusters()?, Some(sent))?;
         let endpoints =
-            had(cx.endpoint_type).and_then(|had| Change::new(cx, cx.endpoint_type, had));
+            had(cx.endpoint_type).and_then(|had| TypeChange::new(cx, cx.endpoint_type, had));
         let replaced = ReplacedBackends::of(
             cx,
             &clusters,
@@ -137,8 +137,9 @@ impl Earlier {
             types: cx.types.clone(),
             ..*cx
         };
-        let since =
-            |of: &dyn ClientState| Change::new(cx, of.url(), self.snapshot.set(of.url())?.clone());
+        let since = |of: &dyn ClientState| {
+            TypeChange::new(cx, of.url(), self.snapshot.set(of.url())?.clone())
+        };
         let changes: Vec<_> = cx.referrers().filter_map(since).collect();
         let old = previous(cx, &changes);
         let pieces = Pieces::new(&old, sent, cx.config.references());

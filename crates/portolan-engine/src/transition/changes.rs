@@ -12,7 +12,7 @@ use super::plan::Key;
 use crate::subscription::Subscription;
 
 /// The change of a type from the last permitted resources to the published ones.
-pub(super) struct Change<'a> {
+pub(super) struct TypeChange<'a> {
     pub(super) resource_type: ResourceType,
     /// `None` if the client has not requested the type yet.
     pub(super) client: Option<&'a dyn ClientState>,
@@ -21,7 +21,7 @@ pub(super) struct Change<'a> {
     pub(super) diff: Arc<Diff>,
 }
 
-impl<'a> Change<'a> {
+impl<'a> TypeChange<'a> {
     /// Returns `None` if the publication does not cover the type.
     pub(super) fn new(cx: &Context<'a>, url: &TypeUrl, from: ResourceSet) -> Option<Self> {
         let to = cx.target.set(url)?;
@@ -108,7 +108,7 @@ impl<'a> Change<'a> {
     pub(super) fn previous_clusters(
         &self,
         cx: &Context<'_>,
-        clusters: &Change<'_>,
+        clusters: &TypeChange<'_>,
         name: &Name,
     ) -> BTreeSet<Name> {
         let mut found = BTreeSet::new();

@@ -7,7 +7,7 @@ use core::time::Duration;
 use portolan_core::{Name, Referrer, ResourceSet};
 
 use super::Status;
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::Context;
 use super::former_users::{FormerUsers, Usage};
 use super::plan::{Details, Key, Plan};
@@ -101,7 +101,7 @@ impl DelayedRemovals {
     pub(super) fn plan_clusters(
         &mut self,
         cx: &Context<'_>,
-        change: &Change<'_>,
+        change: &TypeChange<'_>,
         (holders, users): (&Holders, &FormerUsers),
         restored: &BTreeMap<Key, RemovalClock>,
         plan: &mut Plan,
@@ -201,8 +201,8 @@ impl DelayedRemovals {
     pub(super) fn plan_endpoints(
         &mut self,
         cx: &Context<'_>,
-        clusters: &Change<'_>,
-        change: &Change<'_>,
+        clusters: &TypeChange<'_>,
+        change: &TypeChange<'_>,
         resumes: bool,
         plan: &mut Plan,
     ) {

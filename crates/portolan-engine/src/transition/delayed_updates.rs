@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use portolan_core::{Name, ReadyWhen};
 
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::Context;
 use super::ground::Obstacle;
 use super::plan::{Key, Plan};
@@ -89,7 +89,7 @@ impl DelayedUpdates {
     pub(super) fn plan(
         &mut self,
         cx: &Context<'_>,
-        changes: &[Change<'_>],
+        changes: &[TypeChange<'_>],
         (resumes, restored): (bool, &Clocks),
         units: impl FnOnce(&mut BTreeMap<Name, Need>) -> Vec<Unit>,
         plan: &mut Plan,
@@ -152,7 +152,7 @@ impl DelayedUpdates {
     fn needs(
         &mut self,
         cx: &Context<'_>,
-        changes: &[Change<'_>],
+        changes: &[TypeChange<'_>],
         resumes: bool,
         restored: &Clocks,
     ) -> Option<Needs> {
@@ -198,7 +198,7 @@ impl DelayedUpdates {
     fn report(
         &mut self,
         cx: &Context<'_>,
-        changes: &[Change<'_>],
+        changes: &[TypeChange<'_>],
         unit: &Unit,
         due: &Due,
         plan: &mut Plan,
@@ -247,7 +247,7 @@ impl Report {
 
 /// The event for a unit that is sent before its clusters are active, unless that cannot fail a request of this client.
 fn stepped_aside(
-    changes: &[Change<'_>],
+    changes: &[TypeChange<'_>],
     unit: &Unit,
     clusters: &BTreeMap<Name, Need>,
     dues: &[Due],

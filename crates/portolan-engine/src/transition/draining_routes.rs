@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::Context;
 use super::ground::means;
 use super::plan::{Key, Plan};
@@ -60,7 +60,7 @@ impl Drains {
     pub(super) fn hosts(
         &self,
         cx: &Context<'_>,
-        change: &Change<'_>,
+        change: &TypeChange<'_>,
         permitted: &Snapshot,
     ) -> Vec<Name> {
         let kept = self.routes.iter().flat_map(|(url, routes)| {
@@ -87,7 +87,7 @@ impl Drains {
         &mut self,
         cx: &Context<'_>,
         client: &dyn ClientState,
-        (change, held): (&Change<'_>, &[Name]),
+        (change, held): (&TypeChange<'_>, &[Name]),
         restored: &BTreeMap<Key, RemovalClock>,
         plan: &mut Plan,
     ) -> Vec<Name> {

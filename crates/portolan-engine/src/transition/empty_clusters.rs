@@ -6,7 +6,7 @@ use alloc::collections::BTreeSet;
 use portolan_core::{Name, References, Resource, Selection, Snapshot, TypeUrl};
 
 use super::ClientState;
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::Context;
 use crate::{EmptyClusterReason, Event};
 
@@ -30,7 +30,11 @@ pub(super) fn emptied(
 }
 
 /// Reports clusters without endpoints to which resources newly refer, except for the delayed ones in `kept`.
-pub(super) fn referenced(cx: &Context<'_>, change: &Change<'_>, kept: &[Name]) -> Option<Event> {
+pub(super) fn referenced(
+    cx: &Context<'_>,
+    change: &TypeChange<'_>,
+    kept: &[Name],
+) -> Option<Event> {
     let url = cx.clusters()?.url();
     let clusters = cx.target.set(url)?;
     let mut names = BTreeSet::new();

@@ -6,7 +6,7 @@ use core::time::Duration;
 use portolan_core::{Draining, Name, ResourceSet, TypeUrl};
 
 use super::ClientState;
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::Context;
 use super::plan::Key;
 use crate::Variant;
@@ -60,7 +60,12 @@ pub(super) struct Usage {
 
 impl FormerUsers {
     /// Notes the references that the client's resources lose from the last plan to `permitted`.
-    pub(super) fn add(&mut self, cx: &Context<'_>, change: &Change<'_>, permitted: &ResourceSet) {
+    pub(super) fn add(
+        &mut self,
+        cx: &Context<'_>,
+        change: &TypeChange<'_>,
+        permitted: &ResourceSet,
+    ) {
         self.add_other_streams(cx, change, permitted);
         let Some(client) = change.client else { return };
         // A client that subscribes to both types by name, such as gRPC, has no connections of replaced listeners.
@@ -92,7 +97,7 @@ impl FormerUsers {
     fn add_other_streams(
         &mut self,
         cx: &Context<'_>,
-        change: &Change<'_>,
+        change: &TypeChange<'_>,
         permitted: &ResourceSet,
     ) {
         let url = cx.cluster_type.url();

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 
 use portolan_core::{Name, Reference, Resource, Snapshot};
 
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::Context;
 use super::empty_clusters::is_empty;
 use super::plan::Key;
@@ -58,7 +58,7 @@ impl From<StepAsideReason> for Obstacle {
 /// The state of the client before the changes.
 pub(super) struct Ground<'a> {
     pub(super) cx: &'a Context<'a>,
-    pub(super) changes: &'a [Change<'a>],
+    pub(super) changes: &'a [TypeChange<'a>],
     pub(super) old: &'a Snapshot,
     /// Whether the client has requested all types that it will request on this stream.
     pub(super) has_all_types: bool,

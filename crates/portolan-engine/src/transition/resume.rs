@@ -7,7 +7,7 @@ use core::time::Duration;
 use portolan_core::{Name, Resource, ResourceSet, TypeUrl, Version, View};
 
 use super::ClientState;
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::{Context, is_cluster};
 use super::units::Knowledge;
 use super::{other_replica, resumed_resources};
@@ -106,7 +106,7 @@ impl Resume {
     }
 
     /// How much the server knows of the client's previous resources.
-    pub(super) fn knowledge(&self, cx: &Context<'_>, changes: &[Change<'_>]) -> Knowledge {
+    pub(super) fn knowledge(&self, cx: &Context<'_>, changes: &[TypeChange<'_>]) -> Knowledge {
         if cx.referrers().any(|of| self.is_unknown(of)) {
             return Knowledge::UnknownType;
         }
@@ -116,7 +116,7 @@ impl Resume {
         // The client will request the published types, and those to which only its previous resources refer.
         let mut published = cx.target.sets().filter(|(_, set)| !set.is_empty());
         let mut is_missing = published.any(|(url, _)| cx.is_unrequested_referrer(url));
-        for Change { from, to, .. } in changes {
+        for TypeChange { from, to, .. } in changes {
             to.for_each_dropped_reference(from, cx.config.references(), |of| {
                 is_missing |= cx.is_unrequested_referrer(of.target());
             });

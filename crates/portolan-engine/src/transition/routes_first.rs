@@ -28,7 +28,7 @@ pub(super) enum RoutesFirst {
 
 /// The client's progress with its listeners and routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
+enum RouteProgress {
     /// Some are not sent or not ACKed yet.
     InFlight,
     /// The client has not requested all resources that they refer to. It may do so soon, or never.
@@ -48,20 +48,20 @@ impl RoutesFirst {
 
     /// Whether the client has answered the listeners and routes for which the response waits.
     pub(super) fn is_outdated(&self, cx: &Context<'_>) -> bool {
-        self.awaits_acks() && progress(cx) != Progress::InFlight
+        self.awaits_acks() && progress(cx) != RouteProgress::InFlight
     }
 
     /// The response waits for `most` at most, and for [`RESUME_TIME`] at most after the client ACKed all its routes.
-    fn review(&mut self, progress: Progress, now: Duration, most: Duration) -> bool {
+    fn review(&mut self, progress: RouteProgress, now: Duration, most: Duration) -> bool {
         let (since, acked) = match *self {
             Self::No => return false,
             Self::Reconnected => (now, None),
             Self::Waits { since, acked, .. } => (since, acked),
         };
-        let acked = (progress != Progress::InFlight).then(|| acked.unwrap_or(now));
+        let acked = (progress != RouteProgress::InFlight).then(|| acked.unwrap_or(now));
         let end = since.saturating_add(most);
         let until = match acked {
-            _ if progress == Progress::Complete => now,
+            _ if progress == RouteProgress::Complete => now,
             Some(acked) => acked.saturating_add(RESUME_TIME).min(end),
             None => end,
         };
@@ -110,12 +110,12 @@ fn deletes_any(cx: &Context<'_>, clusters: &dyn ClientState) -> bool {
     })
 }
 
-fn progress(cx: &Context<'_>) -> Progress {
+fn progress(cx: &Context<'_>) -> RouteProgress {
     let types = cx
         .referrers()
         .filter_map(|client| Some((client, cx.target.set(client.url())?)));
     if !types.clone().all(|(client, set)| client.has_answered(set)) {
-        return Progress::InFlight;
+        return RouteProgress::InFlight;
     }
     let routes = cx.config.type_with(Draining::KeepsSubscription);
     let is_unrequested = |reference: &Reference| {
@@ -131,8 +131,8 @@ fn progress(cx: &Context<'_>) -> Progress {
     let lacks =
         referrers.map(|referrer| cx.facts(referrer).references().iter().any(is_unrequested));
     match lacks.max() {
-        Some(false) => Progress::Complete,
-        Some(true) | None => Progress::Acked,
+        Some(false) => RouteProgress::Complete,
+        Some(true) | None => RouteProgress::Acked,
     }
 }
 
@@ -140,15 +140,15 @@ fn progress(cx: &Context<'_>) -> Progress {
 mod tests {
     use alloc::vec::Vec;
 
-    use super::Progress::{Acked, Complete, InFlight};
+    use super::RouteProgress::{Acked, Complete, InFlight};
     use super::*;
 
     /// Reviews a response at these times, in seconds. Returns for each time whether the response waits.
-    fn waits(looks: &[(u64, Progress)]) -> Vec<bool> {
+    fn waits(looks: &[(u64, RouteProgress)]) -> Vec<bool> {
         let secs = Duration::from_secs;
         let mut first = RoutesFirst::Reconnected;
         let look =
-            |(now, progress): &(u64, Progress)| first.review(*progress, secs(*now), secs(20));
+            |(now, progress): &(u64, RouteProgress)| first.review(*progress, secs(*now), secs(20));
         looks.iter().map(look).collect()
     }
 

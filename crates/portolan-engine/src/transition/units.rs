@@ -9,7 +9,7 @@ use portolan_core::{Draining, Resource, ResponseSplit, Snapshot, TypeUrl, Versio
 use portolan_references::has_socket;
 use portolan_references::pieces::{Piece, Pieces};
 
-use super::changes::Change;
+use super::changes::TypeChange;
 use super::context::Context;
 use super::ground::Obstacle;
 use super::plan::Key;
@@ -46,7 +46,7 @@ pub(super) enum Knowledge {
 /// The publication without these changes.
 pub(super) fn previous<'a>(
     cx: &Context<'_>,
-    changes: impl IntoIterator<Item = &'a Change<'a>>,
+    changes: impl IntoIterator<Item = &'a TypeChange<'a>>,
 ) -> Snapshot {
     let changes = changes.into_iter();
     cx.target
@@ -57,7 +57,7 @@ pub(super) fn previous<'a>(
 pub(super) fn divide(
     cx: &Context<'_>,
     pieces: &Pieces<'_>,
-    changes: &[Change<'_>],
+    changes: &[TypeChange<'_>],
     knowledge: Knowledge,
     spans_reconnect: bool,
 ) -> Vec<Unit> {
@@ -85,7 +85,7 @@ pub(super) fn divide(
 }
 
 /// Whether a resource is a listener without a socket.
-fn is_internal(cx: &Context<'_>, changes: &[Change<'_>], piece: &Piece) -> bool {
+fn is_internal(cx: &Context<'_>, changes: &[TypeChange<'_>], piece: &Piece) -> bool {
     if cx.listener_type() != Some(&piece.type_url) {
         return false;
     }
@@ -99,7 +99,7 @@ fn is_internal(cx: &Context<'_>, changes: &[Change<'_>], piece: &Piece) -> bool 
 impl Unit {
     fn new(
         cx: &Context<'_>,
-        changes: &[Change<'_>],
+        changes: &[TypeChange<'_>],
         pieces: &[Piece],
         is_guessed: bool,
     ) -> Option<Self> {
@@ -136,13 +136,13 @@ impl Unit {
     }
 
     /// The first changed resource that this stream delivers.
-    pub(super) fn first_subscribed(&self, changes: &[Change<'_>]) -> Option<&Key> {
+    pub(super) fn first_subscribed(&self, changes: &[TypeChange<'_>]) -> Option<&Key> {
         self.keys().find(|key| is_subscribed(changes, key))
     }
 }
 
 /// Whether the client is subscribed to the previous or the published version of a resource.
-pub(super) fn is_subscribed(changes: &[Change<'_>], (url, name): &Key) -> bool {
+pub(super) fn is_subscribed(changes: &[TypeChange<'_>], (url, name): &Key) -> bool {
     let mut of_type = changes.iter().filter(|of| of.url() == url);
     of_type.any(|of| of.is_subscribed(name) || of.was_subscribed(name))
 }

@@ -82,7 +82,7 @@ impl RequestMemory {
         peer: Option<SocketAddr>,
         len: usize,
     ) -> Result<Reservation, RequestError> {
-        let part = Part::new(&self, peer, len)?;
+        let part = ConnectionBytes::new(&self, peer, len)?;
         let count = u32::try_from(len).unwrap_or(u32::MAX);
         let pools: &[_] = match stage {
             _ if part.fits_own => &[],
@@ -121,19 +121,19 @@ impl RequestMemory {
 pub(crate) struct Reservation {
     /// Empty if the request fits into the connection's own memory.
     permits: Vec<OwnedSemaphorePermit>,
-    _part: Part,
+    _part: ConnectionBytes,
 }
 
 /// Bytes that count for a connection.
 #[derive(Debug)]
-struct Part {
+struct ConnectionBytes {
     budget: Arc<RequestMemory>,
     peer: Option<SocketAddr>,
     len: usize,
     fits_own: bool,
 }
 
-impl Part {
+impl ConnectionBytes {
     fn new(
         budget: &Arc<RequestMemory>,
         peer: Option<SocketAddr>,
@@ -157,7 +157,7 @@ impl Part {
     }
 }
 
-impl Drop for Part {
+impl Drop for ConnectionBytes {
     fn drop(&mut self) {
         let mut connections = self.budget.connections();
         if let Some(usage) = connections.get_mut(&self.peer) {
@@ -170,10 +170,10 @@ impl Drop for Part {
 }
 
 /// Counts a request that waits for memory.
-struct Waiting<'a>(&'a Part);
+struct Waiting<'a>(&'a ConnectionBytes);
 
 impl<'a> Waiting<'a> {
-    fn new(part: &'a Part) -> Result<Self, RequestError> {
+    fn new(part: &'a ConnectionBytes) -> Result<Self, RequestError> {
         let mut connections = part.budget.connections();
         let usage = connections.entry(part.peer).or_default();
         if part.peer.is_some() && usage.waiting == MAX_WAITING {
@@ -187,7 +187,7 @@ impl<'a> Waiting<'a> {
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        let Part { budget, peer, .. } = self.0;
+        let ConnectionBytes { budget, peer, .. } = self.0;
         budget.waiting.fetch_sub(1, Ordering::Relaxed);
         if let Some(usage) = budget.connections().get_mut(peer) {
             usage.waiting -= 1;

@@ -34,7 +34,7 @@ struct WithoutNode {
 }
 
 #[derive(Clone, Copy)]
-enum Part {
+enum ReportMessage {
     Report,
     Cluster,
     Locality,
@@ -42,18 +42,18 @@ enum Part {
 }
 
 fn count_entries(report: &[u8]) -> Result<(), RequestError> {
-    let (mut entries, mut left) = (0, vec![(Part::Report, report)]);
+    let (mut entries, mut left) = (0, vec![(ReportMessage::Report, report)]);
     while let Some((part, message)) = left.pop() {
         for field in protobuf::fields(message) {
             let (number, Value::Bytes(value)) = field.map_err(malformed)? else {
                 continue;
             };
             match (part, number) {
-                (Part::Report, 2) => left.push((Part::Cluster, value)),
-                (Part::Cluster, 2) => left.push((Part::Locality, value)),
-                (Part::Locality, 7) => left.push((Part::Endpoint, value)),
+                (ReportMessage::Report, 2) => left.push((ReportMessage::Cluster, value)),
+                (ReportMessage::Cluster, 2) => left.push((ReportMessage::Locality, value)),
+                (ReportMessage::Locality, 7) => left.push((ReportMessage::Endpoint, value)),
                 // Metadata counts with the most values that fit into it.
-                (Part::Endpoint, 6) => entries += value.len() / 2,
+                (ReportMessage::Endpoint, 6) => entries += value.len() / 2,
                 // Categories of dropped requests, and metrics.
                 (_, 5) => {}
                 _ => continue,

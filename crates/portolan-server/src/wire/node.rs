@@ -97,7 +97,7 @@ fn malformed(error: &dyn std::error::Error) -> RequestError {
 /// Counts the values of an encoded node before it is decoded.
 fn check_values(raw: &[u8]) -> Result<(), RequestError> {
     let mut count = 0;
-    let mut left = vec![(Part::Node, raw)];
+    let mut left = vec![(ValueHolder::Node, raw)];
     while let Some((part, message)) = left.pop() {
         for field in protobuf::fields(message) {
             let (number, Field::Bytes(value)) = field.map_err(|error| malformed(&error))? else {
@@ -106,11 +106,11 @@ fn check_values(raw: &[u8]) -> Result<(), RequestError> {
             let Some(inner) = part.field(number) else {
                 continue;
             };
-            count += usize::from(matches!(inner, Part::Value | Part::Text));
+            count += usize::from(matches!(inner, ValueHolder::Value | ValueHolder::Text));
             if count > MAX_VALUES {
                 return Err(RequestError::TooManyNodeValues { max: MAX_VALUES });
             }
-            if inner != Part::Text {
+            if inner != ValueHolder::Text {
                 left.push((inner, value));
             }
         }
@@ -120,7 +120,7 @@ fn check_values(raw: &[u8]) -> Result<(), RequestError> {
 
 /// The messages that contain the values of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum ValueHolder {
     Node,
     Struct,
     StructEntry,
@@ -129,7 +129,7 @@ enum Part {
     Text,
 }
 
-impl Part {
+impl ValueHolder {
     /// The part that a field contains.
     fn field(self, number: u32) -> Option<Self> {
         match (self, number) {

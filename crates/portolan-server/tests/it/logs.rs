@@ -106,10 +106,7 @@ impl Callbacks for Panics {
 }
 
 fn documentation() -> String {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/reference/logs.md"
-    );
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/logs.md");
     std::fs::read_to_string(path).unwrap()
 }
 

@@ -8,7 +8,7 @@ use super::timeline::{Answers, Period};
 use super::updates::Updates;
 use crate::config::{Config, ConfigId};
 use crate::config_types::ConfigTypes;
-use crate::decisions::Change;
+use crate::decisions::DecisionChange;
 use crate::ledger::GroupLedger;
 use crate::settings::Settings;
 
@@ -99,7 +99,7 @@ impl Archive {
         let previous = self.model().map(|previous| previous.id);
         if is_first || previous != Some(model.id) {
             let target = settings.target(model.id, previous);
-            self.ledger.push(Change::Model(target), model.since);
+            self.ledger.push(DecisionChange::Model(target), model.since);
         }
         if let Some(same) = self.model().filter(|previous| previous.id == model.id) {
             (model.since, model.label) = (same.since, same.label.clone().or(model.label));

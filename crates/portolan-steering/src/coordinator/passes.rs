@@ -13,7 +13,7 @@ use super::member::{BATCH, Member};
 use super::withheld;
 use crate::config::ConfigId;
 use crate::driver::{Driver, IDLE_TICK, PAUSE, TICK};
-use crate::fleet::{Ballot, Fleet, FleetChange, FleetState, Progress, ReplicaReport, View};
+use crate::fleet::{Ballot, CohortProgress, Fleet, FleetChange, FleetState, ReplicaReport, View};
 
 /// The time that a correction has to reach all groups and replicas, before the remaining groups of a failed cohort start again.
 const CORRECTION: Duration = Duration::from_secs(15);
@@ -206,7 +206,7 @@ impl Fleet {
     }
 
     fn note_progress(&self, state: &FleetState, groups: &[Member], cohorts: &Cohorts) {
-        let mut all = BTreeMap::<_, Progress>::new();
+        let mut all = BTreeMap::<_, CohortProgress>::new();
         for (driver, group) in groups {
             let running = group.config.and_then(|config| state.cohort_of(config));
             if let Some(id) = group.failed_in.or_else(|| running.map(|cohort| cohort.id)) {

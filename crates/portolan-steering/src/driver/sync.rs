@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::state::Driver;
 use crate::config::Config;
-use crate::decisions::{Change, Decisions};
+use crate::decisions::{DecisionChange, Decisions};
 use crate::event::Event;
 use crate::key;
 use crate::replication::{Proposal, StoredKey, replicate};
@@ -149,7 +149,8 @@ impl StoredKey for GroupKey<'_> {
             let mut group = driver.group();
             group.archive.ledger.compact(clock.time());
             let mut pending = group.archive.ledger.pending().iter();
-            let discards = pending.any(|(change, _)| matches!(change.bare(), Change::Release(_)));
+            let discards =
+                pending.any(|(change, _)| matches!(change.bare(), DecisionChange::Release(_)));
             (group.archive.key, discards)
         };
         let Found {

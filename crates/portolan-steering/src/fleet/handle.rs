@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use portolan_core::internal::lock;
 use tokio::sync::{Notify, watch};
 
-use super::reports::{Ballot, CohortReport, Progress, ReplicaReport};
+use super::reports::{Ballot, CohortProgress, CohortReport, ReplicaReport};
 use super::resolver::{Labels, Past, Resolver};
 use super::state::{Cohort, FleetChange, FleetState};
 use super::withheld::Withheld;
@@ -27,7 +27,7 @@ pub(crate) struct Fleet {
     pub(crate) exchange: Mutex<Exchange>,
     pub(crate) view: watch::Sender<Arc<View>>,
     pub(crate) labels: Mutex<Labels>,
-    pub(crate) progress: Mutex<BTreeMap<ConfigId, Progress>>,
+    pub(crate) progress: Mutex<BTreeMap<ConfigId, CohortProgress>>,
     /// The number of groups that would share a rollout, and the sum of their voters. Each group adds at most a quorum.
     pub(crate) sharing_groups: AtomicUsize,
     pub(crate) sharing_nodes: AtomicUsize,

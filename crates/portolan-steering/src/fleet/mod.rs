@@ -11,9 +11,9 @@ mod sync;
 mod withheld;
 
 pub(crate) use self::handle::{Fleet, View};
-pub(crate) use self::reports::{Ballot, CohortReport, Progress, ReplicaReport};
+pub(crate) use self::reports::{Ballot, CohortProgress, CohortReport, ReplicaReport};
 pub(crate) use self::resolver::{Past, Resolver};
-pub(crate) use self::state::{Cohort, FleetChange, FleetState, Verdict};
+pub(crate) use self::state::{Cohort, CohortVerdict, FleetChange, FleetState};
 pub use self::status::{
     FleetRollbackPreview, FleetRollbackStatus, FleetStatus, GroupRollback, SharedRollout,
 };

@@ -38,7 +38,7 @@ pub(crate) struct CohortReport {
 
 /// The sum of the reports on a cohort, for the status.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct CohortProgress {
     pub(crate) groups: usize,
     pub(super) names: Vec<String>,
     pub(super) nodes: usize,
@@ -48,7 +48,7 @@ pub(crate) struct Progress {
     pub(crate) outlook: Outlook,
 }
 
-impl Progress {
+impl CohortProgress {
     pub(crate) fn add_group(&mut self, name: &str) {
         self.groups += 1;
         self.names

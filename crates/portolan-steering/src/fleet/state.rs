@@ -59,14 +59,14 @@ pub(crate) struct Cohort {
     nodes: Ids,
     /// Its target is no configuration, but changes whenever configurations join. The step then starts again.
     pub(crate) rollout: Rollout,
-    pub(crate) verdict: Option<Verdict>,
+    pub(crate) verdict: Option<CohortVerdict>,
     /// Whether an operator completed the rollout.
     #[serde(default)]
     pub(crate) is_skipped: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Verdict {
+pub(crate) enum CohortVerdict {
     Passed,
     Failed {
         reason: String,
@@ -102,7 +102,7 @@ pub(crate) enum FleetChange {
     Complete(ConfigId),
     /// An operator completes a cohort.
     Skip(ConfigId),
-    /// With the fields of [`Verdict::Failed`].
+    /// With the fields of [`CohortVerdict::Failed`].
     Fail(ConfigId, String, Vec<ConfigId>, Option<Vec<String>>),
     Retry(ConfigId),
     /// No group waits for the cohort any longer.
@@ -201,7 +201,7 @@ impl FleetState {
     ) -> Option<(EventKind, String)> {
         let is_new = |config: &u64| {
             let cohort = self.cohort_of(ConfigId(*config));
-            cohort.is_none_or(|cohort| cohort.verdict == Some(Verdict::Passed))
+            cohort.is_none_or(|cohort| cohort.verdict == Some(CohortVerdict::Passed))
         };
         let mut new: Vec<_> = configs.iter().copied().filter(is_new).collect();
         let is_full = self.running().count() >= MAX_RUNNING;
@@ -268,14 +268,14 @@ impl FleetState {
                 return Some((EventKind::StepPassed, text));
             }
             Complete(_) | Skip(_) => {
-                cohort.end(Verdict::Passed);
+                cohort.end(CohortVerdict::Passed);
                 cohort.is_skipped = matches!(change, Skip(_));
                 let text = format!("shared rollout {id} completed");
                 return Some((EventKind::RolloutCompleted, text));
             }
             Fail(_, reason, tested, nacked_in) => {
                 let text = format!("shared rollout {id} failed in step {step}: {reason}");
-                cohort.end(Verdict::Failed {
+                cohort.end(CohortVerdict::Failed {
                     reason: reason.clone(),
                     tested: tested.clone(),
                     nacked_in: nacked_in.clone(),
@@ -283,7 +283,7 @@ impl FleetState {
                 return Some((EventKind::RolloutFailed, text));
             }
             Retry(_) => {
-                cohort.end(Verdict::Released);
+                cohort.end(CohortVerdict::Released);
                 cohort.configs = Ids::default();
                 let text = format!("the groups of shared rollout {id} were released");
                 return Some((EventKind::RollbackEnded, text));
@@ -298,7 +298,7 @@ impl FleetState {
     /// Forgets old verdicts, failures last, until `room` more configurations fit. The groups have their verdicts too.
     fn trim(&mut self, room: usize) {
         loop {
-            let is_passed = |cohort: &&Cohort| cohort.verdict == Some(Verdict::Passed);
+            let is_passed = |cohort: &&Cohort| cohort.verdict == Some(CohortVerdict::Passed);
             let passed = self.cohorts.iter().rev().filter(is_passed).skip(1);
             let is_too_large = passed.map(Cohort::size).sum::<usize>() > MAX_PASSED
                 || self.cohorts.iter().map(Cohort::size).sum::<usize>() + room > MAX_CONFIGS
@@ -337,21 +337,21 @@ impl Cohort {
 
     /// Whether the cohort is in its first step, or failed in it. A configuration that joined later would skip the canaries.
     pub(crate) fn can_grow(&self) -> bool {
-        self.rollout.step == 0 && matches!(self.verdict, None | Some(Verdict::Failed { .. }))
+        self.rollout.step == 0 && matches!(self.verdict, None | Some(CohortVerdict::Failed { .. }))
     }
 
     pub(crate) fn failure(&self) -> Option<&str> {
         match self.verdict.as_ref()? {
-            Verdict::Failed { reason, .. } => Some(reason),
-            Verdict::Unknown(_) => Some("decided by a newer release"),
-            Verdict::Passed | Verdict::Released => None,
+            CohortVerdict::Failed { reason, .. } => Some(reason),
+            CohortVerdict::Unknown(_) => Some("decided by a newer release"),
+            CohortVerdict::Passed | CohortVerdict::Released => None,
         }
     }
 
     /// Some groups whose NACKs failed the cohort; `None` if it has not failed because of NACKs.
     pub(crate) fn nacked_in(&self) -> Option<&[String]> {
         match self.verdict.as_ref()? {
-            Verdict::Failed { nacked_in, .. } => nacked_in.as_deref(),
+            CohortVerdict::Failed { nacked_in, .. } => nacked_in.as_deref(),
             _ => None,
         }
     }
@@ -377,7 +377,7 @@ impl Cohort {
         self.nodes.range(group & !VOTER..=group | VOTER).count()
     }
 
-    fn end(&mut self, verdict: Verdict) {
+    fn end(&mut self, verdict: CohortVerdict) {
         (self.verdict, self.nodes) = (Some(verdict), Ids::default());
     }
 }

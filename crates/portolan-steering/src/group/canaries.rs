@@ -8,7 +8,7 @@ use portolan_core::Resource;
 use super::state::Group;
 use super::stream::{Ended, Stream};
 use crate::config::ConfigId;
-use crate::decisions::Change;
+use crate::decisions::DecisionChange;
 use crate::plan::Canary;
 use crate::rollout::{
     Common, Judge, Outcome, Presence, Report, Rollout, RolloutChange, Subscriber, Tally,
@@ -65,7 +65,7 @@ impl Group {
             _ => ledger.pending().is_empty() || ledger.is_alone(),
         };
         if let Some(change) = change.filter(is_due) {
-            self.decide(Change::Rollout(rollout.to, change));
+            self.decide(DecisionChange::Rollout(rollout.to, change));
         }
         checks.then(|| tally.canary(rollout.step, None))
     }

@@ -6,7 +6,7 @@
 
 use super::state::Group;
 use crate::config::ConfigId;
-use crate::decisions::{Change, Decisions};
+use crate::decisions::{DecisionChange, Decisions};
 use crate::quarantine::{Finding, QuarantineChange, Suspect, Units};
 
 impl Group {
@@ -21,8 +21,8 @@ impl Group {
             // The replica that restored a suspect may have stopped. If the part then returns, its old replacement must not.
             if corrected.contains(&finding) || !self.is_in_use(&finding, fallback) {
                 self.decide(match has_other_replicas {
-                    true => Change::Retire(finding),
-                    false => Change::Quarantine(QuarantineChange::Release(finding)),
+                    true => DecisionChange::Retire(finding),
+                    false => DecisionChange::Quarantine(QuarantineChange::Release(finding)),
                 });
             }
         }

@@ -6,8 +6,8 @@
 use super::canaries::outcome;
 use super::state::Group;
 use crate::config::ConfigId;
-use crate::decisions::Change;
-use crate::fleet::{Ballot, Cohort, Resolver, Verdict, View};
+use crate::decisions::DecisionChange;
+use crate::fleet::{Ballot, Cohort, CohortVerdict, Resolver, View};
 use crate::quarantine::{QuarantineChange, SharedQuorum, Suspect};
 use crate::rollout::{Outcome, Report, Rollout, RolloutChange};
 use crate::settings::Sharing;
@@ -83,7 +83,7 @@ impl Group {
         );
         let Some(resolver) = &view.resolver else {
             if is_held && view.state.released >= known.max(1) {
-                self.decide(Change::FleetRelease(view.state.released, target));
+                self.decide(DecisionChange::FleetRelease(view.state.released, target));
             }
             return None;
         };
@@ -96,7 +96,7 @@ impl Group {
             self.membership.unresolved = attempt;
             if resolver.order.id > known || to != ConfigId::UNKNOWN {
                 let (order, from) = (resolver.order.clone(), target.id);
-                self.decide(Change::FleetRollback { order, from, to });
+                self.decide(DecisionChange::FleetRollback { order, from, to });
             }
         }
         Some(())
@@ -112,9 +112,9 @@ impl Group {
             .model()
             .filter(|_| is_new && self.settings.shares_rollouts())?;
         let (to, cohort) = (model.id, view.withheld.cohort_of(model, &view.state)?);
-        self.decide(Change::Enter(to));
+        self.decide(DecisionChange::Enter(to));
         let reason = view.state.cohort(cohort)?.failure()?.to_owned();
-        self.decide(Change::Rollout(
+        self.decide(DecisionChange::Rollout(
             to,
             RolloutChange::FailShared(cohort, reason),
         ));
@@ -133,13 +133,15 @@ impl Group {
             && !answers().any(|it| matches!(it, Outcome::Nacked(_)))
         {
             let (began, replica) = (nacked.began, self.settings.replica);
-            self.decide(Change::Repeat { began, replica });
+            self.decide(DecisionChange::Repeat { began, replica });
             return None;
         }
         match &view.state.cohort(id)?.verdict {
             // This replica may have seen a failure while another one stored the opposite.
-            Some(Verdict::Released | Verdict::Passed) => self.decide(Change::Retry(id, target)),
-            Some(Verdict::Failed { tested, .. }) if tested.contains(&target.id) => {
+            Some(CohortVerdict::Released | CohortVerdict::Passed) => {
+                self.decide(DecisionChange::Retry(id, target))
+            }
+            Some(CohortVerdict::Failed { tested, .. }) if tested.contains(&target.id) => {
                 self.membership.tested = Some((id, target.id));
             }
             _ => {}
@@ -160,11 +162,11 @@ impl Group {
             .filter(|_| self.shares_rollout(view))?;
         if cohort.failure().is_some() {
             let change = self.answer_failure(cohort)?;
-            self.decide(Change::Rollout(to, change));
+            self.decide(DecisionChange::Rollout(to, change));
             return self.follow_failure(view);
         }
         if let Some(change) = self.refusal(cohort) {
-            self.decide(Change::Rollout(to, change));
+            self.decide(DecisionChange::Rollout(to, change));
             return None;
         }
         if cohort.verdict.is_none() {
@@ -183,7 +185,7 @@ impl Group {
                 true => RolloutChange::Complete,
                 false => RolloutChange::Conclude,
             };
-            self.decide(Change::Rollout(to, end));
+            self.decide(DecisionChange::Rollout(to, end));
         }
         Some(())
     }
@@ -264,7 +266,7 @@ impl Group {
             || ((error.is_some() || rollout.has_answers())
                 && self.archive.ledger.pending().is_empty());
         if is_news && is_due {
-            self.decide(Change::Rollout(
+            self.decide(DecisionChange::Rollout(
                 rollout.to,
                 RolloutChange::Answer(replica, error),
             ));
@@ -289,7 +291,7 @@ impl Group {
         let drafts = drafts.map(|(node, place)| RolloutChange::Draft { place, node });
         let changes = drafts.chain((rollout.step..shared.step).map(RolloutChange::Pass));
         let changes: Vec<_> = changes
-            .map(|change| Change::Rollout(rollout.to, change))
+            .map(|change| DecisionChange::Rollout(rollout.to, change))
             .collect();
         changes.into_iter().for_each(|change| self.decide(change));
         Some(())
@@ -309,7 +311,7 @@ impl Group {
             }
         });
         for change in changes.collect::<Vec<_>>() {
-            self.decide(Change::Quarantine(change));
+            self.decide(DecisionChange::Quarantine(change));
         }
     }
 

@@ -12,8 +12,8 @@ use super::stream::Stream;
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
 use crate::config::{ConfigId, STEERED, set_of};
-use crate::decisions::Change;
-use crate::quarantine::{Finding, Part, Probe, Progress, QuarantineChange, Units, Vote};
+use crate::decisions::DecisionChange;
+use crate::quarantine::{Finding, Probe, QuarantineChange, SearchState, StoredPiece, Units, Vote};
 
 /// How long a vote waits for the other nodes. Their ACKs limit the quarantine to some client versions.
 const OTHER_ANSWERS: Duration = Duration::from_secs(2);
@@ -77,7 +77,7 @@ impl Group {
         let url = nacked.clone().find(|url| !answer.delayed.contains(url))?;
         let error = stream.types.get(url)?;
         let suspects = &self.decisions().quarantine.0;
-        let is_likely = |part: &Part| {
+        let is_likely = |part: &StoredPiece| {
             part.is_named_in(error) || suspects.iter().any(|suspect| suspect.finding.part == *part)
         };
         let probing = self
@@ -152,7 +152,7 @@ impl Group {
         let began = loop {
             let probing = stream.probing.as_mut()?;
             let variant = probing.variant(&assigned, &self.archive, &self.settings)?;
-            if probing.probe.state() == Progress::Found {
+            if probing.probe.state() == SearchState::Found {
                 break probing.probe.began;
             }
             let url = probing.probe.url.clone();
@@ -192,7 +192,7 @@ impl Group {
             .types
             .config(probing.fallback.clone(), self.settings.clock.time());
         let units = Units::new(&config, &fallback.snapshot, &*self.settings.references);
-        let vote = |(part, error): &(Part, String)| {
+        let vote = |(part, error): &(StoredPiece, String)| {
             let replacement = part.version(&fallback.snapshot);
             let mut streams = self.streams.values();
             // The client has not got the probes of an unreceived resource, so their result says nothing about its parts.
@@ -219,7 +219,9 @@ impl Group {
         let votes: Vec<_> = probing.probe.invalid().iter().filter_map(vote).collect();
         drop(units);
         for vote in votes {
-            self.decide(Change::Quarantine(QuarantineChange::Vote(Box::new(vote))));
+            self.decide(DecisionChange::Quarantine(QuarantineChange::Vote(
+                Box::new(vote),
+            )));
         }
         self.archive.copies.push(fallback);
         self.archive.update_copies();
@@ -257,7 +259,7 @@ impl Group {
             for (client, nodes) in
                 Vec::from_iter(counts.filter(|(client, nodes)| suspect.lacks_acks(client, *nodes)))
             {
-                self.decide(Change::Quarantine(QuarantineChange::Acked(
+                self.decide(DecisionChange::Quarantine(QuarantineChange::Acked(
                     suspect.finding.clone(),
                     client,
                     nodes,
@@ -267,13 +269,13 @@ impl Group {
     }
 }
 
-fn subscribes(stream: &Stream, part: &Part, snapshot: &Snapshot) -> bool {
+fn subscribes(stream: &Stream, part: &StoredPiece, snapshot: &Snapshot) -> bool {
     part.resource(snapshot)
         .is_some_and(|resource| stream.subscriptions.includes(resource))
 }
 
 /// Whether a client that does not ACK a part may have an older version of it.
-fn may_use_older(stream: &Stream, part: &Part, config: &Snapshot) -> bool {
+fn may_use_older(stream: &Stream, part: &StoredPiece, config: &Snapshot) -> bool {
     let acks = stream.answer.as_ref().is_some_and(|answer| {
         !answer.nacked.contains(&part.url())
             && part.resource(&answer.permitted).map(|it| it.version())
@@ -294,14 +296,19 @@ fn changed_parts(
     url: &TypeUrl,
     nacked: &Snapshot,
     fallback: &Snapshot,
-) -> Vec<Part> {
-    let mut changed = Part::changed(&set_of(nacked, url), &set_of(fallback, url));
+) -> Vec<StoredPiece> {
+    let mut changed = StoredPiece::changed(&set_of(nacked, url), &set_of(fallback, url));
     changed.retain(|part| subscribes(stream, part, nacked));
     changed
 }
 
 /// The changed parts of a type that the last NACK names, or else all changed parts.
-fn suspicious(stream: &Stream, url: &TypeUrl, nacked: &Snapshot, fallback: &Snapshot) -> Vec<Part> {
+fn suspicious(
+    stream: &Stream,
+    url: &TypeUrl,
+    nacked: &Snapshot,
+    fallback: &Snapshot,
+) -> Vec<StoredPiece> {
     let changed = changed_parts(stream, url, nacked, fallback).into_iter();
     let error = stream.types.get(url).map_or("", String::as_str);
     let (named, others): (Vec<_>, Vec<_>) = changed.partition(|part| part.is_named_in(error));

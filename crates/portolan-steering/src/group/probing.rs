@@ -8,7 +8,7 @@ use super::subscriptions::Subscriptions;
 use super::variants::Variant;
 use crate::archive::Archive;
 use crate::config::{STEERED, set_of};
-use crate::quarantine::{Probe, Progress};
+use crate::quarantine::{Probe, SearchState};
 use crate::settings::Settings;
 
 /// Turns the probes of a search into snapshots for its stream.
@@ -59,7 +59,7 @@ impl Probing {
         {
             variant.update(archive, settings);
         }
-        if self.probe.state() == Progress::Failed {
+        if self.probe.state() == SearchState::Failed {
             return None;
         }
         if self.variant.is_none() {

@@ -7,7 +7,7 @@ use super::canaries::outcome;
 use super::state::Group;
 use super::stream::Stream;
 use crate::config::ConfigId;
-use crate::decisions::Change;
+use crate::decisions::DecisionChange;
 use crate::quarantine::{QuarantineChange, Suspect, Vote};
 use crate::rollout::Outcome;
 
@@ -39,7 +39,9 @@ impl Group {
         let suspects = self.decisions().quarantine.0.clone();
         let votes = Vec::from_iter(suspects.iter().filter_map(|it| self.deciding_vote(it)));
         for vote in votes {
-            self.decide(Change::Quarantine(QuarantineChange::Vote(Box::new(vote))));
+            self.decide(DecisionChange::Quarantine(QuarantineChange::Vote(
+                Box::new(vote),
+            )));
         }
         let began = self.decisions().nacked()?.began;
         let is_searching = self.streams.values().any(|it| it.probing.is_some());
@@ -53,7 +55,7 @@ impl Group {
             variant.is_some_and(|it| it.content != it.origin)
         })?;
         let replica = self.settings.replica;
-        self.decide(Change::Repeat { began, replica });
+        self.decide(DecisionChange::Repeat { began, replica });
         Some(())
     }
 

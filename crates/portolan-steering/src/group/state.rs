@@ -14,7 +14,7 @@ use super::waking::Waking;
 use crate::archive::Archive;
 use crate::compose::compose;
 use crate::config::{Config, ConfigId, Target};
-use crate::decisions::{Change, Decisions};
+use crate::decisions::{DecisionChange, Decisions};
 use crate::fleet::Fleet;
 use crate::ledger::GroupLedger;
 use crate::quarantine::Finding;
@@ -255,8 +255,8 @@ impl Group {
         (self.origin, self.variants) = (Origin::Disk, Variants::default());
     }
 
-    pub(crate) fn command(&mut self, change: Change) {
-        self.is_commanded |= !matches!(change.bare(), Change::Quarantine(_));
+    pub(crate) fn command(&mut self, change: DecisionChange) {
+        self.is_commanded |= !matches!(change.bare(), DecisionChange::Quarantine(_));
         let before = self.decisions().clone();
         self.decide(change);
         self.membership.is_commanded |= *self.decisions() != before;
@@ -272,7 +272,7 @@ impl Group {
         let (Some(target), mut next) = (self.target(), self.decisions().clone()) else {
             return false;
         };
-        let events = next.apply(&Change::Release(target), self.settings.clock.time());
+        let events = next.apply(&DecisionChange::Release(target), self.settings.clock.time());
         let waits = !self.is_commanded && (self.is_restored() || !self.knows_decisions());
         waits || !events.is_empty() || next.denied != self.decisions().denied
     }
@@ -282,8 +282,11 @@ impl Group {
         self.archive.ledger.is_local() && self.wants_record()
     }
 
-    pub(super) fn decide(&mut self, change: Change) {
-        self.is_unsaved |= !matches!(change, Change::Rollout(_, RolloutChange::Report(..)));
+    pub(super) fn decide(&mut self, change: DecisionChange) {
+        self.is_unsaved |= !matches!(
+            change,
+            DecisionChange::Rollout(_, RolloutChange::Report(..))
+        );
         self.archive.ledger.push(change, self.settings.clock.time());
     }
 
@@ -292,7 +295,7 @@ impl Group {
         let pending = self.archive.ledger.pending();
         let is_due = pending
             .iter()
-            .any(|(change, _)| self.is_live() || !matches!(change, Change::Model(_)));
+            .any(|(change, _)| self.is_live() || !matches!(change, DecisionChange::Model(_)));
         if is_due { pending.len() } else { 0 }
     }
 
@@ -317,7 +320,7 @@ impl Group {
             let is_lost = ledger.read(stored, written, now);
             for suspect in needed {
                 if ledger.decisions().retired.contains(&suspect.finding) {
-                    ledger.push(Change::Restore(Box::new(suspect)), now);
+                    ledger.push(DecisionChange::Restore(Box::new(suspect)), now);
                 }
             }
             is_lost
@@ -331,7 +334,9 @@ impl Group {
             .model()
             .filter(|it| is_adopted && !known.contains(&Some(it.id)))
         {
-            self.decide(Change::Model(self.settings.target(model.id, previous)));
+            self.decide(DecisionChange::Model(
+                self.settings.target(model.id, previous),
+            ));
         }
         is_lost
     }
@@ -372,7 +377,7 @@ impl Group {
             let has_models = ledger
                 .pending()
                 .iter()
-                .any(|(change, _)| matches!(change, Change::Model(_)));
+                .any(|(change, _)| matches!(change, DecisionChange::Model(_)));
             let decisions = ledger.decisions();
             (
                 decisions.decided(),
@@ -425,7 +430,7 @@ impl Group {
                 .rollout()
                 .is_some_and(|rollout| rollout.to == model.id)
         {
-            self.decide(Change::Rollout(model.id, RolloutChange::Complete));
+            self.decide(DecisionChange::Rollout(model.id, RolloutChange::Complete));
         }
     }
 }

@@ -9,7 +9,7 @@ use portolan_core::{Resource, Snapshot, SnapshotBuilder, TypeUrl};
 use portolan_references::EnvoyReferences;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-use super::{Part, Units, withhold};
+use super::{StoredPiece, Units, withhold};
 use crate::config::{ConfigId, STEERED, digest, set_of};
 
 const MANAGER: &str = "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
@@ -130,10 +130,10 @@ impl Generator {
 fn record(seed: u32) -> Vec<String> {
     let [old, new] = [false, true].map(|is_new| Generator::snapshot(seed, is_new));
     let references = EnvoyReferences::default();
-    let changed = |url| Part::changed(&set_of(&new, url), &set_of(&old, url));
+    let changed = |url| StoredPiece::changed(&set_of(&new, url), &set_of(&old, url));
     let mut parts: Vec<_> = STEERED.iter().flat_map(changed).collect();
     parts.sort();
-    let line = |part: Part| {
+    let line = |part: StoredPiece| {
         let fingerprint = Units::new(&new, &old, &references).fingerprint(&part);
         let mixed = ConfigId::of(&withhold(&new, &old, vec![part.clone()], &references));
         format!(

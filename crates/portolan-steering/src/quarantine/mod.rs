@@ -11,9 +11,9 @@ mod suspects;
 mod tests;
 mod units;
 
-pub(crate) use self::part::Part;
+pub(crate) use self::part::StoredPiece;
 pub(crate) use self::probe::Probe;
-pub(crate) use self::search::Progress;
+pub(crate) use self::search::SearchState;
 pub(crate) use self::suspects::{
     Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, SharedQuorum, Suspect, Vote,
 };

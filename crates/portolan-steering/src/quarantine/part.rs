@@ -15,13 +15,13 @@ const CLAIMS: u32 = 2;
 
 /// The stored form of a [`Piece`]: a resource, or a virtual host of a route configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Part {
+pub(crate) struct StoredPiece {
     pub(crate) type_url: String,
     pub(crate) name: String,
     pub(crate) host: Option<String>,
 }
 
-impl Part {
+impl StoredPiece {
     pub(super) fn of(piece: &Piece) -> Self {
         Self {
             type_url: piece.type_url.to_string(),
@@ -124,7 +124,7 @@ impl Part {
     }
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for StoredPiece {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.piece().fmt(f)
     }

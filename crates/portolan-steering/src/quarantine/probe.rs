@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use portolan_core::{References, Snapshot, TypeUrl};
 
-use super::part::Part;
-use super::search::{Progress, Search};
+use super::part::StoredPiece;
+use super::search::{Search, SearchState};
 use super::units::withhold;
 use crate::config::{STEERED, set_of};
 
@@ -36,10 +36,10 @@ pub(crate) struct Probe {
     /// The resources as this client ACKed them last. A probe only has parts of them, and parts of the target.
     pub(crate) acked: Snapshot,
     pub(crate) began: Duration,
-    state: Progress,
+    state: SearchState,
     search: Search,
     /// Changes of other NACKed types, which no probe contains. A transition removes no cluster while the client NACKs them.
-    postponed: Vec<Part>,
+    postponed: Vec<StoredPiece>,
 }
 
 impl Probe {
@@ -47,22 +47,22 @@ impl Probe {
     pub(crate) fn new(
         url: TypeUrl,
         acked: Snapshot,
-        changed: Vec<Part>,
-        is_likely: impl Fn(&Part) -> bool,
-        postponed: Vec<Part>,
+        changed: Vec<StoredPiece>,
+        is_likely: impl Fn(&StoredPiece) -> bool,
+        postponed: Vec<StoredPiece>,
         now: Duration,
     ) -> Self {
         Self {
             url,
             acked,
             began: now,
-            state: Progress::Continues,
+            state: SearchState::Continues,
             search: Search::new(changed, is_likely),
             postponed,
         }
     }
 
-    pub(crate) fn state(&self) -> Progress {
+    pub(crate) fn state(&self) -> SearchState {
         self.state
     }
 
@@ -72,43 +72,47 @@ impl Probe {
     }
 
     /// The invalid parts, with the errors of their NACKs.
-    pub(crate) fn invalid(&self) -> &[(Part, String)] {
+    pub(crate) fn invalid(&self) -> &[(StoredPiece, String)] {
         &self.search.invalid
     }
 
     /// The client ACKed the current probe, or NACKed it with this error.
-    pub(crate) fn answered(&mut self, error: Option<&str>, is_nacked: impl Fn(&Part) -> bool) {
-        if self.state == Progress::Continues {
+    pub(crate) fn answered(
+        &mut self,
+        error: Option<&str>,
+        is_nacked: impl Fn(&StoredPiece) -> bool,
+    ) {
+        if self.state == SearchState::Continues {
             self.search.narrow(is_nacked);
             self.state = self.search.answered(error);
         }
     }
 
     pub(crate) fn target_changed(&mut self, old: &Snapshot, new: &Snapshot) {
-        let changed = |url, from, to| Part::changed(&set_of(to, url), &set_of(from, url));
+        let changed = |url, from, to| StoredPiece::changed(&set_of(to, url), &set_of(from, url));
         let mut replaced = STEERED.iter().flat_map(|url| changed(url, new, old));
         let withheld = self.withheld();
-        let ends_search = |replaced: Part| {
+        let ends_search = |replaced: StoredPiece| {
             let invalid = self.invalid().iter().map(|(part, _)| part);
-            let is_inside = |part: &Part| *part != replaced && replaced.contains(part);
+            let is_inside = |part: &StoredPiece| *part != replaced && replaced.contains(part);
             invalid
                 .chain(&self.postponed)
                 .any(|part| part.overlaps(&replaced))
                 || withheld.iter().any(is_inside)
         };
         if replaced.any(ends_search) {
-            self.state = Progress::Failed;
+            self.state = SearchState::Failed;
         }
         self.search.add(changed(&self.url, old, new));
     }
 
     pub(crate) fn time_passed(&mut self, now: Duration) {
         if now.saturating_sub(self.began) >= MAX_SEARCH {
-            self.state = Progress::Failed;
+            self.state = SearchState::Failed;
         }
     }
 
-    fn withheld(&self) -> Vec<Part> {
+    fn withheld(&self) -> Vec<StoredPiece> {
         [self.search.withheld(), self.postponed.clone()].concat()
     }
 }

@@ -1,6 +1,6 @@
 use std::mem;
 
-use super::part::Part;
+use super::part::StoredPiece;
 use super::suspects::MAX_PER_NODE;
 
 /// Finds the invalid parts among the changed ones, by halves.
@@ -10,18 +10,18 @@ use super::suspects::MAX_PER_NODE;
 #[derive(Debug)]
 pub(super) struct Search {
     /// The parts that the current probe adds. If there are none, the client must ACK it.
-    trying: Vec<Part>,
+    trying: Vec<StoredPiece>,
     /// The last batch is the next one.
-    untried: Vec<Vec<Part>>,
+    untried: Vec<Vec<StoredPiece>>,
     /// Virtual hosts that changed beside the searched ones. If they joined the probes, the invalid one might never be alone.
-    late: Vec<Part>,
+    late: Vec<StoredPiece>,
     /// With the errors of their NACKs.
-    pub(super) invalid: Vec<(Part, String)>,
+    pub(super) invalid: Vec<(StoredPiece, String)>,
 }
 
 /// The state of a search, see [`Probe`](super::probe::Probe).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum SearchState {
     Continues,
     /// The client ACKed all parts except the invalid ones.
     Found,
@@ -30,7 +30,7 @@ pub(crate) enum Progress {
 }
 
 impl Search {
-    pub(super) fn new(changed: Vec<Part>, is_likely: impl Fn(&Part) -> bool) -> Self {
+    pub(super) fn new(changed: Vec<StoredPiece>, is_likely: impl Fn(&StoredPiece) -> bool) -> Self {
         let (likely, others): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_likely);
         // Envoy applies the valid clusters and listeners of a NACKed response. The first probe should not revert them.
         let (trying, untried) = if likely.is_empty() {
@@ -47,7 +47,7 @@ impl Search {
     }
 
     /// The parts that the current probe does not contain.
-    pub(super) fn withheld(&self) -> Vec<Part> {
+    pub(super) fn withheld(&self) -> Vec<StoredPiece> {
         let invalid = self.invalid.iter().map(|(part, _)| part);
         invalid
             .chain(self.untried.iter().flatten())
@@ -57,12 +57,12 @@ impl Search {
     }
 
     /// Notes parts that changed during the search. A part that already has a place keeps it, and is tried in its new version.
-    pub(super) fn add(&mut self, mut changed: Vec<Part>) {
+    pub(super) fn add(&mut self, mut changed: Vec<StoredPiece>) {
         let withheld = self.withheld();
         changed.retain(|part| {
             !self.trying.contains(part) && !withheld.iter().any(|it| it.contains(part))
         });
-        let is_late = |part: &Part| {
+        let is_late = |part: &StoredPiece| {
             let open = self.trying.iter().chain(self.untried.iter().flatten());
             let mut beside = open.filter(|it| it.name == part.name).peekable();
             part.host.is_some() && beside.peek().is_some() && beside.all(|it| it.host.is_some())
@@ -74,7 +74,7 @@ impl Search {
     }
 
     /// Before a NACK is counted, drops the added parts that it does not concern.
-    pub(super) fn narrow(&mut self, is_nacked: impl Fn(&Part) -> bool) {
+    pub(super) fn narrow(&mut self, is_nacked: impl Fn(&StoredPiece) -> bool) {
         // Otherwise the NACK concerns another member of their units.
         if self.trying.iter().any(&is_nacked) {
             self.trying.retain(is_nacked);
@@ -82,17 +82,17 @@ impl Search {
     }
 
     /// The client ACKed the current probe, or NACKed it with this error.
-    pub(super) fn answered(&mut self, error: Option<&str>) -> Progress {
+    pub(super) fn answered(&mut self, error: Option<&str>) -> SearchState {
         let mut tried = mem::take(&mut self.trying);
         match (error, tried.len()) {
-            (None, _) if self.untried.is_empty() => return Progress::Found,
+            (None, _) if self.untried.is_empty() => return SearchState::Found,
             (None, _) => {}
-            (Some(_), 0) => return Progress::Failed,
-            (Some(_), _) if self.invalid.len() == MAX_PER_NODE => return Progress::Failed,
+            (Some(_), 0) => return SearchState::Failed,
+            (Some(_), _) if self.invalid.len() == MAX_PER_NODE => return SearchState::Failed,
             (Some(error), 1) => self.invalid.push((tried.remove(0), error.to_owned())),
             (Some(_), len) => self.untried.extend([tried.split_off(len / 2), tried]),
         }
         self.trying = self.untried.pop().unwrap_or_default();
-        Progress::Continues
+        SearchState::Continues
     }
 }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use super::part::Part;
+use super::part::StoredPiece;
 use crate::config::ConfigId;
 use crate::event::EventKind;
 
@@ -22,7 +22,7 @@ pub(crate) struct Quarantine(pub(crate) Vec<Suspect>);
 /// A version of a part that nodes NACK.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Finding {
-    pub(crate) part: Part,
+    pub(crate) part: StoredPiece,
     pub(crate) version: u64,
     /// The version that they ACK instead. Voters must agree on it, so that one client cannot choose it for the group.
     pub(crate) replacement: Option<u64>,

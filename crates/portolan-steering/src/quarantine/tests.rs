@@ -6,8 +6,8 @@ use portolan_resources::{AddTyped, TypedResource, build};
 use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
 use prost::Message;
 
-use super::part::Part;
-use super::search::{Progress, Search};
+use super::part::StoredPiece;
+use super::search::{Search, SearchState};
 use super::units::withhold;
 use crate::config::set_of;
 
@@ -29,20 +29,20 @@ fn routes(hosts: &[(&str, &str, &str)]) -> Snapshot {
     out.build()
 }
 
-fn host(name: impl ToString) -> Part {
-    Part {
+fn host(name: impl ToString) -> StoredPiece {
+    StoredPiece {
         type_url: ROUTE.to_string(),
         name: "routes".to_owned(),
         host: Some(name.to_string()),
     }
 }
 
-fn whole(url: &TypeUrl, name: &str) -> Part {
-    Part::of(&Piece::whole(url, name))
+fn whole(url: &TypeUrl, name: &str) -> StoredPiece {
+    StoredPiece::of(&Piece::whole(url, name))
 }
 
 #[track_caller]
-fn assert_withheld(old: &Snapshot, new: &Snapshot, part: Part, expected: &Snapshot) {
+fn assert_withheld(old: &Snapshot, new: &Snapshot, part: StoredPiece, expected: &Snapshot) {
     let result = withhold(new, old, vec![part], &EnvoyReferences::default());
     for url in [ROUTE, LISTENER] {
         assert!(
@@ -66,7 +66,7 @@ fn a_withheld_virtual_host_keeps_its_cluster_while_others_change() {
     let new = routes(&[("a", "a", "a2"), ("b", "b", "b2")]);
     let expected = routes(&[("a", "a", "a1"), ("b", "b", "b2")]);
     assert_withheld(&old, &new, host("a"), &expected);
-    let cluster = Part {
+    let cluster = StoredPiece {
         type_url: portolan_core::well_known::CLUSTER.to_string(),
         name: "a2".to_owned(),
         host: None,
@@ -105,12 +105,12 @@ fn a_renamed_listener_remains_while_its_successor_is_withheld() {
         .unwrap();
         out.build()
     });
-    let mut changed = Part::changed(&set_of(&new, &LISTENER), &set_of(&old, &LISTENER));
+    let mut changed = StoredPiece::changed(&set_of(&new, &LISTENER), &set_of(&old, &LISTENER));
     assert_withheld(&old, &new, changed.remove(0), &old);
 }
 
 /// Returns the invalid parts and the number of probes.
-fn search(parts: usize, invalid: &[Part], error: &str) -> (Option<Vec<Part>>, usize) {
+fn search(parts: usize, invalid: &[StoredPiece], error: &str) -> (Option<Vec<StoredPiece>>, usize) {
     let mut search = Search::new((0..parts).map(host).collect(), |part| {
         part.is_named_in(error)
     });
@@ -124,9 +124,9 @@ fn search(parts: usize, invalid: &[Part], error: &str) -> (Option<Vec<Part>>, us
                 .any(|part| !withheld.contains(part))
                 .then_some(error),
         ) {
-            Progress::Continues => {}
-            Progress::Found => return (Some(search.withheld()), probes),
-            Progress::Failed => return (None, probes),
+            SearchState::Continues => {}
+            SearchState::Found => return (Some(search.withheld()), probes),
+            SearchState::Failed => return (None, probes),
         }
     }
 }
@@ -169,7 +169,7 @@ fn a_virtual_host_is_not_divided_from_changed_fields_of_its_route_configuration(
     let new = config(&[("payroll", "1"), ("www", "2")], "new-rule");
     let routes = whole(&ROUTE, "routes");
     assert_eq!(
-        Part::changed(&set_of(&new, &ROUTE), &set_of(&old, &ROUTE)),
+        StoredPiece::changed(&set_of(&new, &ROUTE), &set_of(&old, &ROUTE)),
         std::slice::from_ref(&routes)
     );
     assert_withheld(&old, &new, routes, &old);

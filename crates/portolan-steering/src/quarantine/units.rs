@@ -3,7 +3,7 @@
 use portolan_core::{References, Snapshot};
 use portolan_references::pieces::{Piece, Pieces};
 
-use super::part::Part;
+use super::part::StoredPiece;
 use crate::config::{digest, set_of};
 
 /// The change from a fallback to a target.
@@ -17,11 +17,15 @@ pub(crate) struct Units<'a> {
 pub(crate) fn withhold(
     target: &Snapshot,
     fallback: &Snapshot,
-    parts: Vec<Part>,
+    parts: Vec<StoredPiece>,
     references: &dyn References,
 ) -> Snapshot {
     let pieces = Pieces::after_nack(fallback, target, references);
-    pieces.mix(pieces.waiting_with(parts.iter().map(Part::piece)).keys())
+    pieces.mix(
+        pieces
+            .waiting_with(parts.iter().map(StoredPiece::piece))
+            .keys(),
+    )
 }
 
 impl<'a> Units<'a> {
@@ -37,7 +41,7 @@ impl<'a> Units<'a> {
     }
 
     /// The parts that are withheld with these ones, including them, sorted.
-    pub(crate) fn changed_members(&self, parts: Vec<Part>) -> Vec<Part> {
+    pub(crate) fn changed_members(&self, parts: Vec<StoredPiece>) -> Vec<StoredPiece> {
         let members = self.members(&parts).into_iter();
         members
             .filter(|part| self.pieces.is_changed(&part.piece()))
@@ -48,7 +52,7 @@ impl<'a> Units<'a> {
     ///
     /// Voters must agree on it, and the quarantine ends when it changes. Otherwise a later change could add a part to the unit that
     /// the nodes have already got, and revert it. `None` if a store left out a replacement.
-    pub(crate) fn fingerprint(&self, part: &Part) -> Option<u64> {
+    pub(crate) fn fingerprint(&self, part: &StoredPiece) -> Option<u64> {
         let mut fields = Vec::new();
         for member in self.members(std::slice::from_ref(part)) {
             if set_of(self.sides[0], &member.url()).is_pending(&member.name) {
@@ -67,9 +71,9 @@ impl<'a> Units<'a> {
     }
 
     /// Includes the unchanged members. The order is that of parts, on which stored fingerprints depend.
-    fn members(&self, parts: &[Part]) -> Vec<Part> {
-        let members = self.pieces.members(parts.iter().map(Part::piece));
-        let mut members: Vec<_> = members.keys().map(Part::of).collect();
+    fn members(&self, parts: &[StoredPiece]) -> Vec<StoredPiece> {
+        let members = self.pieces.members(parts.iter().map(StoredPiece::piece));
+        let mut members: Vec<_> = members.keys().map(StoredPiece::of).collect();
         members.sort();
         members
     }

@@ -5,7 +5,7 @@ use portolan_core::{Name, Resource, TypeUrl};
 use portolan_engine::{DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
 
 use super::server::{ReceivedResource, ReceivedResponse};
-use super::step::{Expected, ExpectedEvent, Item, RequestSpec, Verdict};
+use super::step::{AckOrNack, Expected, ExpectedEvent, Item, RequestSpec};
 use super::text::Word;
 use crate::fixture::Body;
 
@@ -196,7 +196,7 @@ impl StreamMemory {
         if let Some(names) = &spec.names {
             memory.names.clone_from(names);
         }
-        if let Some((Verdict::Ack, _)) = &spec.answers {
+        if let Some((AckOrNack::Ack, _)) = &spec.answers {
             let version = memory.responses.get(&nonce).cloned();
             memory.accepted = version.ok_or("no response with this nonce was received")?;
         }

@@ -78,7 +78,7 @@ impl Edit {
 pub(super) struct RequestSpec {
     pub(super) type_url: String,
     /// `ACK n1`, `NACK n1`
-    pub(super) answers: Option<(Verdict, String)>,
+    pub(super) answers: Option<(AckOrNack, String)>,
     pub(super) names: Option<Vec<String>>,
     pub(super) subscribe: Vec<String>,
     pub(super) unsubscribe: Vec<String>,
@@ -90,7 +90,7 @@ pub(super) struct RequestSpec {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum AckOrNack {
     Ack,
     Nack,
 }
@@ -160,14 +160,14 @@ impl RequestSpec {
         let mut spec = Self::default();
         let mut first = line.text()?;
         let verdict = match first.as_str() {
-            "ACK" => Some(Verdict::Ack),
-            "NACK" => Some(Verdict::Nack),
+            "ACK" => Some(AckOrNack::Ack),
+            "NACK" => Some(AckOrNack::Nack),
             _ => None,
         };
         if let Some(verdict) = verdict {
             first = line.text()?;
             spec.answers = Some((verdict, line.text()?));
-            if verdict == Verdict::Nack {
+            if verdict == AckOrNack::Nack {
                 spec.error = Some((13, "rejected".to_owned()));
             }
         }

@@ -9,7 +9,7 @@ use portolan_core::{GroupKey, Published, Snapshot, SnapshotWriter, ValueId};
 use super::Running;
 use super::jobs::{End, Ended};
 use crate::schedule::{Ending, Forgotten, Job, Publication};
-use crate::stages::{Judgement, Verdict};
+use crate::stages::{Judgement, StagesResult};
 use crate::{Outcome, PublishReport, Stage, StageTimes, Withheld};
 
 impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
@@ -22,7 +22,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let without_verdict = |outcome| (PublishReport::new(job.revision, outcome), None);
         let mut assembly = None;
         let (mut report, publication) = match ended.end {
-            End::Verdict(mut verdict) => {
+            End::StagesResult(mut verdict) => {
                 assembly = verdict.assembly.take();
                 self.publish(&job, *verdict)
             }
@@ -59,7 +59,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     }
 
     /// Publishes as much as the verdict allows. Returns the group's publication if the job has one.
-    fn publish(&self, job: &Job<G>, verdict: Verdict) -> (PublishReport, Option<Publication>) {
+    fn publish(&self, job: &Job<G>, verdict: StagesResult) -> (PublishReport, Option<Publication>) {
         let (mut deletion, mut past_denial) = (None, None);
         let is_repaired = !verdict.repairs.is_empty();
         let set = |next| self.set(job, next, verdict.previous, is_repaired);

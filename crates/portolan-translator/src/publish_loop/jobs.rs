@@ -7,14 +7,14 @@ use tokio::task::{Id, JoinError, JoinSet};
 
 use crate::config::Config;
 use crate::schedule::{Assignment, Job};
-use crate::stages::{Progress, Stages, Verdict};
+use crate::stages::{Stages, StagesResult, TranslationProgress};
 
 /// The running translations, each on a thread of the blocking pool.
 ///
 /// A thread cannot be stopped. A job ends when it passes its deadline, but its thread counts until it returns.
 #[derive(Debug)]
 pub(super) struct Jobs<G> {
-    threads: JoinSet<Verdict>,
+    threads: JoinSet<StagesResult>,
     running: Vec<Running<G>>,
     /// Jobs that have passed their deadline and still run.
     overdue: Vec<Running<G>>,
@@ -28,7 +28,7 @@ struct Running<G> {
     id: Id,
     job: Job<G>,
     started: Duration,
-    progress: Arc<Progress>,
+    progress: Arc<TranslationProgress>,
 }
 
 /// The result of a job.
@@ -41,20 +41,20 @@ pub(super) struct Ended<G> {
     pub(super) started: Duration,
     /// The time from the start to the end.
     pub(super) took: Duration,
-    pub(super) progress: Arc<Progress>,
+    pub(super) progress: Arc<TranslationProgress>,
     pub(super) end: End,
 }
 
 #[derive(Debug)]
 pub(super) enum End {
-    Verdict(Box<Verdict>),
+    StagesResult(Box<StagesResult>),
     Panicked(String),
     TimedOut,
     NoThread,
 }
 
 /// The result of a thread.
-pub(super) type Returned = Result<(Id, Verdict), JoinError>;
+pub(super) type Returned = Result<(Id, StagesResult), JoinError>;
 
 impl<G: GroupKey> Jobs<G> {
     pub(super) fn new(config: &Config) -> Self {
@@ -102,7 +102,7 @@ impl<G: GroupKey> Jobs<G> {
         D: Send + Sync + 'static,
     {
         let (stages, model, group) = (Arc::clone(stages), Arc::clone(model), job.group.clone());
-        let progress = Arc::new(Progress::default());
+        let progress = Arc::new(TranslationProgress::default());
         let watched = Arc::clone(&progress);
         let run = move || stages.run(&model, &group, &assignment, &watched);
         match catch_panic(|| self.threads.spawn_blocking(run)) {
@@ -156,7 +156,7 @@ impl<G: GroupKey> Jobs<G> {
     /// Ends the job of a finished thread.
     pub(super) fn take_returned(&mut self, now: Duration, returned: Returned) -> Option<Ended<G>> {
         let (id, end) = match returned {
-            Ok((id, verdict)) => (id, End::Verdict(Box::new(verdict))),
+            Ok((id, verdict)) => (id, End::StagesResult(Box::new(verdict))),
             Err(error) => (error.id(), end_of(error)),
         };
         let place = |jobs: &[Running<G>]| jobs.iter().position(|running| running.id == id);

@@ -44,7 +44,7 @@ pub(crate) struct Stages<M, G: GroupKey, D> {
 
 /// The result of the stages.
 #[derive(Debug)]
-pub(crate) struct Verdict {
+pub(crate) struct StagesResult {
     pub(crate) judgement: Judgement,
     /// The snapshot that was published at the start of the translation.
     pub(crate) previous: Option<ValueId>,
@@ -76,7 +76,7 @@ enum Purpose {
 
 /// The progress of a translation, which the loop reports after a timeout.
 #[derive(Debug, Default)]
-pub(crate) struct Progress(Mutex<Reached>);
+pub(crate) struct TranslationProgress(Mutex<Reached>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Reached {
@@ -85,7 +85,7 @@ struct Reached {
     translated: Option<Duration>,
 }
 
-impl Progress {
+impl TranslationProgress {
     fn begins(&self, extent: Extent) {
         self.reached().extent = extent;
     }
@@ -140,8 +140,8 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         model: &M,
         group: &G,
         assignment: &Assignment<D>,
-        progress: &Progress,
-    ) -> Verdict {
+        progress: &TranslationProgress,
+    ) -> StagesResult {
         match &self.tracking {
             Some(tracking) => self.judge_parts(tracking, model, group, assignment, progress),
             None => self.judge(model, group, assignment, progress, Purpose::Publish),
@@ -149,7 +149,12 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
     }
 
     /// Like [`run`](Self::run) for all resources, but leaves no state for the group.
-    pub(crate) fn dry_run(&self, model: &M, group: &G, progress: &Progress) -> Verdict {
+    pub(crate) fn dry_run(
+        &self,
+        model: &M,
+        group: &G,
+        progress: &TranslationProgress,
+    ) -> StagesResult {
         let assignment = Assignment {
             revision: Revision::NONE,
             work: Work::Everything,
@@ -165,9 +170,9 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         model: &M,
         group: &G,
         assignment: &Assignment<D>,
-        progress: &Progress,
+        progress: &TranslationProgress,
         purpose: Purpose,
-    ) -> Verdict {
+    ) -> StagesResult {
         let began = Instant::now();
         let previous = self.writer.get(group);
         let base = Base::new(previous.as_ref(), assignment.publication);
@@ -176,7 +181,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         let guard = assignment.deletion_guard;
         match translated {
             Ok(next) => self.assess(group, assignment, guard, base, next, purpose),
-            Err(error) => Verdict::without_diff(Judgement::Failed(error)),
+            Err(error) => StagesResult::without_diff(Judgement::Failed(error)),
         }
     }
 
@@ -189,12 +194,12 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         base: Base<'_>,
         next: Snapshot,
         purpose: Purpose,
-    ) -> Verdict {
+    ) -> StagesResult {
         if let Some((ours, publication)) = base.ours
             && !assignment.is_urgent
             && is_same(ours, &next)
         {
-            return Verdict::without_diff(Judgement::Unchanged(publication));
+            return StagesResult::without_diff(Judgement::Unchanged(publication));
         }
         let (next, repairs) = repair::run(&self.gates, group, base.previous, next);
         let proposal = Proposal::new(group, base.previous, &next);
@@ -215,7 +220,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
                 Judgement::Denied(denied)
             }
         };
-        Verdict {
+        StagesResult {
             judgement,
             previous: base.previous.map(Snapshot::id),
             diff,
@@ -237,7 +242,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         group: &G,
         work: &Work<D>,
         base: Base<'_>,
-        progress: &Progress,
+        progress: &TranslationProgress,
     ) -> Result<Snapshot, BoxError> {
         let ours = base.ours.map(|(ours, _)| ours);
         if let (Work::Details(details), Some(ours), Some(incremental)) =
@@ -271,7 +276,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
     }
 }
 
-impl Verdict {
+impl StagesResult {
     fn without_diff(judgement: Judgement) -> Self {
         Self {
             judgement,
@@ -397,7 +402,7 @@ mod tests {
                 deletion_guard,
                 is_urgent: false,
             };
-            let verdict = stages.run(&resources, &0, &assignment, &Progress::default());
+            let verdict = stages.run(&resources, &0, &assignment, &TranslationProgress::default());
             match verdict.judgement {
                 Judgement::Publish(next) => next,
                 other => panic!("{other:?}"),
@@ -466,7 +471,7 @@ mod tests {
                 deletion_guard: DeletionGuard::On,
                 is_urgent: false,
             };
-            stages.run(&model, &0, &assignment, &Progress::default())
+            stages.run(&model, &0, &assignment, &TranslationProgress::default())
         };
         assert!(matches!(run(1, None).judgement, Judgement::Denied(_)));
         let mut first = Snapshot::builder();

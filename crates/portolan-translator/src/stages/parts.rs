@@ -4,7 +4,7 @@ use portolan_core::{GroupKey, References, Snapshot};
 
 use tokio::time::Instant;
 
-use super::{Base, Judgement, Progress, Purpose, Stages, Verdict};
+use super::{Base, Judgement, Purpose, Stages, StagesResult, TranslationProgress};
 use crate::schedule::{Assignment, DeletionGuard};
 use crate::tracked::{Assembly, Objection, PartError, Tracking};
 use crate::{Extent, MalformedResource, Proposal, consistency, malformed};
@@ -19,8 +19,8 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         model: &M,
         group: &G,
         assignment: &Assignment<D>,
-        progress: &Progress,
-    ) -> Verdict {
+        progress: &TranslationProgress,
+    ) -> StagesResult {
         let began = Instant::now();
         progress.begins(Extent::Parts);
         let name = || self.writer.group_name(group);
@@ -58,7 +58,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         base: Base<'_>,
         assembly: &mut Assembly,
         references: &dyn References,
-    ) -> Option<Verdict> {
+    ) -> Option<StagesResult> {
         let mut guard = assignment.deletion_guard;
         for _ in 0..MAX_ROUNDS {
             let next = assembly.snapshot(base.previous, references).ok()?;
@@ -116,6 +116,6 @@ fn malformed_in<G>(group: &G, base: Base<'_>, next: &Snapshot) -> Vec<Objection>
     .collect()
 }
 
-fn failed(error: PartError) -> Verdict {
-    Verdict::without_diff(Judgement::Failed(error.into()))
+fn failed(error: PartError) -> StagesResult {
+    StagesResult::without_diff(Judgement::Failed(error.into()))
 }

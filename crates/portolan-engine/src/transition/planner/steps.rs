@@ -10,7 +10,7 @@ use super::{Permitted, Planner};
 use crate::RemovalDelayEnd;
 use crate::StepAsideReason::{self, Overridden, Oversized, Reconnect};
 use crate::transition::backends::{Affected, ReplacedBackends};
-use crate::transition::changes::Change;
+use crate::transition::changes::TypeChange;
 use crate::transition::context::Context;
 use crate::transition::delayed_removals::Holders;
 use crate::transition::ground::{Ground, Obstacle};
@@ -77,20 +77,20 @@ impl Planner {
     }
 
     /// The change of the client's clusters, if they are known. It is empty before a reconnecting client requests them.
-    fn cluster_change<'a>(&self, cx: &Context<'a>) -> Option<Change<'a>> {
+    fn cluster_change<'a>(&self, cx: &Context<'a>) -> Option<TypeChange<'a>> {
         if let Some(client) = cx.clusters() {
-            return Change::of(cx, client, self.permitted());
+            return TypeChange::of(cx, client, self.permitted());
         }
         let url = cx.cluster_type.url();
         let is_expected = |to: &&ResourceSet| !to.is_empty() && self.resume.expects_clusters(cx);
-        Change::new(cx, url, cx.target.set(url).filter(is_expected)?.clone())
+        TypeChange::new(cx, url, cx.target.set(url).filter(is_expected)?.clone())
     }
 
     /// The changes of all types that may refer to clusters. Requested types come first, in rank order.
-    fn referrer_changes<'a>(&self, cx: &Context<'a>, has_new_type: bool) -> Vec<Change<'a>> {
+    fn referrer_changes<'a>(&self, cx: &Context<'a>, has_new_type: bool) -> Vec<TypeChange<'a>> {
         let of_requested = |client| match self.resume.is_unknown(client) {
-            true => Change::new(cx, client.url(), ResourceSet::empty()),
-            false => Change::of_referrers(cx, client, self.permitted()),
+            true => TypeChange::new(cx, client.url(), ResourceSet::empty()),
+            false => TypeChange::of_referrers(cx, client, self.permitted()),
         };
         let mut changes: Vec<_> = cx.referrers().filter_map(of_requested).collect();
         let is_unrequested = |url: &TypeUrl| cx.is_unrequested_referrer(url);
@@ -103,12 +103,12 @@ impl Planner {
                 for name in self.resume.with_new_clusters(cx, url) {
                     from.remove(name);
                 }
-                changes.extend(Change::new(cx, url, from.finish()));
+                changes.extend(TypeChange::new(cx, url, from.finish()));
             }
         } else if let Some(permitted) = self.permitted() {
             cx.target.all_changed_sets(permitted, |url, from, _| {
                 if is_unrequested(url) {
-                    changes.extend(Change::new(cx, url, from.clone()));
+                    changes.extend(TypeChange::new(cx, url, from.clone()));
                 }
                 true
             });
@@ -120,7 +120,7 @@ impl Planner {
     fn plan_updates(
         &mut self,
         cx: &Context<'_>,
-        (clusters, changes): (&Change<'_>, &[Change<'_>]),
+        (clusters, changes): (&TypeChange<'_>, &[TypeChange<'_>]),
         had: &ResourceSet,
         veto: Option<StepAsideReason>,
         plan: &mut Plan,
@@ -130,7 +130,7 @@ impl Planner {
         let spans_reconnect = reconnects || self.updates.spans_reconnect;
         let units = |needs: &mut BTreeMap<Name, Need>| {
             // Endpoints on another stream follow the publications too.
-            let endpoints = Change::of_endpoints(cx, sent.as_ref());
+            let endpoints = TypeChange::of_endpoints(cx, sent.as_ref());
             let old = units::previous(cx, changes.iter().chain([clusters]).chain(&endpoints));
             let pieces = Pieces::new(&old, cx.target, cx.config.references());
             let knowledge = resume.knowledge(cx, changes);
@@ -174,7 +174,7 @@ impl Planner {
             .plan(cx, changes, (resumes, restored), units, plan);
         self.updates.spans_reconnect = spans_reconnect && !self.updates.waits.is_empty();
         // A change that is sent before the client has requested all its types may belong to a unit with resources of those.
-        let is_sent = |of: &Change<'_>| of.client.is_some() && !of.diff.is_empty();
+        let is_sent = |of: &TypeChange<'_>| of.client.is_some() && !of.diff.is_empty();
         self.updates.has_given_up |= self.updates.waits.is_empty()
             && changes.iter().any(is_sent)
             && resume.knowledge(cx, changes) == Knowledge::Arriving;
@@ -184,8 +184,8 @@ impl Planner {
     fn plan_removals(
         &mut self,
         cx: &Context<'_>,
-        clusters: &Change<'_>,
-        changes: &[Change<'_>],
+        clusters: &TypeChange<'_>,
+        changes: &[TypeChange<'_>],
         plan: &mut Plan,
     ) {
         let resumes = self.resume.is_running(cx.now);
@@ -220,7 +220,7 @@ impl Planner {
             );
             // A client that keeps a removed cluster may request its endpoints only later.
             if (cx.endpoints().is_some() || !self.removals.is_empty())
-                && let Some(endpoints) = Change::of_endpoints(cx, self.permitted())
+                && let Some(endpoints) = TypeChange::of_endpoints(cx, self.permitted())
             {
                 self.removals
                     .plan_endpoints(cx, clusters, &endpoints, resumes, plan);
@@ -244,8 +244,8 @@ impl Planner {
     fn plan_referrers(
         &mut self,
         cx: &Context<'_>,
-        clusters: &Change<'_>,
-        change: &Change<'_>,
+        clusters: &TypeChange<'_>,
+        change: &TypeChange<'_>,
         restored: &Clocks,
         plan: &mut Plan,
     ) -> Vec<Name> {

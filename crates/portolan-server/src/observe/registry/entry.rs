@@ -9,7 +9,7 @@ use portolan_engine::{Event, Reason};
 use super::commands::Commands;
 use super::ended::{EndedStream, EndedStreams};
 use super::progress::FullState;
-use super::{Index, Progress, ResponseStatus, Slot};
+use super::{Index, ResponseStatus, Slot, StreamProgress};
 use crate::{Callbacks, CloseReason, Method, ResponseInfo, StreamInfo, TurnInfo};
 
 /// The entry of a stream in the registry. It exists until it is dropped.
@@ -68,7 +68,7 @@ impl Entry {
         self.update(|progress, _| progress.noticed());
     }
 
-    fn update(&self, update: impl FnOnce(&mut Progress, &FullState<'_>)) {
+    fn update(&self, update: impl FnOnce(&mut StreamProgress, &FullState<'_>)) {
         if let Some(slot) = self.slot.get() {
             let mut progress = slot.progress_mut();
             update(&mut progress, &|url| self.is_full_state(url));

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use portolan_core::Node;
 use portolan_core::internal::lock;
 
-use super::Progress;
+use super::StreamProgress;
 use super::commands::{Commands, Inspection, Mailbox};
 use crate::StreamInfo;
 
@@ -25,7 +25,7 @@ pub(super) struct Slot {
     pub(super) connected: SystemTime,
     mailbox: Mailbox,
     task: Waker,
-    progress: Mutex<Progress>,
+    progress: Mutex<StreamProgress>,
     updates: AtomicUsize,
 }
 
@@ -38,7 +38,7 @@ impl Slot {
             connected,
             mailbox: Mailbox::default(),
             task,
-            progress: Mutex::new(Progress::new(connected)),
+            progress: Mutex::new(StreamProgress::new(connected)),
             updates: AtomicUsize::new(0),
         }
     }
@@ -66,7 +66,7 @@ impl Slot {
     }
 
     /// Locks the progress for a change. A reader that sees the new count of [`updates`](Self::updates) also sees the change.
-    pub(super) fn progress_mut(&self) -> MutexGuard<'_, Progress> {
+    pub(super) fn progress_mut(&self) -> MutexGuard<'_, StreamProgress> {
         let progress = self.progress();
         self.updates
             .store(self.updates().wrapping_add(1), Ordering::Release);
@@ -77,7 +77,7 @@ impl Slot {
         self.updates.load(Ordering::Acquire)
     }
 
-    pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
+    pub(super) fn progress(&self) -> MutexGuard<'_, StreamProgress> {
         lock(&self.progress)
     }
 }

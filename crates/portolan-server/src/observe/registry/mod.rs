@@ -32,7 +32,7 @@ pub(crate) use self::extensions::Enrolment;
 pub use self::extensions::{ExtensionCohort, ExtensionTypes};
 use self::index::{Index, Slot};
 pub use self::node_status::{NodeStatus, StreamStatus};
-use self::progress::Progress;
+use self::progress::StreamProgress;
 pub use self::summaries::NodeSummaries;
 pub use self::transition_status::{DelayedRemoval, DelayedUpdate, StepAside, TransitionStatus};
 pub use self::type_status::{RejectionStatus, ResponseStatus, TypeStatus};
@@ -166,7 +166,7 @@ impl StatusRegistry {
 
     /// The nodes that reject a resource. Use their number for an alert.
     pub fn rejecting(&self) -> impl Iterator<Item = NodeStatus> + use<> {
-        self.nodes_with(Progress::is_rejecting)
+        self.nodes_with(StreamProgress::is_rejecting)
     }
 
     /// The nodes that have not completely received and answered the latest publication, or that have none. A client
@@ -176,7 +176,10 @@ impl StatusRegistry {
     }
 
     /// The nodes with a stream that matches the condition.
-    fn nodes_with(&self, is_so: fn(&Progress) -> bool) -> impl Iterator<Item = NodeStatus> + use<> {
+    fn nodes_with(
+        &self,
+        is_so: fn(&StreamProgress) -> bool,
+    ) -> impl Iterator<Item = NodeStatus> + use<> {
         let nodes = self.index.nodes().into_iter();
         nodes
             .filter(move |slots| slots.iter().any(|slot| is_so(&slot.progress())))

@@ -3,7 +3,7 @@ use std::time::SystemTime;
 
 use portolan_core::{Generation, Node, Settlement, TypeUrl};
 
-use super::{Progress, Slot, TypeStatus};
+use super::{Slot, StreamProgress, TypeStatus};
 use crate::StreamInfo;
 
 /// The status of a node, based on its open streams.
@@ -69,7 +69,7 @@ impl NodeStatus {
 pub struct StreamStatus {
     info: StreamInfo,
     connected: SystemTime,
-    progress: Progress,
+    progress: StreamProgress,
     group_settlement: Option<Settlement>,
 }
 

@@ -9,7 +9,7 @@ use super::{RejectionStatus, ResponseStatus, TypeStatus};
 /// The progress of a stream. Its size depends on the number of types, which the session limits, but not on the number
 /// of names.
 #[derive(Clone, Debug)]
-pub(super) struct Progress {
+pub(super) struct StreamProgress {
     /// Shared with copies until the next change.
     pub(super) types: Arc<[TypeStatus]>,
     /// The last loaded publication.
@@ -20,7 +20,7 @@ pub(super) struct Progress {
     noticed: bool,
 }
 
-impl Progress {
+impl StreamProgress {
     pub(super) fn new(connected: SystemTime) -> Self {
         Self {
             types: Arc::default(),
