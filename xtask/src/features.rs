@@ -7,7 +7,7 @@ use crate::metadata::{Metadata, Package};
 use crate::workspace::{Workspace, succeed};
 
 /// Tests that the features of the whole workspace would exclude or weaken, as arguments of `cargo test`.
-const TESTS: [&str; 2] = [
+const TESTS: [&str; 3] = [
     // Its dependency takes long to compile.
     "--package portolan-resources --features envoy-types",
     "--package portolan-resources --features http-filters",
