@@ -2,6 +2,7 @@
 //! delayed until nothing refers to it.
 
 mod busy;
+mod constant_moves;
 mod delays;
 mod discovered;
 mod events;
