@@ -19,9 +19,10 @@ pub(crate) struct Pacing {
     waiting: bool,
     /// A response that was not read in time.
     timed_out: Option<Nonce>,
-    /// Whether the newest response only removed resources. New resources do not wait for it, because clients need them. A
-    /// second such response in a row counts like any other.
+    /// Whether the newest response only removed resources, and nothing waits for it. A second one in a row becomes `last`.
     removed: bool,
+    /// Whether the unread responses up to `last` only removed resources.
+    only_removals: bool,
 }
 
 impl Pacing {
@@ -31,14 +32,21 @@ impl Pacing {
         if self.removed {
             return;
         }
+        self.only_removals = only_removes && (self.last.is_none() || self.only_removals);
         self.last = Some((nonce, now));
     }
 
-    /// Notes the newest response that the client has read. Returns whether the newest one with changes is unread.
-    pub(crate) fn note_read(&mut self, read: Option<Nonce>) -> bool {
+    /// Notes the newest response that the client has read.
+    pub(crate) fn note_read(&mut self, read: Option<Nonce>) {
         let is_unread = |nonce: &Nonce| read.is_none_or(|read| read < *nonce);
         self.timed_out = self.timed_out.filter(is_unread);
-        self.last.is_some_and(|(nonce, _)| is_unread(&nonce))
+        self.last = self.last.filter(|(nonce, _)| is_unread(nonce));
+    }
+
+    /// Whether changes wait for an unread response. New and changed resources never wait for removals: a client that
+    /// withholds its ACKs cannot show that it has read those.
+    pub(crate) fn delays(&self, has_upserts: impl FnOnce() -> bool) -> bool {
+        self.last.is_some() && !(self.only_removals && has_upserts())
     }
 
     pub(crate) fn is_waiting(&self) -> bool {

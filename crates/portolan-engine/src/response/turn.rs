@@ -10,7 +10,7 @@ use portolan_core::{
     TypeUrl, View,
 };
 
-use super::{Context, Outcome, Payload, compose, version};
+use super::{Changes, Context, Outcome, Payload, compose, version};
 use crate::client::{Client, InitialReply, ReplyReason, TypeState};
 use crate::transition::Planner;
 use crate::{Event, Response, Scope};
@@ -374,9 +374,10 @@ impl Turn {
         was_waiting: bool,
     ) -> Outcome {
         let read = client.read_progress.read();
-        let is_unread = client.types[at].in_flight.pacing.note_read(read);
-        let config = &client.stream.config;
-        let state = &client.types[at];
+        client.types[at].in_flight.pacing.note_read(read);
+        let (config, state) = (&client.stream.config, &client.types[at]);
+        let has_upserts = || !Changes::between(state, set).upserts().is_empty();
+        let is_unread = state.in_flight.pacing.delays(has_upserts);
         let keeps_order = config.transitions().keep_order();
         let waits_for_type =
             keeps_order && self.paced.first.is_some() && !state.resource_type.unordered();

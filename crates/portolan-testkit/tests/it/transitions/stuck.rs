@@ -1,7 +1,8 @@
 //! A cluster that never warms. Envoy ACKs no clusters during that time.
 
+use portolan_core::well_known::CLUSTER;
 use portolan_testkit::fixture::{self, Fixture};
-use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, TestSource};
+use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, PlainClient, TestSource};
 
 use crate::transitions::harness::*;
 
@@ -93,4 +94,50 @@ fn removed_clusters_do_not_delay_routes_while_a_cluster_never_warms() {
         }
         expect_no_faults(&pair);
     }
+}
+
+#[test]
+fn removals_in_a_row_do_not_delay_a_new_cluster_while_a_cluster_never_warms() {
+    for (kind, count) in EnvoyMux::ALL
+        .into_iter()
+        .flat_map(|kind| (1..=4).map(move |count| (kind, count)))
+    {
+        let (source, mut pair) = stuck(kind);
+        let unused = ["u", "v", "w", "x"];
+        source.put(unused.map(fixture::cluster));
+        source.put(unused.map(|name| fixture::endpoints(name, "1")));
+        pair.drive();
+        for name in &unused[..count] {
+            source.remove(&CLUSTER, [*name]);
+            pair.drive();
+        }
+        source.put([
+            fixture::cluster("b"),
+            fixture::endpoints("b", "1"),
+            fixture::route("r", ["b"]),
+        ]);
+        pair.drive();
+        assert_eq!(route(&pair), "to=b", "{kind:?}\n{}", pair.transcript());
+        expect_no_faults(&pair);
+    }
+}
+
+#[test]
+fn unread_removals_delay_further_removals_but_no_new_resource() {
+    let source = TestSource::new();
+    source.put(["a", "b", "c", "d"].map(fixture::static_cluster));
+    let mut pair = Pair::new(PlainClient::sotw().without_acks(), &source);
+    pair.client.subscribe(&CLUSTER, []);
+    pair.drive();
+    pair.skip();
+    for name in ["a", "b", "c"] {
+        source.remove(&CLUSTER, [name]);
+        pair.drive();
+    }
+    pair.expect(["< CDS v2 n2 [b c d]", "< CDS v3 n3 [c d]"]);
+    for name in ["e", "f"] {
+        source.put([fixture::static_cluster(name)]);
+        pair.drive();
+    }
+    pair.expect(["< CDS v4 n4 [d e]"]);
 }

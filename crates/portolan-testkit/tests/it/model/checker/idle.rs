@@ -58,8 +58,10 @@ impl Checker {
             .filter(|at| self.types[*at].subscription.requested)
             .collect::<Vec<_>>()
         {
-            let unread = self.types[at]
-                .last_changed
+            let ty = &self.types[at];
+            let is_upsert = |number: &usize| contents.contains_key(&(at, *number));
+            let passes = ty.last_removed && ty.changed(at, contents).iter().any(is_upsert);
+            let unread = (ty.last_changed.filter(|_| !passes))
                 .is_some_and(|(nonce, sent)| self.read < nonce && now < sent + UNREAD);
             let waits_for_type = waits && !KINDS[at].independent;
             self.delay_suspects(at, contents, waits_for_type, unread);

@@ -73,7 +73,8 @@ impl Checker {
         Ok(())
     }
 
-    /// A change waits until the client has read the previous one, unless that only removed resources.
+    /// A change waits until the client has read the previous one, unless that only removed resources. Only a third removal
+    /// in a row waits for removals.
     fn check_pace(
         &mut self,
         response: &ModelResponse,
@@ -84,7 +85,9 @@ impl Checker {
             return Ok(());
         }
         let read = self.read.max(self.read_at_most);
-        let last = self.types[response.at].last_changed;
+        let only_removes = self.only_removes(response, contents);
+        let ty = &self.types[response.at];
+        let last = ty.last_changed.filter(|_| only_removes || !ty.last_removed);
         let timed_out = self.types[response.at].unread;
         let wait = match timed_out.is_some_and(|nonce| self.read < nonce) {
             true => UNREAD / AFTER_TIMEOUT,
@@ -104,12 +107,12 @@ impl Checker {
                 .last
                 .as_ref()
                 .is_some_and(|last| last.generation == generation);
-        let only_removes = self.only_removes(response, contents);
         let ty = &mut self.types[response.at];
         ty.unread = unread.map(|(nonce, _)| nonce).or(ty.unread);
         ty.removed = only_removes && !ty.removed;
         if !ty.removed {
             ty.last_changed = Some((response.nonce, response.time));
+            ty.last_removed = only_removes && (!part || ty.last_removed);
         }
         match waits && !part && !apart {
             true => Err("the client has not read the previous change".to_owned()),

@@ -102,6 +102,8 @@ pub(super) struct TypeState {
     pub(super) in_flight: VecDeque<Sent>,
     pub(super) batches: VecDeque<Batch>,
     pub(super) last_changed: Option<(u64, Duration)>,
+    /// That change only removed resources.
+    pub(super) last_removed: bool,
     /// A response that the client had not read when the next one was sent. Until the client reads it, later changes
     /// have a shorter delay.
     pub(super) unread: Option<u64>,
