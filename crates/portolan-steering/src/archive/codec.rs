@@ -1,6 +1,7 @@
 //! Encodes an archive as a log of sets and an index. Each set is the difference from the previous one of its type, so the cost
 //! of a write depends on the change. Protobuf merges concatenated messages: all logs followed by the last index are one message.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::sync::Arc;
@@ -268,8 +269,21 @@ fn nanos(duration: Duration) -> u64 {
     duration.as_nanos().try_into().unwrap_or(u64::MAX)
 }
 
+/// The first restored resource with each name and version. Archives that are decoded with the same value share their equal resources,
+/// as the groups of a running process do.
+#[derive(Debug, Default)]
+pub(crate) struct RestoredResources(HashMap<(String, String), Resource>);
+
 /// Reads a log that is followed by its index.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Archive, StoreError> {
+    decode_among(bytes, &mut RestoredResources::default())
+}
+
+/// Like [`decode`], for one of several archives.
+pub(crate) fn decode_among(
+    bytes: &[u8],
+    known: &mut RestoredResources,
+) -> Result<Archive, StoreError> {
     let Header { format } = Header::decode(bytes).map_err(StoreError::new)?;
     if format > FORMAT {
         return Err(StoreError::new(format!(
@@ -277,12 +291,15 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Archive, StoreError> {
         )));
     }
     let stored = StoredArchive::decode(bytes).map_err(StoreError::new)?;
-    stored.restore().map_err(StoreError::new)
+    stored.restore(known).map_err(StoreError::new)
 }
 
 impl StoredArchive {
-    fn restore(self) -> Result<Archive, Box<dyn Error + Send + Sync>> {
-        let sets = restore_sets(self.sets)?;
+    fn restore(
+        self,
+        known: &mut RestoredResources,
+    ) -> Result<Archive, Box<dyn Error + Send + Sync>> {
+        let sets = restore_sets(self.sets, known)?;
         let set = |position: u32| {
             sets.get(position as usize)
                 .cloned()
@@ -347,6 +364,7 @@ impl StoredArchive {
 
 fn restore_sets(
     log: Vec<StoredSet>,
+    known: &mut RestoredResources,
 ) -> Result<Vec<(TypeUrl, ResourceSet, Omitted)>, ResourceError> {
     let mut last = BTreeMap::<TypeUrl, (ResourceSet, Omitted)>::new();
     let mut sets = Vec::new();
@@ -370,7 +388,7 @@ fn restore_sets(
             edit.upsert(Resource::pending(&url, name)?);
         }
         for resource in stored.upserts {
-            edit.upsert(resource.restore(&url)?);
+            edit.upsert(resource.restore(&url, known)?);
         }
         *set = edit.finish();
         sets.push((url, set.clone(), Arc::clone(omitted)));
@@ -420,7 +438,11 @@ impl StoredResource {
         }
     }
 
-    fn restore(self, url: &TypeUrl) -> Result<Resource, ResourceError> {
+    fn restore(
+        self,
+        url: &TypeUrl,
+        known: &mut RestoredResources,
+    ) -> Result<Resource, ResourceError> {
         if let Some(message) = self.failure {
             return Resource::failed(
                 url,
@@ -428,16 +450,18 @@ impl StoredResource {
                 ResourceFailure::from_code(self.failure_code, message)?,
             );
         }
-        let builder = Resource::builder(url, self.name, self.body)
-            .version(self.version)
+        let builder = Resource::builder(url, self.name.as_str(), self.body)
+            .version(self.version.as_str())
             .on_demand(self.on_demand);
         let builder = self
             .aliases
             .into_iter()
             .fold(builder, ResourceBuilder::alias);
-        match self.ttl_nanos {
-            Some(ttl) => builder.ttl(Duration::from_nanos(ttl)).build(),
-            None => builder.build(),
+        let ttl = self.ttl_nanos.map(Duration::from_nanos);
+        let builder = ttl.into_iter().fold(builder, ResourceBuilder::ttl);
+        match known.0.entry((self.name, self.version)) {
+            Entry::Occupied(entry) => builder.build_onto(Some(entry.get())),
+            Entry::Vacant(entry) => Ok(entry.insert(builder.build()?).clone()),
         }
     }
 }
@@ -487,6 +511,22 @@ mod tests {
             Some(ttl)
         );
         assert!((0..bytes.len()).all(|len| decode(&bytes[..len]).is_err()));
+    }
+
+    #[test]
+    fn archives_share_only_their_equal_resources() {
+        let mut known = RestoredResources::default();
+        let [first, equal, other] = [b"1", b"1", b"2"].map(|body| {
+            let mut snapshot = Snapshot::builder();
+            let cluster = Resource::builder(CLUSTER, "a", &body[..]).version("own");
+            snapshot.insert(cluster).unwrap();
+            let bytes = Encoder::new(Secrets::Store).encode(&archive(&snapshot.build()));
+            let restored = decode_among(&bytes.concat(), &mut known).unwrap();
+            let cluster = restored.history[0].snapshot.lookup(&CLUSTER, "a");
+            cluster.present().unwrap().body()
+        });
+        assert_eq!(first.as_ptr(), equal.as_ptr());
+        assert_eq!([&first[..], &other[..]], [b"1", b"2"]);
     }
 
     #[test]

@@ -7,6 +7,8 @@ mod timeline;
 mod updates;
 
 pub(crate) use self::codec::{Encoder, decode};
+#[cfg(feature = "disk")]
+pub(crate) use self::codec::{RestoredResources, decode_among};
 pub(crate) use self::secrets::Secrets;
 pub(crate) use self::state::Archive;
 pub(crate) use self::timeline::Period;

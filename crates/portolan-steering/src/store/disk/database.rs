@@ -36,9 +36,6 @@ pub(super) enum Write {
     },
 }
 
-/// A group with its log and index, unless they are damaged.
-type Stored = (String, rusqlite::Result<Option<Vec<u8>>>);
-
 impl Database {
     pub(super) fn new(connection: Connection, files: Files) -> Self {
         let process =
@@ -52,7 +49,11 @@ impl Database {
         }
     }
 
-    pub(super) fn restore(&mut self) -> rusqlite::Result<Vec<Stored>> {
+    /// Passes the log and the index of each group to `decode`, unless they are damaged. The memory has only one log at a time.
+    pub(super) fn restore<T>(
+        &mut self,
+        mut decode: impl FnMut(rusqlite::Result<Option<Vec<u8>>>) -> T,
+    ) -> rusqlite::Result<Vec<(String, T)>> {
         let transaction = self.connection.transaction()?;
         let read = |group: String| {
             let found = log::read(&transaction, &group);
@@ -62,7 +63,10 @@ impl Database {
                     .flatten()
                     .map(|(checksum, _)| (group.clone(), *checksum)),
             );
-            (group, found.map(|found| found.map(|(_, bytes)| bytes)))
+            (
+                group,
+                decode(found.map(|found| found.map(|(_, bytes)| bytes))),
+            )
         };
         Ok(log::groups(&transaction)?.into_iter().map(read).collect())
     }

@@ -14,7 +14,7 @@ use super::files::Files;
 use super::repair::{self, Damage};
 use super::schema::{self, FORMAT};
 use super::writer::Writer;
-use crate::archive::decode;
+use crate::archive::{RestoredResources, decode_among};
 use crate::store::archives::{ArchiveStore, Receipt, Restored, Save};
 use crate::store::interface::{DecisionStore, StoreFuture};
 use crate::store_error::StoreError;
@@ -237,24 +237,13 @@ impl DecisionStore for DiskStore {
 
 impl ArchiveStore for DiskStore {
     fn restore(&self) -> Result<Vec<Restored>, StoreError> {
-        let restore = |(group, bytes): (_, rusqlite::Result<Option<Vec<u8>>>)| {
-            let bytes = bytes.map_err(|error| error_at(&self.path, error));
-            let damaged = || {
-                error_at(
-                    &self.path,
-                    "the checksum of the stored publications is wrong",
-                )
-            };
-            (
-                group,
-                bytes.and_then(|bytes| decode(&bytes.ok_or_else(damaged)?)),
-            )
+        let (path, mut known) = (Arc::clone(&self.path), RestoredResources::default());
+        let decode = move |bytes: rusqlite::Result<Option<Vec<u8>>>| {
+            let bytes = bytes.map_err(|error| error_at(&path, error))?;
+            let damaged = || error_at(&path, "the checksum of the stored publications is wrong");
+            decode_among(&bytes.ok_or_else(damaged)?, &mut known)
         };
-        Ok(self
-            .run(Database::restore)?
-            .into_iter()
-            .map(restore)
-            .collect())
+        self.run(|database| database.restore(decode))
     }
 
     fn submit(&self, group: &str, save: Save) {
