@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::queue::{Class, Place, Queue};
+use super::queue::{Class, Place, Queue, Turn};
 use super::{Assignment, DeletionGuard, Ending, Publication, Work};
 use crate::Revision;
 use crate::debounce::Lane;
@@ -24,6 +24,8 @@ pub(super) struct Group<D> {
     pub(super) own: Revisions,
     /// The newest released change that affects it.
     pub(super) due: Revision,
+    /// The earliest turn of the changes since the start of its last job.
+    pub(super) turn: Turn,
     /// The details of changes that its published snapshot does not contain, in order.
     details: Vec<Detail<D>>,
     publication: Option<Publication>,
@@ -62,6 +64,7 @@ impl<D> Group<D> {
                 ..Revisions::default()
             },
             due: newest,
+            turn: Turn::LAST,
             details: Vec::new(),
             publication: None,
             failed: false,
@@ -78,8 +81,8 @@ impl<D> Group<D> {
         }
     }
 
-    /// Makes all recorded changes of the group due.
-    pub(super) fn release(&mut self, all_groups_due: Revision, since: Duration) {
+    /// Makes all recorded changes of the group due. `turn` is that of a change of all groups.
+    pub(super) fn release(&mut self, all_groups_due: Revision, turn: Turn, since: Duration) {
         self.due = self.own.newest.max(all_groups_due);
         let on_its_way = match self.state {
             State::Settled => self.attempted,
@@ -88,13 +91,18 @@ impl<D> Group<D> {
         };
         if on_its_way < self.due {
             self.since.get_or_insert(since);
+            self.turn = self.turn.min(turn);
         }
     }
 
+    /// Also moves a queued group forward if it has got an earlier turn.
     pub(super) fn queue_if_stale<G: Clone>(&mut self, name: &G, queue: &mut Queue<G>) {
-        if self.attempted < self.due && matches!(self.state, State::Settled) {
-            self.state = State::Queued(queue.push(name.clone(), Class::Stale));
+        match self.state {
+            State::Settled if self.attempted < self.due => {}
+            State::Queued(place @ Place::Stale(turn, _)) if self.turn < turn => queue.remove(place),
+            _ => return,
         }
+        self.state = State::Queued(queue.push(name.clone(), Class::Stale(self.turn)));
     }
 
     /// The assignment for a job that starts now. `all_groups` are the changes that affect all groups.

@@ -10,10 +10,12 @@
 //!
 //! A slow group does not delay others. Each group is translated from the newest model at that time, so a group that
 //! waited in the queue for several updates needs only one translation. A change that names groups does not affect other
-//! groups.
+//! groups, and does not wait for a much larger one.
 
 mod assignment;
 mod group;
+#[cfg(test)]
+mod order_tests;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -26,7 +28,7 @@ use portolan_core::GroupKey;
 
 pub(crate) use self::assignment::{Assignment, DeletionGuard, Publication, Work};
 use self::group::{Group, Leaving, State};
-use self::queue::{Class, Queue};
+use self::queue::{Class, Queue, Turn};
 use crate::Revision;
 use crate::pending_changes::{PendingChanges, Revisions};
 
@@ -95,14 +97,18 @@ impl<G: GroupKey, D> Schedule<G, D> {
 
     /// Records an updated model and its changes. Every group gets the newest model with its next job.
     pub(crate) fn update(&mut self, newest: Revision, pending_changes: PendingChanges<G, D>) {
+        let mut size = pending_changes.by_group.len();
         // The first change affects all groups, because none of them has a snapshot yet.
         if self.newest == Revision::NONE {
-            self.all_groups.newest = newest;
+            (self.all_groups.newest, size) = (newest, self.groups.len());
         }
+        let is_urgent = pending_changes.is_urgent();
+        let turn = self.queue.turn_of(if is_urgent { 0 } else { size });
         self.newest = newest;
         self.all_groups = self.all_groups.and(pending_changes.all_groups);
         for (name, revisions) in pending_changes.by_group {
             if let Some(group) = self.groups.get_mut(&name) {
+                group.turn = group.turn.min(turn);
                 group.own = group.own.and(revisions);
                 self.unreleased.insert(name);
             }
@@ -128,17 +134,20 @@ impl<G: GroupKey, D> Schedule<G, D> {
     /// Queues the groups that recorded changes affect. They have waited since `since`.
     pub(crate) fn release(&mut self, since: Duration) {
         let unreleased = std::mem::take(&mut self.unreleased);
+        let is_urgent = self.all_groups.urgent > self.all_groups_due;
+        let size = if is_urgent { 0 } else { self.groups.len() };
+        let turn = self.queue.turn_of(size);
         if self.all_groups.newest > self.all_groups_due {
             self.all_groups_due = self.all_groups.newest;
             for (name, group) in &mut self.groups {
-                group.release(self.all_groups_due, since);
+                group.release(self.all_groups_due, turn, since);
                 group.queue_if_stale(name, &mut self.queue);
             }
             return;
         }
         for name in unreleased {
             if let Some(group) = self.groups.get_mut(&name) {
-                group.release(self.all_groups_due, since);
+                group.release(self.all_groups_due, turn, since);
                 group.queue_if_stale(&name, &mut self.queue);
             }
         }
@@ -200,7 +209,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
     pub(crate) fn next(&mut self, now: Duration) -> Option<(Job<G>, Assignment<D>)> {
         let name = self.queue.pop()?;
         let group = self.groups.get_mut(&name)?;
-        group.state = State::Running(self.newest);
+        (group.state, group.turn) = (State::Running(self.newest), Turn::LAST);
         let assignment = group.assignment(self.newest, self.all_groups);
         let job = Job {
             group: name,
@@ -244,7 +253,8 @@ impl<G: GroupKey, D> Schedule<G, D> {
     pub(crate) fn retry_not_tried(&mut self) {
         for (name, group) in &mut self.groups {
             if group.ending == Some(Ending::NotTried) && matches!(group.state, State::Settled) {
-                group.state = State::Queued(self.queue.push(name.clone(), Class::Stale));
+                let place = self.queue.push(name.clone(), Class::Stale(Turn::FIRST));
+                group.state = State::Queued(place);
             }
         }
     }

@@ -1,61 +1,94 @@
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use portolan_core::{PeerQueue, QueuePlace};
 
+/// For each of its groups, a change lets about this many jobs of later and smaller changes pass.
+const PASSING_PER_GROUP: u64 = 8;
+
 /// The queued groups, in two classes: groups without a snapshot, and groups with an outdated one. The classes
 /// alternate, so that neither starves the other. The clients of new groups are served round-robin, because a client can invent any
-/// number of groups. Otherwise the order is first in, first out.
+/// number of groups. Outdated groups are served by their [`Turn`], and otherwise first in, first out.
 #[derive(Debug)]
 pub(super) struct Queue<G> {
-    classes: [PeerQueue<G>; 2],
-    first: usize,
+    new: PeerQueue<G>,
+    stale: BTreeMap<(Turn, u64), G>,
+    pushed: u64,
+    popped: u64,
+}
+
+/// The number of started jobs after which a change precedes all later ones.
+///
+/// The turn of a change is later if the change has more groups. So the endpoints of one service pass a change of all groups,
+/// changes of equal size keep their order, and constant small changes cannot starve a large one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Turn(u64);
+
+impl Turn {
+    pub(super) const FIRST: Self = Self(0);
+    pub(super) const LAST: Self = Self(u64::MAX);
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Class {
     /// The address is that of the group's first node.
     New(Option<SocketAddr>),
-    Stale,
+    Stale(Turn),
 }
 
 /// A place in the queue.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
-    class: usize,
-    within: QueuePlace,
+pub(super) enum Place {
+    New(QueuePlace),
+    Stale(Turn, u64),
 }
 
 impl<G> Queue<G> {
+    /// The turn of a change that arrives now, and affects this number of groups.
+    pub(super) fn turn_of(&self, groups: usize) -> Turn {
+        Turn(self.popped + PASSING_PER_GROUP * groups as u64)
+    }
+
     pub(super) fn push(&mut self, group: G, class: Class) -> Place {
-        let (class, peer) = match class {
-            Class::New(peer) => (0, peer),
-            Class::Stale => (1, None),
-        };
-        let within = self.classes[class].push(peer, group);
-        Place { class, within }
+        match class {
+            Class::New(peer) => Place::New(self.new.push(peer, group)),
+            Class::Stale(turn) => {
+                self.pushed += 1;
+                self.stale.insert((turn, self.pushed), group);
+                Place::Stale(turn, self.pushed)
+            }
+        }
     }
 
     pub(super) fn remove(&mut self, place: Place) {
-        self.classes[place.class].remove(place.within);
+        match place {
+            Place::New(place) => self.new.remove(place),
+            Place::Stale(turn, number) => self.stale.remove(&(turn, number)),
+        };
     }
 
     pub(super) fn pop(&mut self) -> Option<G> {
-        let first = self.first;
-        self.first = 1 - first;
-        let mut pop = |class: usize| self.classes[class].pop();
-        pop(first).or_else(|| pop(1 - first))
+        let mut stale = || Some(self.stale.pop_first()?.1);
+        let group = match self.popped % 2 {
+            0 => self.new.pop().or_else(stale),
+            _ => stale().or_else(|| self.new.pop()),
+        }?;
+        self.popped += 1;
+        Some(group)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.classes.iter().all(PeerQueue::is_empty)
+        self.new.is_empty() && self.stale.is_empty()
     }
 }
 
 impl<G> Default for Queue<G> {
     fn default() -> Self {
         Self {
-            classes: Default::default(),
-            first: 0,
+            new: PeerQueue::default(),
+            stale: BTreeMap::new(),
+            pushed: 0,
+            popped: 0,
         }
     }
 }
@@ -71,8 +104,8 @@ mod tests {
             ("new 1", Class::New(None)),
             ("new 2", Class::New(None)),
             ("new 3", Class::New(None)),
-            ("stale 1", Class::Stale),
-            ("stale 2", Class::Stale),
+            ("stale 1", Class::Stale(Turn::FIRST)),
+            ("stale 2", Class::Stale(Turn::FIRST)),
         ] {
             queue.push(group, class);
         }
