@@ -1,5 +1,16 @@
-use portolan_core::Resource;
+use std::cell::RefCell;
+use std::collections::HashSet;
+
+use portolan_core::{Identity, Resource, TypeUrl};
 use portolan_files::Printer;
+
+/// The number of resources in [`HARMLESS`] at which it starts again.
+const MAX_REMEMBERED: usize = 1 << 16;
+
+thread_local! {
+    /// The resources in which this thread has found no secret. One thread writes all groups, and they share most resources.
+    static HARMLESS: RefCell<HashSet<(TypeUrl, Identity)>> = RefCell::default();
+}
 
 /// Whether a store gets secrets, and resources that contain some.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,5 +21,45 @@ pub(crate) enum Secrets {
 
 /// Whether a resource has a secret that the fleet page hides.
 pub(super) fn has_inline_secret(resource: &Resource) -> bool {
-    Printer::new().has_secret(resource.type_url().as_str(), &resource.body())
+    unless_harmless(resource, || {
+        Printer::new().has_secret(resource.type_url().as_str(), &resource.body())
+    })
+}
+
+fn unless_harmless(resource: &Resource, has_secret: impl FnOnce() -> bool) -> bool {
+    let key = (resource.type_url().clone(), resource.identity());
+    if HARMLESS.with_borrow(|harmless| harmless.contains(&key)) {
+        return false;
+    }
+    if has_secret() {
+        return true;
+    }
+    HARMLESS.with_borrow_mut(|harmless| {
+        if harmless.len() == MAX_REMEMBERED {
+            harmless.clear();
+        }
+        harmless.insert(key);
+    });
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::well_known::{CLUSTER, LISTENER};
+
+    use super::*;
+
+    #[test]
+    fn only_a_resource_with_equal_type_and_content_is_not_searched_again() {
+        let resource = |url, body: &'static [u8]| {
+            let resource = Resource::builder(url, "a", body).version("own");
+            resource.build().unwrap()
+        };
+        assert!(!unless_harmless(&resource(CLUSTER, b"1"), || false));
+        assert!(!unless_harmless(&resource(CLUSTER, b"1"), || true));
+        for _ in 0..2 {
+            assert!(unless_harmless(&resource(CLUSTER, b"2"), || true));
+            assert!(unless_harmless(&resource(LISTENER, b"1"), || true));
+        }
+    }
 }
