@@ -6,6 +6,7 @@ mod log;
 mod repair;
 mod schema;
 mod store;
+mod waited;
 mod writer;
 
 pub use self::store::DiskStore;

@@ -13,6 +13,7 @@ use super::database::{self, Database, Write};
 use super::files::Files;
 use super::repair::{self, Damage};
 use super::schema::{self, FORMAT};
+use super::waited::Waited;
 use super::writer::Writer;
 use crate::archive::{RestoredResources, decode_among};
 use crate::store::archives::{ArchiveStore, Receipt, Restored, Save};
@@ -21,8 +22,6 @@ use crate::store_error::StoreError;
 
 /// The time between two checks for decisions of other processes.
 const POLL: Duration = Duration::from_millis(100);
-/// Publishers wait for the disk during at most one in this many parts of the time.
-const WAITING_SHARE: u32 = 4;
 
 /// Stores publications and decisions in an SQLite database. Clones share one thread, which owns the connection.
 ///
@@ -50,8 +49,7 @@ struct Shared {
     writer: Writer,
     files: Files,
     damage: Option<Damage>,
-    /// The start of the current period, and the time that publishers have waited in it.
-    waited: Mutex<(Instant, Duration)>,
+    waited: Mutex<Waited>,
 }
 
 impl DiskStore {
@@ -97,7 +95,7 @@ impl DiskStore {
             writer,
             files,
             damage,
-            waited: Mutex::new((Instant::now(), Duration::ZERO)),
+            waited: Mutex::new(Waited::new(Instant::now())),
         });
         Self {
             path: path.into(),
@@ -108,7 +106,7 @@ impl DiskStore {
     }
 
     /// Limits the size of the database, in bytes. Default: 1 GiB. At the limit, the store behaves as on a full disk. The
-    /// write-ahead log needs some MiB in addition, or the size of the largest publication of all groups.
+    /// write-ahead log needs some MiB in addition, or the size of the largest publication of 128 groups.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -127,8 +125,8 @@ impl DiskStore {
     /// Sets how long endpoints, secrets and runtime layers wait for their write before nodes get them. Default: 250 ms. A changed
     /// configuration waits 20 times as long, unless it is the first one of its group in this process.
     ///
-    /// A publisher blocks for at most this time, and for at most a quarter of all time. Its further publications return at once,
-    /// are written together, and then reach the nodes.
+    /// A publisher blocks for at most this time, and for at most a quarter of all time. Each change from one group to another
+    /// counts as 4 ms of it. Further publications return at once, are written together, and then reach the nodes.
     #[must_use]
     pub fn with_write_wait(mut self, wait: Duration) -> Self {
         self.write_wait = wait;
@@ -252,20 +250,16 @@ impl ArchiveStore for DiskStore {
 
     fn wait(&self, receipt: &Receipt, number: u64) {
         let began = Instant::now();
-        let limit = {
-            let mut waited = lock(&self.shared.waited);
-            if waited.0.elapsed() >= self.write_wait.saturating_mul(WAITING_SHARE) {
-                *waited = (began, Duration::ZERO);
-            }
-            self.write_wait
-                .saturating_sub(waited.1.max(self.shared.writer.busy_for()))
-        };
+        let group = std::ptr::from_ref(receipt).addr();
+        let left = lock(&self.shared.waited).left(group, self.write_wait, began);
+        let busy_for = self.shared.writer.busy_for().unwrap_or(Duration::MAX);
+        let limit = left.min(self.write_wait.saturating_sub(busy_for));
         match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
             _ if limit.is_zero() => return,
             Ok(RuntimeFlavor::MultiThread) => block_in_place(|| receipt.wait(number, limit)),
             _ => receipt.wait(number, limit),
         }
-        lock(&self.shared.waited).1 += began.elapsed();
+        lock(&self.shared.waited).add(began.elapsed());
     }
 
     fn write_wait(&self) -> Duration {

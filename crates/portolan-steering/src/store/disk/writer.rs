@@ -1,6 +1,7 @@
-//! The thread that owns the connection. It takes all waiting work at once, and commits the writes in one transaction.
+//! The thread that owns the connection. It takes the waiting work in batches, and commits the writes of each in one transaction.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -15,6 +16,10 @@ use crate::store::archives::Save;
 
 /// After this time without progress, the thread counts as hanging. It gets no more work, and a shutdown no longer waits for it.
 const HANGS: Duration = Duration::from_secs(10);
+
+/// The groups in one transaction. After a change of thousands of groups, decisions do not wait for all of them, and the memory does
+/// not have all their encoded logs.
+const MAX_BATCH: usize = 128;
 
 pub(super) type Call = Box<dyn FnOnce(&mut Database) + Send>;
 
@@ -34,6 +39,8 @@ struct Queue {
     swaps: Vec<Write>,
     /// At most one for each group.
     saves: BTreeMap<String, Save>,
+    /// The last group of the previous batch. The next one continues after it, so that each group gets its turn.
+    last_saved: String,
     /// The start of the current batch.
     busy_since: Option<Instant>,
     is_watched: bool,
@@ -51,9 +58,10 @@ impl Writer {
         Ok(Self(shared))
     }
 
-    /// The time that the current batch has taken so far.
-    pub(super) fn busy_for(&self) -> Duration {
-        lock(&self.0.queue).busy_for()
+    /// The time that the current batch has taken so far. `None` if the next one is full.
+    pub(super) fn busy_for(&self) -> Option<Duration> {
+        let queue = lock(&self.0.queue);
+        (queue.saves.len() <= MAX_BATCH).then(|| queue.busy_for())
     }
 
     /// Drops the call if the thread hangs.
@@ -155,11 +163,11 @@ impl Shared {
         let mut writes = mem::take(&mut queue.swaps);
         // The caller has reported a failure already.
         writes.retain(|write| !matches!(write, Write::Swap { reply, .. } if reply.is_closed()));
-        writes.extend(
-            mem::take(&mut queue.saves)
-                .into_iter()
-                .map(|(group, save)| Write::Save(group, Box::new(save))),
-        );
+        let Queue {
+            saves, last_saved, ..
+        } = &mut *queue;
+        let saves = take_turn(saves, last_saved).into_iter();
+        writes.extend(saves.map(|(group, save)| Write::Save(group, Box::new(save))));
         Some((mem::take(&mut queue.calls), writes))
     }
 
@@ -175,6 +183,18 @@ impl Shared {
         }
         queue
     }
+}
+
+/// Removes the entries of the next batch, in a circle that starts after `last`.
+fn take_turn<T>(waiting: &mut BTreeMap<String, T>, last: &mut String) -> Vec<(String, T)> {
+    let later = waiting.range::<String, _>((Bound::Excluded(&*last), Bound::Unbounded));
+    let names = later.chain(&*waiting).map(|(name, _)| name.clone());
+    let names = Vec::from_iter(names.take(waiting.len().min(MAX_BATCH)));
+    if let Some(name) = names.last() {
+        last.clone_from(name);
+    }
+    let entries = names.iter().filter_map(|name| waiting.remove_entry(name));
+    entries.collect()
 }
 
 impl Queue {
@@ -207,5 +227,25 @@ impl Drop for Watch {
         if let Some(shared) = &self.0 {
             lock(&shared.queue).is_watched = false;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_group_gets_its_turn_although_all_keep_changing() {
+        let names = Vec::from_iter((0..3 * MAX_BATCH - 1).map(|number| number.to_string()));
+        let (mut waiting, mut last, mut saved) = (BTreeMap::new(), String::new(), BTreeSet::new());
+        for _ in 0..3 {
+            waiting.extend(names.iter().map(|name| (name.clone(), ())));
+            let batch = take_turn(&mut waiting, &mut last);
+            assert_eq!(batch.len(), MAX_BATCH);
+            saved.extend(batch);
+        }
+        assert_eq!(saved.len(), names.len());
     }
 }
