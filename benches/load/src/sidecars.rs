@@ -127,8 +127,9 @@ impl Sidecar {
         loop {
             // A new Envoy requests a type when it has the previous one.
             let received = self.resources.iter().take_while(|it| it.of_type.is_some());
-            for at in requested..TYPES.len().min(received.count() + 1) {
-                ads.send(0, &self.request(at, None), &Bytes::new())?;
+            let due = TYPES.len().min(received.count() + 1);
+            while requested < due {
+                ads.send(0, &self.request(requested, None), &Bytes::new())?;
                 requested += 1;
             }
             let mut response = ads.next().await?;
