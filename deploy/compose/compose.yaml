@@ -32,6 +32,7 @@ services:
 
   envoy:
     image: envoyproxy/envoy:v1.40.0
+    command: [--config-path, /etc/envoy/envoy.yaml, --reject-unknown-dynamic-fields]
     ports:
       - 127.0.0.1:10000:10000
     volumes:

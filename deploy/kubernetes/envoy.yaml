@@ -32,8 +32,13 @@ spec:
         - name: envoy
           image: envoyproxy/envoy:v1.40.0
           command: [envoy]
-          # Each node needs an id of its own.
-          args: [--config-path, /etc/envoy/bootstrap/envoy.yaml, --service-node, $(POD_NAME)]
+          args:
+            - --config-path
+            - /etc/envoy/bootstrap/envoy.yaml
+            - --reject-unknown-dynamic-fields
+            # Each node needs an id of its own.
+            - --service-node
+            - $(POD_NAME)
           env:
             - name: POD_NAME
               valueFrom:

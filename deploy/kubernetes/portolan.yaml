@@ -47,7 +47,6 @@ spec:
             - --store=/var/lib/portolan/state.db
             - --rollout=25%
             - --check-error-rates
-            - --allow-idle-canaries
             - --quarantine
             # The page has no TLS, so only `kubectl port-forward` and `kubectl exec` reach it.
             - --admin=127.0.0.1:18001
