@@ -232,6 +232,16 @@ fn describe_problem(problem: &ProblemJson, lines: &mut Lines) {
     }
     if problem.frozen == Some(true) {
         lines.add("  Endpoints and secrets are frozen too.");
+    } else if problem.withheld_count > 0 {
+        let (count, names) = (problem.withheld_count, problem.withheld.join(", "));
+        let more = if count > problem.withheld.len() {
+            ", …"
+        } else {
+            ""
+        };
+        lines.add(format_args!(
+            "  Endpoints and secrets follow the source, except for {count} ({names}{more})."
+        ));
     }
     lines.add(format_args!("  {}", problem.next_step));
 }

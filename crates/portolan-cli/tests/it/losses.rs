@@ -93,7 +93,8 @@ async fn shared_endpoints_follow_the_files_while_a_vanished_folder_keeps_its_own
     assert_eq!(client.accept_names().await, ["db", "web"]);
 
     fs::remove_dir_all(directory.path().join("edge")).unwrap();
-    eventually(&url, &["status"], "deletes or replaces");
+    let (_, status) = eventually(&url, &["status"], "deletes or replaces");
+    assert!(status.contains("except for 1 (db)"), "{status}");
     assign("web.yaml", "web", 4);
     assert_eq!(client.accept_names().await, ["web"]);
 }
