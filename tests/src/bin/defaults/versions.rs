@@ -32,7 +32,9 @@ pub(crate) fn add(runner: &mut Runner, args: &'static Args) -> Result<(), TestEr
     let case = "a flag of Envoy and the Envoy gate refuse unknown fields";
     runner.add(case, async move || refusal(envoy, version).await);
     let case = format!("a rate limit of 0 is NACKed only before {LIMIT_OF_ZERO}");
-    runner.add(case, async move || limit_of_zero(envoy, version).await);
+    runner.add(case, async move || {
+        Box::pin(limit_of_zero(envoy, version)).await
+    });
     let case = "the status warns of an extension that one of two Envoys lacks";
     runner.add(case, async move || missing_extension(args).await);
     Ok(())
