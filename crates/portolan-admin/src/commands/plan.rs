@@ -80,7 +80,7 @@ impl Plan {
         };
         let (found, expected) = (found.unwrap_or("none"), LogLimit::cut(expected));
         let text = format!(
-            "nothing happened, because the id of the model, rollout or deletion is now {found}, and not {expected:?}; look at the new one first"
+            "nothing happened, because the id of the model, rollout, quarantine or deletion is now {found}, and not {expected:?}; look at the new one first"
         );
         Err(Problem::conflict(text).with_code("outdated"))
     }
@@ -106,9 +106,15 @@ pub(super) fn fingerprint(ids: impl Iterator<Item = impl ToString>) -> Option<St
     if ids.len() < 2 {
         return ids.pop();
     }
+    Some(digest(ids))
+}
+
+/// The `expect` for a set of texts.
+pub(super) fn digest(mut texts: Vec<String>) -> String {
+    texts.sort_unstable();
     let mut hasher = DefaultHasher::new();
-    ids.hash(&mut hasher);
-    Some(format!("{:016x}", hasher.finish()))
+    texts.hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
 }
 
 /// The error of a command that would have no effect.

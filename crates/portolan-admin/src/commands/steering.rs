@@ -8,7 +8,7 @@ use portolan_core::LogLimit;
 use portolan_steering::{ConfigId, GroupStatus, HoldCause, Steering, SteeringError};
 
 use super::Desk;
-use super::plan::{Plan, all_succeeded, fingerprint, nothing_to_do};
+use super::plan::{Plan, all_succeeded, digest, fingerprint, nothing_to_do};
 use super::request::{Arguments, Command, Signature};
 use crate::api::AffectedGroup;
 use crate::history::Entry;
@@ -16,6 +16,8 @@ use crate::reply::Problem;
 
 /// The number of groups whose commands wait for the store at the same time.
 const MAX_PARALLEL: usize = 64;
+/// The number of warnings about the quarantines of single groups.
+const MAX_WARNINGS: usize = 20;
 /// The holds that a release can end.
 const RELEASED: [HoldCause; 5] = [
     HoldCause::Rollback,
@@ -91,9 +93,41 @@ impl Desk {
             "Send the quarantined resources of {} again",
             arguments.describe_target()
         );
-        Ok(self
-            .plan_each(Command::ReleaseQuarantine, arguments, summary)?
-            .0)
+        let (mut plan, statuses) =
+            self.plan_each(Command::ReleaseQuarantine, arguments, summary)?;
+        let (mut sent, mut warnings) = (Vec::new(), Vec::new());
+        for status in &statuses {
+            let history = self.histories.of(&status.name)?;
+            // The command sends the parts of the configurations that the nodes have, and these need not be the model.
+            let ids = [Some(status.served), status.rollout.as_ref().map(|it| it.to)];
+            let ids = ids.into_iter().flatten();
+            let entries: Vec<_> = ids
+                .filter_map(|id| history.find(&id.to_string()).ok())
+                .collect();
+            for part in &status.quarantine {
+                let versions = Vec::from_iter(entries.iter().map(|it| it.version_of(part)));
+                let (url, name, host) = (&part.type_url, &part.name, &part.virtual_host);
+                sent.push(format!("{:?}", (&status.name, url, name, host, versions)));
+            }
+            let origin = entries
+                .into_iter()
+                .find(|it| it.without_quarantined().is_some());
+            warnings.extend(origin.and_then(|it| not_from_source(status, it, history.model())));
+            if status.quarantine.iter().any(|it| it.clients.is_some()) {
+                warnings.push(format!(
+                    "group {:?} withholds resources from some client versions only; the command sends these too, but no difference shows them",
+                    status.name
+                ));
+            }
+            if statuses.len() == 1 {
+                plan.report.diff = origin.and_then(Entry::preview_of_quarantined);
+            }
+        }
+        plan.report.expect = Some(digest(sent));
+        plan.report
+            .warnings
+            .extend(warnings.into_iter().take(MAX_WARNINGS));
+        Ok(plan)
     }
 
     pub(super) fn steering(&self) -> Result<Steering, Problem> {
@@ -187,6 +221,18 @@ fn withheld(sent: &Entry) -> Option<String> {
         "the quarantined changes of {} stay withheld, so the difference lacks them; `portolan release-quarantine` sends them",
         sent.json.id
     ))
+}
+
+/// The warning if the release of a quarantine sends the parts of another configuration than the model.
+fn not_from_source(status: &GroupStatus, origin: &Entry, model: &Entry) -> Option<String> {
+    let (group, id) = (&status.name, origin.json.id);
+    (id != status.model).then(|| {
+        let source = match model.without_quarantined() {
+            Some(_) => "the source may no longer have all of them",
+            None => "the source no longer has them, and the quarantine ends when the nodes get the source",
+        };
+        format!("group {group:?} gets the quarantined changes of the earlier configuration {id}; {source}")
+    })
 }
 
 /// `None` if the command would not change the group.

@@ -169,7 +169,7 @@ const ADVICE: [(GapKind, &str, &str); 19] = [
     (
         GapKind::Quarantine,
         "Resources are quarantined",
-        "Correct them in the source, or release the quarantine.",
+        "Correct them in the source, or release the quarantine. During a rollback, end the rollback first.",
     ),
     (
         GapKind::Settings,

@@ -117,7 +117,8 @@ impl Gap {
             // Without a rollback of the fleet, a failed rollout holds the group. A release would repeat it in all its groups.
             GapKind::NoEarlierConfig if !is_fleet_rolled_back => None,
             GapKind::Rollback | GapKind::NoEarlierConfig => Some(("release", is_fleet_rolled_back)),
-            GapKind::Quarantine => Some(("release-quarantine", false)),
+            // During a rollback, the command sends the parts of an earlier configuration, which the source may have reverted.
+            GapKind::Quarantine if until().is_none() => Some(("release-quarantine", false)),
             _ => None,
         };
         gap.remedy = command.map(|(command, is_for_all)| Remedy {

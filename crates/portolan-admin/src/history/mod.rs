@@ -16,7 +16,7 @@ use axum::routing::get;
 use http::Uri;
 use portolan_cache::PastPublication;
 use portolan_core::Snapshot;
-use portolan_steering::{ConfigId, GroupStatus, Reception, Steering};
+use portolan_steering::{ConfigId, GroupStatus, QuarantineStatus, Reception, Steering};
 
 pub(crate) use self::difference::{Types, is_configuration};
 pub use self::drains::drains_between;
@@ -290,6 +290,20 @@ impl Entry {
         let steering = self.steering.as_ref()?;
         let sent = steering.without_quarantined(&self.group, self.json.id)?;
         Some(sent).filter(|sent| steering.config_id(sent) != steering.config_id(&self.snapshot))
+    }
+
+    /// The change for nodes with this configuration if its quarantine ends.
+    pub(crate) fn preview_of_quarantined(&self) -> Option<DifferenceJson> {
+        Some(DifferenceJson {
+            also_changed: None,
+            ..self.difference([&self.without_quarantined()?, &self.snapshot], self)
+        })
+    }
+
+    /// The version of the resource that has this part.
+    pub(crate) fn version_of(&self, part: &QuarantineStatus) -> Option<String> {
+        let resource = self.snapshot.lookup(&part.type_url, &part.name).present()?;
+        Some(resource.version().to_string())
     }
 
     /// The change for the nodes. A command sends no quarantined change, and changes no other type.

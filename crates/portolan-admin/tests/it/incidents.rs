@@ -145,12 +145,16 @@ impl Plane {
         sleep(Duration::from_secs(seconds)).await;
     }
 
-    async fn give(&self, command: &str, mut body: Value) -> Value {
-        body["reason"] = "test".into();
+    async fn try_give(&self, command: &str, body: &Value) -> Value {
         let request = Request::post(format!("/api/v1/commands/{command}"));
         let request = request.header("content-type", "application/json");
         let request = request.body(Body::from(body.to_string())).unwrap();
-        let answer = json(self.bed.send(request).await).await;
+        json(self.bed.send(request).await).await
+    }
+
+    async fn give(&self, command: &str, mut body: Value) -> Value {
+        body["reason"] = "test".into();
+        let answer = self.try_give(command, &body).await;
         assert!(answer["error"].is_null(), "{answer}");
         sleep(Duration::from_secs(5)).await;
         answer
@@ -330,6 +334,61 @@ async fn a_preview_lacks_the_changes_that_stay_quarantined() {
         assert!(report["warnings"].to_string().contains("stay withheld"));
         assert_eq!(plane.versions(), versions);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_release_of_a_quarantine_shows_what_it_sends_during_a_rollback() {
+    let steering = in_steps().with_quarantine().with_quorum(2);
+    let plane = Plane::start(steering, "11", &["edge"]).await;
+    let preview = async || {
+        let body = json!({ "group": "edge", "dry_run": true });
+        let report = plane.give("release-quarantine", body).await;
+        let changes = report["diff"]["changes"].as_array().unwrap();
+        assert_eq!(changes.len(), 1, "{report}");
+        assert_eq!(changes[0]["fields"][0]["after"], "!edge", "{report}");
+        report
+    };
+    let problem = async || {
+        let group = plane.bed.json("/api/v1/groups/edge").await;
+        let mut problems = group["problems"].as_array().unwrap().iter();
+        problems
+            .find(|it| it["cause"] == "quarantine")
+            .unwrap()
+            .clone()
+    };
+    plane.commit("!2", 60).await;
+    let first = preview().await;
+    assert_eq!(first["warnings"], json!([]));
+    assert_eq!(
+        problem().await["commands"][0]["command"],
+        "release-quarantine"
+    );
+
+    plane.commit("!3", 60).await;
+    assert_eq!(preview().await["expect"], first["expect"]);
+    plane.roll_back().await;
+    assert!(!problem().await.to_string().contains("no longer"));
+    plane.commit("13", 5).await;
+    let warnings = preview().await["warnings"].to_string();
+    assert!(
+        warnings.contains("the source no longer has them"),
+        "{warnings}"
+    );
+    let reverted = problem().await;
+    assert!(
+        reverted["reason"]
+            .to_string()
+            .contains("the source no longer has")
+    );
+    assert!(reverted["commands"][0].is_null(), "{reverted}");
+
+    plane.give("release", json!({ "group": "edge" })).await;
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(plane.versions(), "1313");
+    plane.commit("1!", 60).await;
+    let body = json!({ "group": "edge", "reason": "test", "expect": first["expect"] });
+    let answer = plane.try_give("release-quarantine", &body).await;
+    assert_eq!(answer["code"], "outdated", "{answer}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::state::{Group, Origin, notice};
 use crate::config::ConfigId;
 use crate::decisions::Until;
 use crate::hold::{Hold, HoldCause};
-use crate::quarantine::Suspect;
+use crate::quarantine::{Finding, Suspect};
 
 impl Group {
     pub(crate) fn holds(&self, name: &str) -> Vec<Hold> {
@@ -163,7 +163,17 @@ impl Group {
             .iter()
             .filter(|suspect| !self.protected_clients(suspect).is_empty());
         holds.into_iter().chain(suspects.map(move |suspect| {
-            let text = format!("{} is quarantined: {}", suspect.finding.part, suspect.error);
+            let Finding { part, version, .. } = &suspect.finding;
+            // A rollback keeps a part in use after its correction.
+            let model = self
+                .archive
+                .model()
+                .filter(|_| self.is_live() && decisions.rollback().is_some());
+            let note = match model.is_some_and(|it| part.version(&it.snapshot) != Some(*version)) {
+                true => " in a version that the source no longer has",
+                false => "",
+            };
+            let text = format!("{part} is quarantined{note}: {}", suspect.error);
             (HoldCause::Quarantine, text, suspect.since.unwrap_or(since))
         }))
     }
