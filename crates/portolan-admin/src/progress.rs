@@ -151,10 +151,13 @@ impl ProgressJson {
             }
             Some((_, reason)) => self.waiting.push(node.id(), &reason),
             None if node.streams().iter().all(has_settled) => self.acked += 1,
-            None => self.waiting.push(
-                node.id(),
-                "has not completed the transition to the newest configuration",
-            ),
+            None => {
+                // The node can also wait for a type that is no part of the configuration, such as secrets.
+                let reason = NodeVerdict::of_node(node, types).reason;
+                let other = "has not completed the transition to the newest configuration";
+                self.waiting
+                    .push(node.id(), reason.as_deref().unwrap_or(other));
+            }
         }
     }
 

@@ -72,6 +72,11 @@ impl Watch<'_> {
             .is_some_and(|(to, now)| to != now);
         let (verdict, exit) = if progress.nacked.count > 0 {
             ("The command is in effect, but nodes NACK.", Exit::Bad)
+        } else if only_waits_for_secrets(progress) {
+            (
+                "The command is in effect. The listed nodes have ACKed all that they got, but wait for secrets: the source is unavailable, is invalid or lacks them. Running proxies keep theirs.",
+                Exit::Bad,
+            )
         } else if is_open {
             (
                 "The command is in effect, but has not reached all nodes yet. `portolan status` shows the rest.",
@@ -121,6 +126,15 @@ impl Watch<'_> {
             lines.print();
         }
     }
+}
+
+/// As after a restart without a valid source. Only the listed nodes can be judged.
+fn only_waits_for_secrets(progress: &ProgressJson) -> bool {
+    let mut waiting = progress.waiting.first.iter();
+    progress.waiting.count > 0
+        && progress.rolling_out.count == 0
+        && progress.replicas.count == 0
+        && waiting.all(|node| node.reason == "waits for the source of SDS")
 }
 
 fn summary(progress: &ProgressJson) -> String {

@@ -4,13 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
 use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
 
 use crate::operate::{eventually, expect, keep_answering, serve};
 use crate::production::get;
-use crate::serve::write;
+use crate::serve::{Server, write};
 
 /// Writes a cluster to the folder `edge`, and waits until the control plane has read it.
 fn commit(path: &Path, url: &str, cluster: &str) {
@@ -170,4 +170,37 @@ async fn the_status_of_a_node_has_its_last_step_aside() {
     let text = "r was sent without waiting for the cluster new: an operator";
     eventually(&url, &status, text);
     expect(&url, &["status", "--node", "other"], "", 2, "not connected");
+}
+
+/// Restarts with a store and invalid files, after two configurations with a secret.
+async fn restart_with_invalid_files(path: &Path, state: &Path) -> (Server, String) {
+    let secret = format!(
+        "- {{\"@type\": {SECRET}, name: s, generic_secret: {{secret: {{inline_string: x}}}}}}"
+    );
+    fs::write(path.join("secret.yaml"), secret).unwrap();
+    write(path, "all.yaml", &["web"]);
+    let store = state.join("state.db");
+    let flags = ["--store", store.to_str().unwrap()];
+    let (server, url) = serve(path, &flags);
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["web"]);
+    eventually(&url, &["status"], "1 on the latest");
+    write(path, "all.yaml", &["web", "bad"]);
+    assert_eq!(client.accept_names().await, ["bad"]);
+    drop(server);
+    fs::write(path.join("typo.json"), "{ nope").unwrap();
+    serve(path, &flags)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_without_the_source_says_that_nodes_only_wait_for_secrets() {
+    let (directory, state) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let (server, url) = restart_with_invalid_files(directory.path(), state.path()).await;
+    let mut client = server.client("edge").await;
+    client.subscribe(&SECRET, &["s"]);
+    keep_answering(client);
+    eventually(&url, &["status"], "waits for the source of SDS");
+    let rollback = ["rollback", "edge", "-y", "--wait", "1s"];
+    let (code, text) = eventually(&url, &rollback, "but wait for secrets");
+    assert!(code == 1 && text.contains("source of SDS"), "{text}");
 }
