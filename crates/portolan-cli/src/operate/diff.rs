@@ -1,6 +1,6 @@
 //! `portolan diff`
 
-use portolan::admin::api::{DifferenceJson, ResourceChangeJson};
+use portolan::admin::api::{DifferenceJson, ResourceChangeJson, SteeredGroupJson};
 
 use super::Exit;
 use super::output::{Lines, print_json};
@@ -45,6 +45,18 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
         lines.add(format_args!(
             "Also changed, but no part of a configuration: {resources}. --publications shows the last change."
         ));
+    }
+    if !args.publications && [&args.from, &args.to].iter().any(|it| *it == "model") {
+        // Without steering, this route has no group.
+        let path = format!("steering/{}", encode(&args.group));
+        if remote
+            .read::<SteeredGroupJson>(&path)
+            .await
+            .is_ok_and(|it| it.restored)
+        {
+            lines.gap();
+            lines.add("WARNING: the model may be older than the source, because the group has no nodes, or no valid source since the start");
+        }
     }
     lines.print();
     Ok(Exit::Good)

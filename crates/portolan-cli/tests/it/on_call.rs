@@ -204,3 +204,15 @@ async fn a_rollback_without_the_source_says_that_nodes_only_wait_for_secrets() {
     let (code, text) = eventually(&url, &rollback, "but wait for secrets");
     assert!(code == 1 && text.contains("source of SDS"), "{text}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_difference_warns_of_a_model_that_may_be_older_than_the_source() {
+    let (directory, state) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let (server, url) = restart_with_invalid_files(directory.path(), state.path()).await;
+    keep_answering(server.client("edge").await);
+    eventually(&url, &["diff", "edge"], "may be older than the source");
+    fs::remove_file(directory.path().join("typo.json")).unwrap();
+    write(directory.path(), "all.yaml", &["web", "bad", "new"]);
+    let (_, text) = eventually(&url, &["diff", "edge"], "added cluster new");
+    assert!(!text.contains("WARNING"), "{text}");
+}
