@@ -41,8 +41,7 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
         entries,
     );
 
-    let configurations = history
-        .entries
+    let configurations = of_source(&history.entries)
         .iter()
         .filter(|_| !history.updates.is_empty() || history.steered);
     let configurations =
@@ -66,6 +65,16 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
     );
     lines.print();
     Ok(Exit::Good)
+}
+
+/// The last entry can be what the nodes had of another one during a quarantine. It then has the time of that one.
+fn of_source(entries: &[ConfigurationJson]) -> &[ConfigurationJson] {
+    match entries {
+        [others @ .., last] if last.served && others.iter().any(|it| it.since == last.since) => {
+            others
+        }
+        _ => entries,
+    }
 }
 
 fn changes(
@@ -102,4 +111,24 @@ fn state(entry: &ConfigurationJson, history: &HistoryJson) -> String {
         .into_iter()
         .filter_map(|(is_so, state)| is_so.then_some(state));
     Vec::from_iter(states).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_source_never_had_the_replacement_of_a_quarantined_configuration() {
+        let entry = |second: u8, served: bool| {
+            let entry = json!({
+                "id": "00000000000000aa", "since": format!("2026-01-01T00:00:0{second}Z"), "served": served,
+                "model": false, "on_canaries": false, "overtaken": false, "denied": false, "omitted": 0,
+            });
+            serde_json::from_value::<ConfigurationJson>(entry).unwrap()
+        };
+        let mut entries = vec![entry(3, false), entry(2, false), entry(1, true)];
+        assert_eq!(of_source(&entries).len(), 3);
+        entries[2] = entry(2, true);
+        assert_eq!(of_source(&entries).len(), 2);
+    }
 }
