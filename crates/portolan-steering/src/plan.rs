@@ -68,7 +68,8 @@ impl RolloutPlan {
     /// Sets a check of the canaries. Default: none.
     ///
     /// Each replica calls it for its own canaries: after their ACKs, every 5 s during the soak time, and at its end. An error or
-    /// a panic rolls the group back.
+    /// a panic rolls the group back. A call does not count if all its canaries have disconnected: the step then waits for their
+    /// successors, and calls the check for them.
     pub fn with_health_check<F>(
         mut self,
         check: impl Fn(Canary) -> F + Send + Sync + 'static,

@@ -208,7 +208,7 @@ impl Running {
         if let Some(check) = plan
             .health_check
             .clone()
-            .filter(|_| tally.has_acks() && judge.start_check(now))
+            .filter(|_| tally.has_acks() && judge.start_check(&tally.acked, now))
         {
             let canary = tally.canary(rollout.step, Some(cohort.id));
             self.check = JoinSet::new();

@@ -56,7 +56,7 @@ impl Group {
         };
         let checks = plan.is_some_and(|plan| plan.health_check.is_some())
             && tally.has_acks()
-            && judge.start_check(now);
+            && judge.start_check(&tally.acked, now);
         let ledger = &self.archive.ledger;
         let is_due = |change: &RolloutChange| match change {
             // Only a failure is certain without the newest decisions.

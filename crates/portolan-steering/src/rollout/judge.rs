@@ -1,6 +1,7 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use super::check::CheckCall;
 use super::state::{MAX_INHERITED, Report, Roll, Rollout, RolloutChange};
 use super::turnover::{Attendance, Seats, Turnover};
 use crate::config::ConfigId;
@@ -34,8 +35,8 @@ struct StepState {
     began: Duration,
     /// Set when the canaries have ACKed.
     soak_end: Option<Duration>,
-    /// The start of the last health check, and its result.
-    check: Option<(Duration, Option<Result<(), String>>)>,
+    /// The last health check.
+    check: Option<CheckCall>,
     seats: Seats,
     /// The time from which the roll of this replica is [original](Roll::is_original). `None` if it came later than the others.
     original_from: Option<Duration>,
@@ -218,28 +219,29 @@ impl Judge {
         }
     }
 
-    /// Returns whether a health check must start now.
-    pub(crate) fn start_check(&mut self, now: Duration) -> bool {
+    /// Returns whether a health check must start now, for these canaries.
+    pub(crate) fn start_check(&mut self, canaries: &BTreeSet<String>, now: Duration) -> bool {
         let is_due = self
             .step
             .soak_end
             .is_some_and(|end| match &self.step.check {
                 None => true,
-                Some((started, Some(Ok(())))) => {
-                    *started < end && now >= end.min(*started + CHECK_INTERVAL)
+                Some(last) => {
+                    last.has_passed()
+                        && last.started < end
+                        && now >= end.min(last.started + CHECK_INTERVAL)
                 }
-                Some(_) => false,
             });
         if is_due {
-            self.step.check = Some((now, None));
+            self.step.check = Some(CheckCall::new(canaries.clone(), now));
         }
         is_due
     }
 
     /// The health check that started last has ended.
     pub(crate) fn checked(&mut self, result: Result<(), String>) {
-        if let Some((_, outcome)) = &mut self.step.check {
-            *outcome = Some(result);
+        if let Some(check) = &mut self.step.check {
+            check.result = Some(result);
         }
     }
 
@@ -255,6 +257,8 @@ impl Judge {
         let (step, mut own) = (&mut self.step, observed.report.clone());
         let last = plan.through(rollout.step).last();
         let soak_time = last.map_or(Duration::ZERO, |it| it.soak_time);
+        let check = step.check.take();
+        step.check = check.and_then(|it| it.attended(&observed.attendance, now));
         own.step = rollout.step;
         own.drafted = Some(rollout.drafted.len());
         own.heartbeat = now.as_secs() / HEARTBEAT.as_secs();
@@ -358,8 +362,9 @@ impl Judge {
             voters: Some(voters.min(quorum)),
             cohort: None,
         };
-        let reason = match &step.check {
-            Some((_, Some(Err(reason)))) => format!("the health check failed: {reason}"),
+        let check = step.check.as_ref();
+        let reason = match check.and_then(CheckCall::error) {
+            Some(reason) => format!("the health check failed: {reason}"),
             _ if nacked >= quorum => return Some(by_nacks(nacked, format!("{nacked} nodes"))),
             _ if is_refused => {
                 return Some(by_nacks(nacked, "all labelled canaries".to_owned()));
@@ -374,7 +379,9 @@ impl Judge {
                 step.missing,
                 turnover.names()
             ),
-            Some((_, None)) => "timeout: the health check did not return".to_owned(),
+            _ if check.is_some_and(|it| it.result.is_none()) => {
+                "timeout: the health check did not return".to_owned()
+            }
             _ if acked + waiting + nacked == 0 => "timeout: the step selects no node".to_owned(),
             _ if nacked == 0 => format!("timeout: {acked} nodes ACKed, {waiting} did not answer"),
             _ => format!(
@@ -409,7 +416,7 @@ impl StepState {
 
     fn has_soaked(&self, plan: &RolloutPlan, now: Duration) -> bool {
         self.soak_end.is_some_and(|end| match plan.health_check {
-            Some(_) => matches!(self.check, Some((started, Some(Ok(())))) if started >= end),
+            Some(_) => matches!(&self.check, Some(it) if it.has_passed() && it.started >= end),
             None => now >= end,
         })
     }

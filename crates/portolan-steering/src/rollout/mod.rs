@@ -1,5 +1,6 @@
 //! Rollouts in steps. There is no leader: each replica reports its canaries to the store, and judges the sum of all reports.
 
+mod check;
 mod judge;
 mod state;
 mod tally;

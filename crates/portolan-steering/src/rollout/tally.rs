@@ -34,7 +34,7 @@ pub(crate) struct Tally {
     /// The voter, the resources, the rank and the node of each other stream.
     others: Vec<(String, u64, u64, String)>,
     /// The nodes that ACKed, and their groups with their configurations.
-    acked: BTreeSet<String>,
+    pub(crate) acked: BTreeSet<String>,
     groups: BTreeMap<String, ConfigId>,
     /// The configurations of all canaries, and those that canaries NACKed.
     pub(crate) tested: BTreeSet<ConfigId>,

@@ -231,7 +231,7 @@ impl Turnover {
     /// Some of the lost canaries, for a message.
     pub(super) fn names(&self) -> String {
         if self.lost.is_empty() {
-            return "(their replica has stopped)".to_owned();
+            return "(ids unknown, because their server stopped or restarted)".to_owned();
         }
         Vec::from_iter(self.lost.iter().take(MAX_NAMED).map(|it| format!("{it:?}"))).join(", ")
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portolan_core::Node;
 use portolan_steering::EventKind::StepPassed;
-use portolan_steering::{MemoryStore, RolloutPlan, Steering, Step};
+use portolan_steering::{MemoryStore, RolloutPlan, Steering, SteeringBuilder, Step};
 use portolan_testkit::EnvoyMux;
 
 use crate::bed::{Envoy, Replica, fleet, model, routes, run};
@@ -305,5 +305,68 @@ async fn a_shared_rollout_waits_for_the_new_group_that_replaces_a_lost_canary() 
         mesh.run(20).await;
         let expected = if is_replaced { "2" } else { "1" };
         assert_eq!(mesh.revisions()[1..12], expected.repeat(11));
+    }
+}
+
+/// A step whose health check takes `seconds`, and fails for the node `old`.
+fn checking(seconds: u64) -> SteeringBuilder {
+    let plan = plan([Step::label("canary", "true")]).with_timeout(Duration::from_secs(60));
+    Steering::builder().with_rollout(plan.with_health_check(move |canary| async move {
+        if canary.nodes == ["old"] {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            return Err("no report".to_owned());
+        }
+        Ok(())
+    }))
+}
+
+/// Three other nodes and the canary `old`, which has had the change for 3 s.
+async fn with_one_canary(steering: SteeringBuilder) -> (Replica, Vec<Envoy>) {
+    let (replica, _) = fleet(steering, 0).await;
+    let mut fleet = replica.envoys(3..6);
+    fleet.push(pod(&replica, "old", true));
+    run(&mut fleet, 1).await;
+    replica.publish(&model("b"));
+    run(&mut fleet, 3).await;
+    assert_eq!(routes(&fleet), "aaab");
+    (replica, fleet)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_health_check_whose_canaries_were_replaced_is_repeated_for_the_successors() {
+    // The call ends just after its canary, much later, or never. The successor starts at once, or late.
+    for (seconds, gap) in [(4, 0), (4, 20), (15, 0), (15, 20), (1000, 0)] {
+        let (replica, mut fleet) = with_one_canary(checking(seconds)).await;
+        fleet.pop();
+        run(&mut fleet, gap).await;
+        fleet.push(pod(&replica, "new", true));
+        run(&mut fleet, 9).await;
+        assert_eq!(routes(&fleet), "aaab", "{seconds} {gap}");
+        run(&mut fleet, 10).await;
+        assert_eq!(routes(&fleet), "bbbb", "{seconds} {gap}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_of_a_health_check_counts_if_its_canary_only_reconnects() {
+    let (replica, mut fleet) = with_one_canary(checking(4)).await;
+    fleet.pop();
+    run(&mut fleet, 2).await;
+    fleet.push(pod(&replica, "old", true));
+    run(&mut fleet, 2).await;
+    assert_failed(&replica, "no report");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_crashes_the_canaries_of_each_health_check_is_stopped() {
+    for (has_successors, reason) in [(false, "no successor"), (true, "keep reconnecting")] {
+        let (replica, mut fleet) = with_one_canary(checking(15)).await;
+        for number in 0..10 {
+            fleet.truncate(3);
+            fleet.extend(has_successors.then(|| pod(&replica, &format!("new{number}"), true)));
+            run(&mut fleet, 7).await;
+            assert!(routes(&fleet).starts_with("aaa"));
+        }
+        assert_failed(&replica, reason);
     }
 }

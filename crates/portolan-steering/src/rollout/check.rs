@@ -1,0 +1,52 @@
+//! A call of the health check. It only says something about the change while its canaries are there: a check that waits for a
+//! replaced pod, or cannot reach it, fails although the change is healthy. The [turnover](super::turnover) judges canaries that left.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::turnover::Attendance;
+
+/// A call outlasts an absence of all its canaries for this time, so that a reconnection neither repeats it nor hides its error.
+const RECONNECTION: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(super) struct CheckCall {
+    pub(super) started: Duration,
+    /// `None` while it runs.
+    pub(super) result: Option<Result<(), String>>,
+    canaries: BTreeSet<String>,
+    /// Since when none of the canaries is connected.
+    deserted: Option<Duration>,
+}
+
+impl CheckCall {
+    pub(super) fn new(canaries: BTreeSet<String>, now: Duration) -> Self {
+        Self {
+            started: now,
+            result: None,
+            canaries,
+            deserted: None,
+        }
+    }
+
+    /// Returns `None` if the canaries have left for good. Their successors then get a call of their own.
+    pub(super) fn attended(mut self, nodes: &Attendance, now: Duration) -> Option<Self> {
+        let is_attended = self
+            .canaries
+            .iter()
+            .any(|it| nodes.present.contains_key(it));
+        self.deserted = (!is_attended).then_some(self.deserted.unwrap_or(now));
+        let is_void = self.deserted.is_some_and(|at| now >= at + RECONNECTION);
+        (!is_void).then_some(self)
+    }
+
+    pub(super) fn has_passed(&self) -> bool {
+        matches!(self.result, Some(Ok(())))
+    }
+
+    /// The error, if it counts now.
+    pub(super) fn error(&self) -> Option<&String> {
+        let error = self.result.as_ref()?.as_ref().err();
+        error.filter(|_| self.deserted.is_none())
+    }
+}
