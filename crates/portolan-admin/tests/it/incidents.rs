@@ -28,6 +28,7 @@ use crate::bed::{Bed, connect, json};
 /// The versions of the clusters `a` and `b`, and then the address of an endpoint, if there is one. Nodes NACK the version `!`.
 type Model = &'static str;
 
+#[expect(clippy::ptr_arg, reason = "the key of the groups is a String")]
 fn translate(
     model: &Model,
     group: &String,
