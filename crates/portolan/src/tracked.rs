@@ -68,6 +68,7 @@
 //! | two parts add different resources with one name | this resource; both parts get an error |
 //! | a listener, a route configuration or a piece of one is kept | the changes above and below it, so that a route is never published without its access rule |
 //! | a held host or chain exchanges names with another one | that one too |
+//! | a change of a [named](Reader::name_virtual_host) host or chain is held | the other hosts and chains that its part names |
 //! | a new version refers to a resource that is missing during a failure | the referring piece |
 //! | a kept piece refers to a resource that the model has removed | the removed resource |
 //! | after a restart with a store, the guard denies a snapshot that lacks the named pieces of failed parts | these pieces |

@@ -7,6 +7,7 @@ use portolan_core::{Name, References, TypeUrl};
 use portolan_references::pieces::{Piece, Pieces};
 
 use super::assembly::{Assembly, Unpublished};
+use super::contents::entry;
 use super::graph::InstanceId;
 use super::holds::Holds;
 use super::members::Member;
@@ -22,7 +23,8 @@ struct HeldResource<'a> {
     url: &'a TypeUrl,
     /// The cause, if all of the resource is held.
     whole: Option<&'a PartError>,
-    members: BTreeMap<&'a Name, &'a PartError>,
+    /// The held members, which are all of both versions if the whole resource is held.
+    members: BTreeMap<Name, &'a PartError>,
     /// Whether a held member has changed since the last publication. Otherwise the newer values are all in other members.
     has_new_content: bool,
 }
@@ -108,8 +110,15 @@ impl Assembly {
                 has_new_content: false,
             });
             match &piece.member {
-                Some(name) => _ = held.members.insert(name, cause),
-                None => held.whole = Some(cause),
+                Some(name) => _ = held.members.insert(name.clone(), cause),
+                None => {
+                    let key = piece.key();
+                    let kept = holds.reverted.get(&key).and_then(Option::as_ref);
+                    let versions = kept.into_iter().chain(entry(&self.contents.snapshot, &key));
+                    let names = versions.flat_map(Piece::members).filter_map(|it| it.member);
+                    held.members.extend(names.map(|name| (name, cause)));
+                    (held.whole, held.has_new_content) = (Some(cause), true);
+                }
             }
             let is_known = |it: &Piece| last.is_some_and(|(_, pieces)| pieces.contains(it));
             held.has_new_content |=
@@ -164,7 +173,7 @@ impl Assembly {
         held: Option<&HeldResource<'a>>,
         waiters: &mut Vec<Waiter<'a>>,
     ) {
-        let divided = held.filter(|held| held.whole.is_none());
+        let divided = held.filter(|held| !held.members.is_empty());
         // The flag is set while the part can still be in several members.
         let mut ahead = vec![(top, divided.is_some())];
         let mut visited = BTreeSet::from([top.member.id()]);

@@ -28,7 +28,7 @@ pub(super) struct Holds {
     /// The last good resources of failed or denied parts that the group never had.
     spares: BTreeMap<Key, Resource>,
     /// The resources that `pieces` replace or remove.
-    reverted: BTreeMap<Key, Option<Resource>>,
+    pub(super) reverted: BTreeMap<Key, Option<Resource>>,
     /// The parts whose results are not published completely.
     pub(super) parts: Map<InstanceId, Arc<Held>>,
     /// Those of `parts` whose resources are all published, except for single virtual hosts or filter chains.
@@ -148,17 +148,7 @@ impl Assembly {
         if previous.is_some() {
             self.hold_new_referrers(&change, [old, &next], &mut holds);
         }
-        let mut waiting = change.members(holds.pieces.keys().cloned());
-        // A first snapshot has other rules than the next one, and a discovered host competes with those of its route configuration.
-        let is_known = previous.is_some() && waiting.keys().all(|it| it.type_url != VIRTUAL_HOST);
-        holds.involved = is_known.then(|| waiting.keys().map(Piece::key).collect());
-        waiting.retain(|piece, seed| piece == seed || change.is_changed(piece));
-        // In a first snapshot, no listener has an address that another one could take.
-        waiting.retain(|piece, seed| {
-            let is_rival =
-                [piece, seed].iter().all(|it| it.type_url == LISTENER) && piece.name != seed.name;
-            previous.is_some() || !is_rival
-        });
+        let waiting = self.find_waiting(&change, &next, previous.is_none(), &mut holds);
         let caused = waiting
             .iter()
             .map(|(piece, seed)| (piece.clone(), holds.pieces[seed].clone()));
@@ -175,6 +165,39 @@ impl Assembly {
         }
         self.hold_parts(&mut holds, references);
         holds
+    }
+
+    /// The held pieces and those that must wait with them, each with its seed in `holds.pieces`.
+    fn find_waiting(
+        &self,
+        change: &Pieces<'_>,
+        next: &Snapshot,
+        is_first: bool,
+        holds: &mut Holds,
+    ) -> BTreeMap<Piece, Piece> {
+        let siblings = self.siblings(change, next, is_first);
+        loop {
+            let mut waiting = change.members(holds.pieces.keys().cloned());
+            let mut involved = BTreeSet::from_iter(waiting.keys().map(Piece::key));
+            waiting.retain(|piece, seed| piece == seed || change.is_changed(piece));
+            // In a first snapshot, no listener has an address that another one could take.
+            waiting.retain(|piece, seed| {
+                let are_listeners = [piece, seed].iter().all(|it| it.type_url == LISTENER);
+                !(is_first && are_listeners && piece.name != seed.name)
+            });
+            let missing = siblings.missing(&waiting);
+            if missing.is_empty() {
+                // A first snapshot has other rules than the next one, and a discovered host competes with those of its route configuration.
+                let is_known = !is_first && involved.iter().all(|(url, _)| *url != VIRTUAL_HOST);
+                involved.extend(self.resources_around(siblings.parts(&waiting).into_keys()));
+                holds.involved = is_known.then_some(involved);
+                return waiting;
+            }
+            for (piece, seed) in missing {
+                let cause = holds.pieces[&seed].clone();
+                holds.pieces.insert(piece, cause);
+            }
+        }
     }
 
     /// Returns the error of a failed part whose published resources are unknown.

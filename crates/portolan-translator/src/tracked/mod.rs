@@ -14,7 +14,8 @@
 //   jobs for different models work at the same time, and no lock is held while a function runs.
 // - Apart from the last good run behind a failed one, the runs depend only on the model. The rest of the history belongs to the
 //   group: its `assembly` puts the runs of its `members` together, `holds` keeps published pieces in place of failed and denied
-//   ones, and `blame` finds the parts of these pieces. An edit that is `unrelated` to the holds leaves them as they are.
+//   ones, with their `siblings`, and `blame` finds the parts of these pieces. An edit that is `unrelated` to the holds leaves them as
+//   they are.
 // - Each part has a `standing` in each of its groups. `status` combines it with the answers of the nodes, and `watch` follows it.
 
 mod assembly;
@@ -35,6 +36,7 @@ mod reader;
 mod reads;
 mod rows;
 mod run;
+mod siblings;
 mod standing;
 mod status;
 mod tables;

@@ -145,7 +145,10 @@ impl Reader {
     /// function adds which reads its value, directly or not. The parts whose values this part reads belong to the host too.
     ///
     /// A finding, a NACK or a quarantine of the host then appears in the [status](crate::Publisher::part_status) of these parts, and
-    /// one of another host does not. The call changes no resource.
+    /// one of another host does not.
+    ///
+    /// All virtual hosts and filter chains that one part names wait together: while a finding holds a change of one, the others keep their
+    /// published version too. So name the pieces of one host in one part, and those of different hosts in different parts.
     ///
     /// Call it before the part can fail. If a restart leaves out so many invalid hosts that the mass deletion guard denies the
     /// snapshot, the named ones then keep their stored version, and the other hosts are published.

@@ -10,5 +10,6 @@ mod gateway;
 mod last_good;
 mod random;
 mod restarts;
+mod siblings;
 mod status;
 mod unrelated;
