@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use portolan_core::ResourceTypes;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
+use portolan_core::{Name, ResourceTypes};
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
 
 use crate::api::{NodeState, NodeVerdict};
@@ -138,6 +138,9 @@ impl NodeVerdict {
         ty: &TypeStatus,
         types: &ResourceTypes,
     ) -> Option<Self> {
+        if let Some(verdict) = Self::of_pending(stream, ty, types) {
+            return Some(verdict);
+        }
         let is_needed = stream.unsettled_since().is_some() || *ty.type_url() == SECRET;
         let is_subscribed = ty.is_wildcard() || (ty.names() > 0 && is_needed);
         if !is_subscribed || ty.sent().is_some() || ty.accepted_version().is_some() {
@@ -159,6 +162,22 @@ impl NodeVerdict {
         Some(Self::behind(
             since.unwrap_or_else(|| stream.connected_since()),
             reason,
+        ))
+    }
+
+    /// A SotW client that reconnects does not name its resources, so it counts as waiting even if it has a version of a pending one.
+    fn of_pending(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Option<Self> {
+        let (first, len) = ty.awaited()?;
+        let kind = types.get(ty.type_url().as_str()).short_name().to_owned();
+        let names = Vec::from_iter(first.iter().map(Name::as_str)).join(", ");
+        let more = match len - first.len() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        let since = stream.unsettled_since();
+        Some(Self::behind(
+            since.unwrap_or_else(|| stream.connected_since()),
+            format!("waits for the source of {kind} {names}{more}"),
         ))
     }
 

@@ -102,6 +102,14 @@ pub enum Event {
         /// Whether the client still NACKs a resource of another type.
         rejecting: bool,
     },
+    /// The pending names that keep the client from settling have changed. Only for the status of a stream.
+    #[doc(hidden)]
+    AwaitsPending {
+        /// The type.
+        type_url: TypeUrl,
+        /// All these names. Empty if the wait has ended.
+        names: Vec<Name>,
+    },
     /// A response exceeds [`SessionConfig::with_max_response`](crate::SessionConfig::with_max_response) and cannot be split:
     /// it holds a single resource, or its type does not allow it. It is sent. A gRPC client whose message limit is lower
     /// closes the stream, each time that it reconnects.

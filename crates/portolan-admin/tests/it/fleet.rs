@@ -211,3 +211,33 @@ async fn a_node_is_behind_if_it_requests_a_secret_without_a_source_after_it_has_
         ["latest", "behind"]
     );
 }
+
+#[tokio::test]
+async fn the_reason_of_a_node_names_the_pending_secrets_that_it_waits_for() {
+    use portolan_core::well_known::SECRET;
+    use portolan_core::{Resource, Snapshot};
+    let (bed, names) = (Bed::new(), ["a", "b", "c", "d", "e"]);
+    let publish = |found: usize| {
+        let mut snapshot = Snapshot::builder();
+        for (at, name) in names.into_iter().enumerate() {
+            snapshot.put_entry(match at < found {
+                true => Resource::builder(SECRET, name, Vec::new()).build().unwrap(),
+                false => Resource::pending(SECRET, name).unwrap(),
+            });
+        }
+        let _ = bed.snapshots.set(&"edge".to_owned(), snapshot.build());
+    };
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    client.subscribe(&SECRET, &names);
+    let path = "/api/v1/nodes/n";
+    for (found, awaited) in [(1, "b, c, d and 1 more"), (4, "e")] {
+        publish(found);
+        client.accept().await.unwrap();
+        let reason = format!("waits for the source of SDS {awaited}");
+        let node = bed.json_when(path, |node| node["reason"] == *reason).await;
+        assert_eq!(node["streams"][0]["types"][0]["state"], "behind");
+    }
+    publish(names.len());
+    client.accept().await.unwrap();
+    bed.json_when(path, |node| node["state"] == "latest").await;
+}

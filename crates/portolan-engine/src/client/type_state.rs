@@ -1,6 +1,6 @@
 use alloc::vec::Vec;
 
-use portolan_core::{Name, OnInvalid, ResourceSet, ResourceType, SotwMode, TypeUrl};
+use portolan_core::{Name, OnInvalid, ResourceSet, ResourceType, Snapshot, SotwMode, TypeUrl};
 
 use super::{
     Delivered, InFlight, NackedBatches, NackedResources, PendingReplies, ReplyReason,
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::subscription::Subscription;
 use crate::transition::{ClientState, Status};
-use crate::{Nonce, Variant};
+use crate::{Event, Nonce, Variant};
 
 /// The state of one type on a stream. Types do not share any state (C-045).
 #[derive(Debug)]
@@ -22,6 +22,8 @@ pub(crate) struct TypeState {
     pub(crate) ttls: Ttls,
     /// Whether resources were left unsent because the client named their versions from an earlier stream.
     pub(crate) is_resumed: bool,
+    /// The names in the last [`Event::AwaitsPending`].
+    awaited: Vec<Name>,
 }
 
 impl TypeState {
@@ -35,6 +37,7 @@ impl TypeState {
             nacked: NackedResources::new(max_unacked),
             ttls: Ttls::default(),
             is_resumed: false,
+            awaited: Vec::new(),
         }
     }
 
@@ -118,6 +121,18 @@ impl TypeState {
                 && !is_found(name)
         });
         pending.cloned().collect()
+    }
+
+    /// The event for a change of the [awaited names](Self::awaited_lookups) since the last call.
+    pub(crate) fn note_awaited(&mut self, snapshot: &Snapshot) -> Option<Event> {
+        let set = (!self.replies.is_empty()).then(|| snapshot.set(self.url()));
+        let names = set.flatten().map(|set| self.awaited_lookups(set));
+        let names = names.unwrap_or_default();
+        (names != self.awaited).then(|| {
+            self.awaited.clone_from(&names);
+            let type_url = self.url().clone();
+            Event::AwaitsPending { type_url, names }
+        })
     }
 
     /// Whether a reply would delete resources that the client has from an earlier stream, because their lookup has not ended.

@@ -217,6 +217,7 @@ impl Turn {
         client.config_source_resends.last_turn = has_sources.then(|| self.snapshot.clone());
         let waits = client.stream.config.nack_retry();
         for state in &mut client.types {
+            client.events.extend(state.note_awaited(&self.snapshot));
             if state.in_flight.is_settled() && !state.has_suspects_to_send() {
                 let has_nacked = !state.nacked.is_empty() && !state.nacked.names().is_empty();
                 state.nacked.retry.schedule(has_nacked, waits, now);

@@ -286,6 +286,10 @@ fn log_progress(event: &Event, suppressed: u64) {
                 "subscription changed"
             );
         }
+        Event::AwaitsPending { type_url, names } => {
+            let names = names.len();
+            tracing::debug!(type_url = type_url.as_str(), names, "pending names changed");
+        }
         other => tracing::debug!(event = ?other),
     }
 }

@@ -118,6 +118,9 @@ impl StreamProgress {
                 self.of_type(type_url, full_state).clear_rejection()
             }
             Event::Resent { type_url, .. } => self.of_type(type_url, full_state).note_resent(),
+            Event::AwaitsPending { type_url, names } => {
+                self.of_type(type_url, full_state).note_awaited(names);
+            }
             Event::Settled {
                 generation,
                 rejecting,

@@ -1,10 +1,13 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::{Generation, TypeUrl, Version};
+use portolan_core::{Generation, Name, TypeUrl, Version};
 use portolan_engine::Nonce;
 
 use super::TransitionStatus;
+
+/// Maximum number of pending names in a status.
+const MAX_AWAITED: usize = 3;
 
 /// The status of one type on a stream.
 #[derive(Clone, Debug)]
@@ -23,6 +26,8 @@ pub struct TypeStatus {
     resent: usize,
     /// The newest response with an ACK or NACK.
     answered: Option<Nonce>,
+    /// Behind a pointer, because most streams never wait for a pending name.
+    awaited: Option<Arc<(Vec<Name>, usize)>>,
     pub(super) transition: TransitionStatus,
 }
 
@@ -39,6 +44,7 @@ impl TypeStatus {
             rejection: None,
             resent: 0,
             answered: None,
+            awaited: None,
             transition: TransitionStatus::default(),
         }
     }
@@ -74,6 +80,19 @@ impl TypeStatus {
             rejection.since = last.since;
         }
         self.rejection = Some(rejection);
+    }
+
+    pub(super) fn note_awaited(&mut self, names: &[Name]) {
+        let first = Vec::from_iter(names.iter().take(MAX_AWAITED).cloned());
+        self.awaited = (!names.is_empty()).then(|| Arc::new((first, names.len())));
+    }
+
+    /// The first pending names for which the client waits, and the number of all.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaited(&self) -> Option<(&[Name], usize)> {
+        let (first, len) = self.awaited.as_deref()?;
+        Some((first, *len))
     }
 
     pub(super) fn note_resent(&mut self) {
