@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use portolan_harness::{Program, exchange};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const SHOP: &str = include_str!("../../tenant.json");
@@ -117,4 +117,38 @@ fn a_path_parameter_does_not_pass_a_deny_rule() {
         ["/cart%3Bx", "/admin", "/admin%3Bx"].map(is_forwarded),
         [true, false, false]
     );
+}
+
+#[test]
+fn a_backend_that_only_stored_hosts_use_is_withheld_and_not_unused() {
+    let document = |prefix: &str| {
+        let mut document = json!({"hosts": {}, "backends": {"spare": {"endpoints": []}}});
+        for name in (0..20).map(|number| format!("app{number}")) {
+            let rule =
+                json!({"path": {"prefix": "/"}, "action": {"forward": format!("{prefix}{name}")}});
+            document["hosts"][&name] =
+                json!({"domain": format!("{name}.shop.example"), "rules": [rule]});
+            document["backends"][&name] = json!({"endpoints": ["127.0.0.1:9000"]});
+        }
+        document.to_string()
+    };
+    let state = TempDir::new().unwrap();
+    let gateway = Gateway::start(&state);
+    assert_eq!(gateway.call("PUT", "shop", &document("")).0, 202);
+    // The configuration is served after its write to the disk.
+    let target = "GET /api/v1/groups/edge/explain?url=http://app0.shop.example:10080/";
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !exchange(&gateway.admin, target, &[], "").contains("shop/app0") {
+        assert!(Instant::now() < deadline);
+        sleep(Duration::from_millis(20));
+    }
+    assert_eq!(gateway.call("PUT", "shop", &document("typo-")).0, 202);
+    drop(gateway);
+
+    let status = Gateway::start(&state).call("GET", "shop", "").1;
+    let status: Value = serde_json::from_str(&status).unwrap();
+    for kind in ["backends", "endpoints"] {
+        assert_eq!(status[kind]["app0"]["withheld"], true, "{status}");
+        assert_eq!(status[kind]["spare"]["text"], "not used by any group");
+    }
 }

@@ -22,7 +22,8 @@ use crate::{DeliveryTracker, Publisher, Rejection};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartStatus {
-    /// The groups that include the part or read its value. With 0, the part has not run, so it has no error either.
+    /// The groups that include the part or read its value. With 0, the part has not run, so it has no error either. A held or stored
+    /// piece can still use a resource that the part added earlier.
     pub groups: usize,
     /// The connected nodes of these groups.
     pub nodes: usize,

@@ -12,12 +12,16 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::get;
+use portolan::cache::SnapshotCacheWriter;
+use portolan::core::well_known::{CLUSTER, ENDPOINT, SECRET};
+use portolan::core::{Lookup, TypeUrl};
 use portolan::prelude::*;
 use portolan::tracked::{Part, PartStatus, Table, Tables};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::task::block_in_place;
 
+use crate::GROUP;
 use crate::model::{ADDRESSES, CERTIFICATES, HEALTH_CHECKS, HOSTS, Tenant, names};
 use crate::translate::{BACKEND, CERTIFICATE, ENDPOINTS, HOST};
 
@@ -25,6 +29,7 @@ type Reply<T> = Result<T, (StatusCode, String)>;
 
 pub(crate) struct Api {
     publisher: Publisher<Tables, String>,
+    snapshots: SnapshotCacheWriter<String>,
     /// The lock gives the files and the model the same order of changes.
     directory: Mutex<PathBuf>,
 }
@@ -32,7 +37,7 @@ pub(crate) struct Api {
 impl Api {
     /// Publishes the stored tenants in one edit, because the first model must be complete.
     pub(crate) fn open(
-        publisher: Publisher<Tables, String>,
+        plane: &ControlPlane<Tables, String>,
         directory: PathBuf,
     ) -> Result<Self, BoxError> {
         fs::create_dir_all(&directory)?;
@@ -46,9 +51,11 @@ impl Api {
                 tenant.write(name, &mut stored);
             }
         }
+        let publisher = plane.publisher().clone();
         publisher.queue_edit(Change::config(), |model| *model = stored)?;
         Ok(Self {
             publisher,
+            snapshots: plane.snapshots().clone(),
             directory: Mutex::new(directory),
         })
     }
@@ -60,23 +67,28 @@ impl Api {
             .with_state(Arc::new(self))
     }
 
-    /// The status of each object that a tenant has in this table.
+    /// The status of each object that a tenant has in this table. Its part adds a resource of the type `adds` that is named like its key.
     fn statuses<V, T>(
         &self,
         tenant: &str,
         table: Table<V>,
         part: Part<T>,
+        adds: Option<&TypeUrl>,
     ) -> BTreeMap<String, Value>
     where
         V: PartialEq + Send + Sync + 'static,
         T: PartialEq + Send + Sync + 'static,
     {
         let model = self.publisher.tables().unwrap_or_default();
+        let snapshot = self.snapshots.get(&GROUP.to_owned());
+        let snapshot = snapshot.unwrap_or_else(Snapshot::empty);
         let status = |name: String| {
-            let status = self
-                .publisher
-                .part_status(part, &format!("{tenant}/{name}"));
-            (name, describe(&status))
+            let key = format!("{tenant}/{name}");
+            let status = self.publisher.part_status(part, &key);
+            // A part that no host includes does not run, so the library cannot know that a held host still uses its resource.
+            let is_published = |url| !matches!(snapshot.lookup(url, &key), Lookup::Absent);
+            let is_kept = status.groups == 0 && adds.is_some_and(is_published);
+            (name, describe(&status, is_kept))
         };
         names(&model, table, tenant)
             .into_iter()
@@ -122,22 +134,27 @@ async fn status(State(api): State<Arc<Api>>, Path(name): Path<String>) -> Reply<
     // Without this, the status could describe the document before the last `PUT`.
     api.publisher.flush().await.map_err(failed)?;
     let status = json!({
-        "hosts": api.statuses(&name, HOSTS, HOST),
-        "backends": api.statuses(&name, HEALTH_CHECKS, BACKEND),
-        "endpoints": api.statuses(&name, ADDRESSES, ENDPOINTS),
-        "certificates": api.statuses(&name, CERTIFICATES, CERTIFICATE),
+        "hosts": api.statuses(&name, HOSTS, HOST, None),
+        "backends": api.statuses(&name, HEALTH_CHECKS, BACKEND, Some(&CLUSTER)),
+        "endpoints": api.statuses(&name, ADDRESSES, ENDPOINTS, Some(&ENDPOINT)),
+        "certificates": api.statuses(&name, CERTIFICATES, CERTIFICATE, Some(&SECRET)),
     });
     Ok(format!("{status:#}\n"))
 }
 
-fn describe(status: &PartStatus) -> Value {
+fn describe(status: &PartStatus, is_kept: bool) -> Value {
+    let text = match is_kept {
+        true => "withheld: a host that cannot be updated still uses the last published version"
+            .to_owned(),
+        false => status.to_string(),
+    };
     json!({
-        "text": status.to_string(),
+        "text": text,
         "nodes": status.nodes,
         "acked": status.acked,
         "nacked": status.nacked,
         "failed": status.error.is_some(),
-        "withheld": status.withheld.is_some(),
+        "withheld": is_kept || status.withheld.is_some(),
     })
 }
 

@@ -78,7 +78,7 @@ async fn main() -> Result<(), BoxError> {
         }
     });
 
-    let api = Api::open(plane.publisher().clone(), args.state.join("tenants"))?;
+    let api = Api::open(&plane, args.state.join("tenants"))?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.api)).await?;
     println!("the API is at {}", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, api.routes()).into_future());
