@@ -134,7 +134,7 @@ fn only_waits_for_secrets(progress: &ProgressJson) -> bool {
     progress.waiting.count > 0
         && progress.rolling_out.count == 0
         && progress.replicas.count == 0
-        && waiting.all(|node| node.reason == "waits for the source of SDS")
+        && waiting.all(|node| node.reason.starts_with("waits for the source of SDS"))
 }
 
 fn summary(progress: &ProgressJson) -> String {

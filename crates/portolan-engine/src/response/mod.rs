@@ -1,5 +1,6 @@
 //! Composes and sends responses.
 
+mod delivery;
 mod diff;
 mod encoding;
 mod find_invalid;

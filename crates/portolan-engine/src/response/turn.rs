@@ -11,7 +11,7 @@ use portolan_core::{
 };
 
 use super::{Changes, Context, Outcome, Payload, compose, version};
-use crate::client::{Client, InitialReply, ReplyReason, TypeState};
+use crate::client::{Client, ReplyReason, TypeState};
 use crate::transition::Planner;
 use crate::{Event, Response, Scope};
 
@@ -554,48 +554,5 @@ impl Payload {
             .retain(|name| is_subscribed(name) && !replies.is_subscribed(name));
         self.missing.retain(|name| subscription.covers_name(name));
         self
-    }
-}
-
-impl TypeState {
-    /// A client that reconnects with the version of the set has all its resources. Their TTLs must be sent in any case.
-    fn trust_resumed_version(&mut self, set: &ResourceSet, timed: bool) {
-        self.is_resumed |= self.replies.resumes_versions();
-        if let Some(InitialReply::ResumeVersion(version)) = self.replies.initial()
-            && !(timed && set.is_timed())
-            && version::proves_all(version, set)
-        {
-            self.delivered.replace(set);
-            self.replies.skip_initial();
-            self.is_resumed = true;
-        }
-    }
-
-    /// Notes the resources that the client has after a response.
-    fn note_delivered(
-        &mut self,
-        set: &ResourceSet,
-        payload: Option<&Payload>,
-        is_complete: bool,
-        timed: bool,
-        now: Duration,
-    ) {
-        if is_complete {
-            if timed {
-                let nothing = Selection::none();
-                let sent = payload.map_or(&nothing, |payload| &payload.resources);
-                self.update_ttls(set, sent, now);
-            }
-            match self.is_full_state() {
-                true => self.delivered.replace(set),
-                false => self.delivered.update(set),
-            }
-        } else if let Some(payload) = payload {
-            // An error that is also reported as removed counts as the error.
-            let removed = payload.removed.iter();
-            removed.for_each(|name| self.delivered.remove(name));
-            let resources = payload.resources.iter();
-            resources.for_each(|resource| self.delivered.insert(resource));
-        }
     }
 }
