@@ -95,12 +95,14 @@ async fn a_node_follows_an_outage_a_restart_and_an_expired_watch() -> TestResult
     server.put_endpoint("shop", 3).await?;
     println!("after the expiry: {:.1?}", node.routes_to("shop", 3).await?);
 
-    let holdings = node.holdings();
-    assert_eq!(
-        (holdings.resent.len(), holdings.broken.len()),
-        (0, 0),
-        "{holdings:?}"
-    );
+    {
+        let holdings = node.holdings();
+        assert_eq!(
+            (holdings.resent.len(), holdings.broken.len()),
+            (0, 0),
+            "{holdings:?}"
+        );
+    }
     a_selector_without_a_match_causes_no_scan(&server).await
 }
 

@@ -31,7 +31,7 @@ const LINES: &[&str] = &[
     "serve dir --bootstrap ../../deploy/compose/envoy.yaml --expect b --rollout 25% --check-error-rates --allow-idle-canaries",
     "check a --bootstrap ../../deploy/compose/envoy.yaml --expect b",
     "export dir --to a --bootstrap ../../deploy/compose/envoy.yaml",
-    "bootstrap --id n --metadata a=b --metadata c=d --load-reports --from a",
+    "bootstrap --id n --metadata a=b --metadata c=d --load-reports --from ../../deploy/compose/envoy.yaml",
     "explain dir http://a/ --group g -X POST -H a:b --connect-to ::127.0.0.1:1 --all --json",
     "explain dir http://a/ --request PUT --header a:b --type Cluster --descriptors a --external Cluster --bootstrap ../../deploy/compose/envoy.yaml --exclude a",
     "explain dir http://a/ -I",
