@@ -1,4 +1,4 @@
-//! What a client does with the result of each builder.
+//! The behaviour of a client with the result of each builder.
 
 use std::net::SocketAddr;
 use std::time::Duration;
