@@ -13,10 +13,14 @@ use crate::fleet::{Cohort, FleetState};
 
 /// The longest pause between the configurations of one change.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
-/// A cohort is open for at most the first time, so that a busy mesh gets verdicts. Each of its configurations adds the second
-/// time, because a model needs longer to reach more groups.
+/// A cohort is open for at most this time and its [`spread`], so that a busy mesh gets verdicts.
 const MAX_OPEN: Duration = Duration::from_secs(30);
 const PER_CONFIG: Duration = Duration::from_millis(20);
+
+/// The time that a model may need from the first group of a cohort to the last.
+pub(super) fn spread(cohort: &Cohort) -> Duration {
+    PER_CONFIG * cohort.size() as u32
+}
 
 /// The cohorts in their first step, as this replica has seen them. All times are on its own clock.
 #[derive(Debug, Default)]
@@ -65,7 +69,7 @@ impl Intake {
     pub(super) fn is_open(&self, cohort: &Cohort, age: Duration, now: Duration) -> bool {
         let arrived = now.saturating_sub(age.min(MAX_OPEN));
         self.cohorts.get(&cohort.id).is_some_and(|seen| {
-            arrived < seen.first + MAX_OPEN + PER_CONFIG * cohort.size() as u32
+            arrived < seen.first + MAX_OPEN + spread(cohort)
                 && arrived < seen.grew.1 + MAX_PAUSE
                 && !(seen.is_outdated && cohort.failure().is_some())
         })

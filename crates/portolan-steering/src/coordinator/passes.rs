@@ -9,13 +9,15 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use super::cohorts::{Cohorts, Joining};
+use super::intake::spread;
 use super::member::{BATCH, Member};
 use super::withheld;
 use crate::config::ConfigId;
 use crate::driver::{Driver, IDLE_TICK, PAUSE, TICK};
 use crate::fleet::{Ballot, CohortProgress, Fleet, FleetChange, FleetState, ReplicaReport, View};
 
-/// The time that a correction has to reach all groups and replicas, before the remaining groups of a failed cohort start again.
+/// A correction has this time and the [`spread`] of a failed cohort to reach all groups and replicas. The remaining groups then start
+/// again. If they did so earlier, the correction would overtake their new rollout, and continue in a cohort without the canaries.
 const CORRECTION: Duration = Duration::from_secs(15);
 /// The votes that a replica reports, those with the most voters first.
 const MAX_BALLOTS: usize = 256;
@@ -167,9 +169,10 @@ impl Fleet {
     }
 
     fn retry_corrected(&self, retries: &mut BTreeMap<ConfigId, Duration>, groups: &[Member]) {
-        let now = self.settings.clock.elapsed();
+        let (state, now) = (self.state(), self.settings.clock.elapsed());
         for cohort in groups.iter().filter_map(|(_, group)| group.corrected) {
-            retries.entry(cohort).or_insert(now + CORRECTION);
+            let spread = state.cohort(cohort).map(spread).unwrap_or_default();
+            retries.entry(cohort).or_insert(now + CORRECTION + spread);
         }
         retries.retain(|cohort, due| {
             if *due <= now {

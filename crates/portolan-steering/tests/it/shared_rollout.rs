@@ -367,6 +367,23 @@ async fn a_correction_right_after_a_failure_does_not_inherit_it() {
     assert_eq!(mesh.revisions(), "2".repeat(12));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_slow_correction_of_many_groups_stays_with_its_canaries() {
+    let mut mesh = Mesh::start(in_steps, 240).await;
+    mesh.publish(|group| own(group, BAD));
+    mesh.run(8).await;
+    // The correction is invalid too, and reaches its last group after 19 s.
+    for node in 0..mesh.nodes.len() {
+        let (group, replica) = (mesh.nodes[node].group.clone(), mesh.nodes[node].replica);
+        let _ = mesh.replicas[replica].set(&group, own(&group, BAD + 1));
+        if node % 12 == 11 {
+            mesh.run(1).await;
+        }
+    }
+    mesh.run(15).await;
+    assert_eq!(mesh.nacking(), [0, 1, 2]);
+}
+
 /// With at most four small groups on a replica, each has a record. The group `both` has a node on each replica.
 #[tokio::test(start_paused = true)]
 async fn a_group_with_a_record_is_rolled_back_alone_unless_its_node_on_another_replica_acks() {
