@@ -4,7 +4,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use portolan_core::internal::text::cut;
-use portolan_core::well_known::CLUSTER;
+use portolan_core::well_known::{CLUSTER, SECRET};
 use portolan_core::{Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
 
 use super::answer::Answer;
@@ -190,12 +190,7 @@ impl Stream {
         let content = loaded
             .filter(|loaded| loaded.snapshot.id() == turn.loaded.id())?
             .content;
-        let nacked: Vec<_> = turn
-            .nacked?
-            .iter()
-            .filter(|url| self.steered.contains(url))
-            .cloned()
-            .collect();
+        let nacked = self.nacked_types(turn)?;
         let is_delayed = |url: &&TypeUrl| {
             let (loaded, permitted) = (set_of(turn.loaded, url), set_of(turn.permitted, url));
             !loaded.same_content(&permitted) && !loaded.diff_from(&permitted).upserts().is_empty()
@@ -238,6 +233,24 @@ impl Stream {
             rejected,
             delayed,
         }))
+    }
+
+    /// The steered types that the client NACKed, or `None` until it has answered.
+    ///
+    /// A secret can stay pending for as long as its source is invalid. A client that only waits for such secrets has answered, or one
+    /// tenant's mistake would stop all searches and rollouts.
+    fn nacked_types(&self, turn: &TurnEnd<'_>) -> Option<Vec<TypeUrl>> {
+        let has_pending = |url: &TypeUrl| set_of(turn.permitted, url).has_pending();
+        let mut nacked = match (turn.nacked, turn.unanswered) {
+            (Some(nacked), _) => nacked.to_vec(),
+            (None, Some([])) if has_pending(&SECRET) && !self.steered.iter().any(has_pending) => {
+                turn.rejected.iter().map(|(url, ..)| url.clone()).collect()
+            }
+            _ => return None,
+        };
+        nacked.dedup();
+        nacked.retain(|url| self.steered.contains(url));
+        Some(nacked)
     }
 
     /// Frees the snapshots that only a search needs.

@@ -209,3 +209,27 @@ async fn a_replica_without_the_old_secret_gives_new_nodes_the_target_of_the_roll
     );
     assert!(fleet.iter().all(|envoy| envoy.client.missing().is_empty()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_wait_for_a_pending_secret_take_part_in_searches_and_rollouts() {
+    let waiting = |cluster: &str| {
+        let listener = fixture::tcp_listener("tls").uses_secret("late");
+        let mut out = with(&model(cluster), [listener]).edit();
+        out.upsert_pending(&SECRET, "late").unwrap();
+        out.build()
+    };
+    let invalid = with(&waiting("b"), [fixture::static_cluster("x").bad()]);
+    for (steering, next, quarantined) in [
+        (Steering::builder().with_quarantine(), invalid, 1),
+        (in_steps(), waiting("b"), 0),
+    ] {
+        let replica = Replica::start(steering);
+        replica.publish(&waiting("a"));
+        let mut fleet = replica.envoys(0..6);
+        run(&mut fleet, 20).await;
+        replica.publish(&next);
+        run(&mut fleet, 60).await;
+        assert_eq!(replica.status().quarantine.len(), quarantined);
+        assert_eq!(routes(&fleet), "bbbbbb");
+    }
+}
