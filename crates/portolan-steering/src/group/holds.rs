@@ -173,7 +173,10 @@ impl Group {
                 true => " in a version that the source no longer has",
                 false => "",
             };
-            let text = format!("{part} is quarantined{note}: {}", suspect.error);
+            let tie = (suspect.tied_to.as_ref())
+                .map(|host| format!(", together with {host:?}, which can be the cause instead"));
+            let (tie, error) = (tie.unwrap_or_default(), &suspect.error);
+            let text = format!("{part} is quarantined{note}{tie}: {error}");
             (HoldCause::Quarantine, text, suspect.since.unwrap_or(since))
         }))
     }

@@ -212,6 +212,7 @@ impl Group {
                 voter: stream.voter.clone(),
                 client: stream.client.clone(),
                 error: error.clone(),
+                tied_to: units.tied_host(part),
                 fallback: fallback.id,
                 quorum: self.settings.quorum,
             })

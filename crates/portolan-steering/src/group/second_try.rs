@@ -87,6 +87,7 @@ impl Group {
             voter: voter.clone(),
             client: client.clone(),
             error: suspect.error.clone(),
+            tied_to: suspect.tied_to.clone(),
             fallback,
             quorum: suspect.voters.len(),
         })

@@ -29,7 +29,9 @@ impl Group {
             let (part, title) = (&suspect.finding.part, suspect.finding.part.to_string());
             let hold = holds.iter().find(|hold| hold.reason.starts_with(&title))?;
             let (url, name) = (part.type_url.as_str().into(), part.name.as_str().into());
-            Some((url, name, part.host.as_deref().map(Into::into), text(hold)))
+            // The error of tied hosts can belong to another tenant, so only the whole route configuration gets it.
+            let host = part.host.as_deref().filter(|_| suspect.tied_to.is_none());
+            Some((url, name, host.map(Into::into), text(hold)))
         });
         Some(Withheld {
             reason: text(hold),

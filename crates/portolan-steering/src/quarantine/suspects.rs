@@ -35,6 +35,9 @@ pub(crate) struct Finding {
 pub(crate) struct Suspect {
     pub(crate) finding: Finding,
     pub(crate) error: String,
+    /// Another changed virtual host that no probe could separate from the part. The error can belong to either.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tied_to: Option<String>,
     /// The client version of each voter.
     pub(crate) voters: BTreeMap<String, String>,
     /// The number of nodes that ACKed the part, by client version.
@@ -78,6 +81,8 @@ pub(crate) struct Vote {
     pub(crate) voter: String,
     pub(crate) client: String,
     pub(crate) error: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tied_to: Option<String>,
     pub(crate) fallback: ConfigId,
     pub(crate) quorum: usize,
 }
@@ -204,6 +209,7 @@ impl Quarantine {
         self.0.push(Suspect {
             finding: vote.finding.clone(),
             error: vote.error.clone(),
+            tied_to: vote.tied_to.clone(),
             voters: BTreeMap::new(),
             acked: BTreeMap::new(),
             fallback: None,

@@ -48,6 +48,18 @@ impl<'a> Units<'a> {
             .collect()
     }
 
+    /// Another new or changed virtual host of the same route configuration and unit. A probe has both hosts or neither.
+    pub(crate) fn tied_host(&self, part: &StoredPiece) -> Option<String> {
+        let own = part.host.as_ref()?;
+        let mut members = self.changed_members(vec![part.clone()]).into_iter();
+        let is_tied = |it: &StoredPiece| {
+            (&it.type_url, &it.name) == (&part.type_url, &part.name)
+                && it.host.as_ref().is_some_and(|host| host != own)
+                && self.hashes(&it.piece())[1].is_some()
+        };
+        members.find(is_tied)?.host
+    }
+
     /// A hash of the members of a part's unit, their replacements, and the changes that can have caused the NACK.
     ///
     /// Voters must agree on it, and the quarantine ends when it changes. Otherwise a later change could add a part to the unit that

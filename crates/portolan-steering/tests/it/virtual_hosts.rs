@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use portolan_core::Snapshot;
 use portolan_core::well_known::ROUTE;
+use portolan_core::{Snapshot, SnapshotWriter};
 use portolan_resources::{AddTyped, build};
 use portolan_steering::Steering;
 use portolan_testkit::{Pair, PlainClient, Setup};
 
-use crate::bed::Replica;
+use crate::bed::{GROUP, Replica};
 use crate::subscriptions::pass;
 
 const HOSTS: [&str; 3] = ["one", "two", "three"];
@@ -90,5 +90,34 @@ async fn neighbours_that_change_constantly_do_not_prolong_the_search_or_lose_an_
             let versions = Vec::from_iter(versions);
             assert!(versions.is_sorted(), "{host}: {versions:?}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_of_hosts_that_exchange_a_domain_is_given_to_neither() {
+    let model = |hosts: &[(&str, &str, &str)]| {
+        let hosts = hosts.iter().map(|(name, domain, prefix)| {
+            build::virtual_host(*name, [*domain], [build::https_redirect(*prefix)])
+        });
+        let mut out = Snapshot::builder();
+        out.add(&build::route_configuration("r", hosts)).unwrap();
+        out.build()
+    };
+    for (next, blamed) in [
+        (&[("one", "c", INVALID), ("two", "a", "/")][..], None),
+        (&[("one", "c", "/"), ("two", "a", INVALID)], None),
+        // A deleted host has no error.
+        (&[("two", "a", INVALID)], Some("two")),
+    ] {
+        let (replica, mut clients) = start(&model(&[("one", "a", "/"), ("two", "b", "/")]));
+        pass(&mut clients, 5).await;
+        replica.publish(&model(next));
+        pass(&mut clients, 30).await;
+        let withheld = replica.0.withheld(&GROUP.to_owned()).unwrap();
+        let [(.., host, text)] = &withheld.quarantined[..] else {
+            panic!("{withheld:?}");
+        };
+        assert_eq!(host.as_deref(), blamed, "{text}");
+        assert_eq!(text.contains("can be the cause instead"), blamed.is_none());
     }
 }
