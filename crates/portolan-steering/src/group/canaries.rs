@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::Resource;
+use portolan_core::internal::text::cut;
+use portolan_core::well_known::SECRET;
 
 use super::state::Group;
 use super::stream::{Ended, Stream};
@@ -16,6 +18,8 @@ use crate::rollout::{
 
 /// The ended streams that can wait for a judge, which takes them several times a second.
 const MAX_ENDED: usize = 16_384;
+/// The bytes of a name in an error, which reaches the store.
+const MAX_SECRET_NAME: usize = 160;
 
 impl Group {
     /// Continues the rollout, unless the group shares it. Returns the input of a health check that must start.
@@ -231,9 +235,14 @@ pub(super) fn outcome(stream: &Stream, config: ConfigId) -> Outcome {
     let Some(answer) = stream.answer.as_ref().filter(|_| is_loaded) else {
         return Outcome::Waiting;
     };
-    match answer.first_nacked() {
-        Some(url) => Outcome::Nacked(stream.error(url)),
-        None if answer.delayed.is_empty() => Outcome::Acked,
-        None => Outcome::Waiting,
+    match (answer.first_nacked(), &answer.replacing_secret) {
+        (Some(url), _) => Outcome::Nacked(stream.error(url)),
+        (None, Some(name)) => Outcome::Nacked(format!(
+            "the secret {:?}, whose correction needs a release of the group: {}",
+            cut(name, MAX_SECRET_NAME),
+            stream.error(&SECRET)
+        )),
+        _ if answer.delayed.is_empty() => Outcome::Acked,
+        _ => Outcome::Waiting,
     }
 }

@@ -232,6 +232,7 @@ impl Stream {
             nacked,
             rejected,
             delayed,
+            replacing_secret: None,
         }))
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use portolan_core::{SubscriptionChange, TurnEnd};
 
+use super::answer::replacing_secret;
 use super::state::{Group, notice};
 use super::stream::Stream;
 
@@ -91,6 +92,12 @@ impl Group {
         else {
             return has_new_sets;
         };
+        let base = self.archive.ledger.decisions().base();
+        if let Some((answer, base)) = stream.answer.as_mut().zip(base) {
+            let base = self.archive.config(base).map(|it| &it.snapshot);
+            answer.replacing_secret =
+                base.and_then(|base| replacing_secret(turn, base, &*self.settings.references));
+        }
         if let Some(loaded) = stream
             .loaded
             .as_ref()

@@ -233,3 +233,28 @@ async fn nodes_that_wait_for_a_pending_secret_take_part_in_searches_and_rollouts
         assert_eq!(routes(&fleet), "bbbbbb");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_fails_for_a_nacked_secret_only_if_it_replaces_another_one() {
+    let (bad, second) = (
+        fixture::secret("bad").bad(),
+        fixture::tcp_listener("second"),
+    );
+    let moved = [tls("bad")[0].clone(), bad.clone()];
+    let added = [second.uses_secret("bad"), bad];
+    let renewed = [tls("old")[0].clone(), fixture::secret("old").bad()];
+    for (change, expected) in [(moved, "a"), (added, "b"), (renewed, "b")] {
+        for steering in [in_steps(), in_steps().with_quarantine()] {
+            let replica = Replica::start(steering);
+            replica.publish(&with(&model("a"), tls("old")));
+            let mut fleet = replica.envoys(0..6);
+            run(&mut fleet, 1).await;
+            replica.publish(&with(&with(&model("b"), tls("old")), change.clone()));
+            run(&mut fleet, 60).await;
+            assert_eq!(routes(&fleet), expected.repeat(6));
+            let reason = replica.status().rollback.map(|it| it.reason);
+            let names_secret = reason.is_some_and(|it| it.contains("the secret \"bad\""));
+            assert_eq!(names_secret, expected == "a");
+        }
+    }
+}
