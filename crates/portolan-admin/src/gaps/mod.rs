@@ -10,6 +10,7 @@ mod lines;
 #[cfg(feature = "metrics")]
 mod metrics;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -165,6 +166,7 @@ impl Origins {
                 .frozen
                 .filter(|_| !gap.group.as_deref().is_some_and(is_unserved));
         }
+        freeze_behind_sources(&mut gaps);
         if let Some(steering) = &self.steering {
             let is_fleet_rolled_back = steering.fleet_status().rollback.is_some();
             let holds = steering.holds().into_iter();
@@ -174,5 +176,17 @@ impl Origins {
         gaps.extend(self.extensions.gaps(self));
         gaps.sort_by_key(|gap| (gap.kind, gap.since));
         gaps
+    }
+}
+
+/// No endpoints pass a denial while the source of the group is stuck.
+fn freeze_behind_sources(gaps: &mut [Gap]) {
+    let of_sources = gaps.iter().filter(|gap| gap.source.is_some());
+    let stuck = of_sources.filter(|gap| gap.frozen == Some(true));
+    let stuck: BTreeSet<_> = stuck.map(|gap| gap.group.clone()).collect();
+    for gap in gaps.iter_mut().filter(|gap| gap.frozen == Some(false)) {
+        if stuck.contains(&None) || stuck.contains(&gap.group) {
+            (gap.frozen, gap.withheld) = (Some(true), (Vec::new(), 0));
+        }
     }
 }

@@ -32,6 +32,8 @@ enum Kept {
         known: HashMap<(TypeUrl, Name), Version>,
         /// If the file is in a folder: the other resources of this folder. The file may have replaced any shared one.
         own: Option<Snapshot>,
+        /// The resources of the group before the start, if the store remembers its folder.
+        stored: Option<Snapshot>,
     },
 }
 
@@ -61,9 +63,13 @@ impl Protected {
             let is_unread =
                 has_store && (group.has_unread_file() || folders.shared().has_unread_file());
             let kept = is_unread.then(|| {
-                let mut known = match self.by_scope.get(&scope).and_then(Option::as_deref) {
-                    Some(Kept::Stored { known, .. }) => known.clone(),
-                    _ => HashMap::new(),
+                let (mut known, stored) = match self.by_scope.get(&scope).and_then(Option::as_deref)
+                {
+                    Some(Kept::Stored { known, stored, .. }) => (known.clone(), stored.clone()),
+                    _ => (
+                        HashMap::new(),
+                        folder.and_then(|it| self.served.get(it)).cloned(),
+                    ),
                 };
                 for resource in group.snapshot().sets().flat_map(|(_, set)| set.iter()) {
                     known
@@ -72,7 +78,7 @@ impl Protected {
                 }
                 let own =
                     (folder.is_some() && group.has_unread_file()).then(|| group.own().clone());
-                Arc::new(Kept::Stored { known, own })
+                Arc::new(Kept::Stored { known, own, stored })
             });
             next.by_scope.insert(scope, kept);
         }
@@ -154,9 +160,13 @@ impl Protection for Translated {
                 version_in(own).as_ref() == Some(published.version())
             }
             (Some(Kept::Stored { known, .. }), None) => !known.contains_key(&key(published)),
-            (Some(Kept::Stored { known, own }), Some(next)) => {
+            (Some(Kept::Stored { known, own, stored }), Some(next)) => {
+                let first = known.get(&key(next));
+                // A stored version that no other file has had stays protected when the shared resource changes.
+                let is_unexplained = first != Some(published.version())
+                    && stored.as_ref().is_some_and(|it| has(it, published));
                 own.as_ref().is_some_and(|own| version_in(own).is_none())
-                    && known.get(&key(next)) == Some(next.version())
+                    && (is_unexplained || first == Some(next.version()))
             }
         }
     }

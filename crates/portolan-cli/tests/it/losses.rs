@@ -42,6 +42,13 @@ fn write_hosts(directory: &Path, count: usize) {
     fs::write(directory.join("routes.yaml"), text).unwrap();
 }
 
+fn write_assignment(file: &Path, name: &str, port: u16) {
+    let address = format!("{{socket_address: {{address: 127.0.0.1, port_value: {port}}}}}");
+    let endpoints = format!("[{{lb_endpoints: [{{endpoint: {{address: {address}}}}}]}}]");
+    let text = format!("{{'@type': {ENDPOINT}, cluster_name: {name}, endpoints: {endpoints}}}");
+    fs::write(file, text).unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vanished_folder_needs_one_confirmation() {
     let directory = with_folder();
@@ -77,12 +84,7 @@ async fn a_vanished_folder_that_only_replaced_a_shared_resource_needs_a_confirma
 #[tokio::test(flavor = "multi_thread")]
 async fn shared_endpoints_follow_the_files_while_a_vanished_folder_keeps_its_own() {
     let directory = with_folder();
-    let assign = |file: &str, name: &str, port: u16| {
-        let address = format!("{{socket_address: {{address: 127.0.0.1, port_value: {port}}}}}");
-        let endpoints = format!("[{{lb_endpoints: [{{endpoint: {{address: {address}}}}}]}}]");
-        let text = format!("{{'@type': {ENDPOINT}, cluster_name: {name}, endpoints: {endpoints}}}");
-        fs::write(directory.path().join(file), text).unwrap();
-    };
+    let assign = |file, name, port| write_assignment(&directory.path().join(file), name, port);
     assign("web.yaml", "web", 1);
     assign("db.yaml", "db", 2);
     assign("edge/db.yaml", "db", 3);
@@ -97,6 +99,10 @@ async fn shared_endpoints_follow_the_files_while_a_vanished_folder_keeps_its_own
     assert!(status.contains("except for 1 (db)"), "{status}");
     assign("web.yaml", "web", 4);
     assert_eq!(client.accept_names().await, ["web"]);
+
+    fs::write(directory.path().join("invalid.yaml"), "a: [").unwrap();
+    let (_, status) = eventually(&url, &["status"], "frozen too");
+    assert!(!status.contains("follow the source"), "{status}");
 }
 
 #[tokio::test]
@@ -143,6 +149,39 @@ async fn a_restart_with_a_store_keeps_the_resources_of_a_blank_file() {
     assert_eq!(client.accept_names().await, ["more"]);
     write(directory.path(), "all.yaml", &["shared"]);
     assert_eq!(client.accept().await.unwrap().removed_resources, ["more"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blank_file_keeps_its_replacement_when_the_shared_resource_changes() {
+    let (directory, state) = (with_folder(), TempDir::new().unwrap());
+    let assign = |file, name, port| write_assignment(&directory.path().join(file), name, port);
+    let store = state.path().join("state.db");
+    let options = ["--store", store.to_str().unwrap()];
+    assign("web.yaml", "web", 1);
+    assign("db.yaml", "db", 2);
+    assign("edge/db.yaml", "db", 3);
+    let (server, url) = serve(directory.path(), &options);
+    let mut client = server.client("edge").await;
+    client.accept_names().await;
+    client.subscribe(&ENDPOINT, &["db", "web"]);
+    client.accept_names().await;
+    eventually(&url, &["history", "edge"], "served");
+    await_folders(&store, r#"["edge"]"#).await;
+    drop((client, server));
+
+    write(directory.path(), "edge/db.yaml", &[]);
+    let (server, url) = serve(directory.path(), &options);
+    let mut client = server.client("edge").await;
+    client.accept_names().await;
+    client.subscribe(&ENDPOINT, &["db", "web"]);
+    assert_eq!(client.accept_names().await, ["db", "web"]);
+    assign("db.yaml", "db", 4);
+    assign("web.yaml", "web", 5);
+    assert_eq!(client.accept_names().await, ["web"]);
+    confirm(&url, "except for 1 (db)");
+    assert_eq!(client.accept_names().await, ["db"]);
+    assign("db.yaml", "db", 6);
+    assert_eq!(client.accept_names().await, ["db"]);
 }
 
 /// Waits until the store has these names of folders.
