@@ -109,9 +109,9 @@ impl Desk {
                 let (url, name, host) = (&part.type_url, &part.name, &part.virtual_host);
                 sent.push(format!("{:?}", (&status.name, url, name, host, versions)));
             }
-            let origin = entries
-                .into_iter()
-                .find(|it| it.without_quarantined().is_some());
+            let mut origins = (entries.into_iter()).filter(|it| it.without_quarantined().is_some());
+            let origin = origins.next();
+            warnings.extend(origins.next().map(|target| of_canaries(status, target)));
             warnings.extend(origin.and_then(|it| not_from_source(status, it, history.model())));
             if status.quarantine.iter().any(|it| it.clients.is_some()) {
                 warnings.push(format!(
@@ -233,6 +233,14 @@ fn not_from_source(status: &GroupStatus, origin: &Entry, model: &Entry) -> Optio
         };
         format!("group {group:?} gets the quarantined changes of the earlier configuration {id}; {source}")
     })
+}
+
+/// The warning if the target of a rollout has quarantined changes too. A preview has only one difference.
+fn of_canaries(status: &GroupStatus, target: &Entry) -> String {
+    format!(
+        "the canaries of group {:?} get the quarantined changes of {} instead, and its rollout goes on with them; `portolan diff` shows what that configuration changes",
+        status.name, target.json.id
+    )
 }
 
 /// `None` if the command would not change the group.

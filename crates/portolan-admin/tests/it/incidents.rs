@@ -365,7 +365,10 @@ async fn the_release_of_a_quarantine_shows_what_it_sends_during_a_rollback() {
         "release-quarantine"
     );
 
-    plane.commit("!3", 60).await;
+    plane.commit("!3", 5).await;
+    let warnings = preview().await["warnings"].to_string();
+    assert!(warnings.contains("the canaries of group"), "{warnings}");
+    sleep(Duration::from_secs(55)).await;
     assert_eq!(preview().await["expect"], first["expect"]);
     plane.roll_back().await;
     assert!(!problem().await.to_string().contains("no longer"));
