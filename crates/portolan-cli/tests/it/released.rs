@@ -32,6 +32,7 @@ const LINES: &[&str] = &[
     "check a --bootstrap ../../deploy/compose/envoy.yaml --expect b",
     "export dir --to a --bootstrap ../../deploy/compose/envoy.yaml",
     "bootstrap --id n --metadata a=b --metadata c=d --load-reports --from ../../deploy/compose/envoy.yaml",
+    "bootstrap --id n --grpc --fail-on-data-errors",
     "explain dir http://a/ --group g -X POST -H a:b --connect-to ::127.0.0.1:1 --all --json",
     "explain dir http://a/ --request PUT --header a:b --type Cluster --descriptors a --external Cluster --bootstrap ../../deploy/compose/envoy.yaml --exclude a",
     "explain dir http://a/ -I",
@@ -55,6 +56,7 @@ const LINES: &[&str] = &[
 const QUERIES: &[&str] = &[
     "status",
     "status g --long",
+    "status --node n",
     "history g",
     "diff g",
     "diff g 1 2 --publications",
