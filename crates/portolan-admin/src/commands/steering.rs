@@ -259,7 +259,9 @@ fn effect(command: Command, status: &GroupStatus) -> Option<String> {
             let holds = [HoldCause::Quarantine, HoldCause::Probing]
                 .into_iter()
                 .flat_map(of);
-            let reasons: Vec<_> = holds.map(|hold| hold.reason.as_str()).collect();
+            let mut reasons: Vec<_> = holds.map(|hold| hold.reason.as_str()).collect();
+            // The resources of one change are held for the same reason.
+            reasons.dedup();
             (!reasons.is_empty()).then(|| LogLimit::cut(reasons.join("; ")))
         }
         _ => {
