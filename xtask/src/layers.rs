@@ -21,7 +21,12 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "portolan-consistency",
-        &["portolan-core", "portolan-explain", "portolan-resources"],
+        &[
+            "portolan-core",
+            "portolan-explain",
+            "portolan-references",
+            "portolan-resources",
+        ],
     ),
     ("portolan-explain", &["portolan-core", "portolan-types"]),
     (

@@ -5,7 +5,7 @@ use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
 };
 use portolan_core::{Lookup, Name, Reference, Resource, Snapshot, Strength, TypeUrl};
-use portolan_resources::{bound_addresses, inner_name};
+use portolan_references::inner_name;
 
 use crate::change::{EntryChange, changes, cover_same_types};
 use crate::cycles::{Cycles, cycle_of, members, shortest_cycle};
@@ -275,6 +275,7 @@ impl Checker {
 
     fn check_addresses(&mut self, changes: &[EntryChange]) {
         let mut touched = BTreeSet::new();
+        let bound_addresses = |it: &Resource| portolan_references::bound_addresses(&it.body());
         for change in changes.iter().filter(|change| change.type_url == LISTENER) {
             for address in change.old.iter().flat_map(bound_addresses) {
                 if let Some(listeners) = self.listeners.get_mut(&address) {

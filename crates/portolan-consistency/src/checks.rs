@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use portolan_core::{References, Snapshot, TypeUrl};
-use portolan_resources::EnvoyReferences;
+use portolan_references::EnvoyReferences;
 
 use crate::{Checker, FindingKind, Policy, Report, Severity};
 

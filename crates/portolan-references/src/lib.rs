@@ -8,6 +8,7 @@
 //! This crate neither validates resources nor checks whether the referenced ones exist.
 
 mod addresses;
+mod names;
 #[doc(hidden)]
 pub mod pieces;
 mod schema;
@@ -22,6 +23,8 @@ use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 
 #[doc(hidden)]
 pub use self::addresses::{bound_addresses, has_socket};
+#[doc(hidden)]
+pub use self::names::inner_name;
 #[doc(hidden)]
 pub use self::subsets::loses_subset;
 

@@ -1,6 +1,4 @@
 use portolan_core::{Resource, well_known};
-use portolan_types::envoy::config::listener::v3::FilterChain;
-use prost::Message;
 
 /// Reads the name in the body of a resource. `None` if messages of this type have no name, or the body is malformed.
 ///
@@ -8,32 +6,7 @@ use prost::Message;
 /// and locality endpoints do not contain the resource name.
 #[must_use]
 pub fn inner_name(resource: &Resource) -> Option<String> {
-    if *resource.type_url() == well_known::FILTER_CHAIN {
-        let name = FilterChain::decode(resource.body()).ok()?.name;
-        return (!name.is_empty()).then_some(name);
-    }
-    // The name is the first field in all of these.
-    let named = [
-        well_known::CLUSTER,
-        well_known::ENDPOINT,
-        well_known::EXTENSION_CONFIG,
-        well_known::LISTENER,
-        well_known::ROUTE,
-        well_known::RUNTIME,
-        well_known::SCOPED_ROUTE,
-        well_known::SECRET,
-    ];
-    if !named.contains(resource.type_url()) {
-        return None;
-    }
-    Named::decode(resource.body()).ok()?.name
-}
-
-/// A message as far as its first field.
-#[derive(Clone, PartialEq, Message)]
-struct Named {
-    #[prost(string, optional, tag = "1")]
-    name: Option<String>,
+    portolan_references::inner_name(resource)
 }
 
 /// The addresses that a listener binds, such as `tcp 0.0.0.0:8080`. Two listeners with an equal address conflict.
@@ -53,6 +26,7 @@ pub fn bound_addresses(listener: &Resource) -> Vec<String> {
 mod tests {
     use portolan_core::well_known::{CLUSTER, LISTENER, VIRTUAL_HOST};
     use portolan_types::envoy::config::listener::v3::{AdditionalAddress, Listener};
+    use prost::Message;
 
     use super::*;
     use crate::{TypedResource, build};

@@ -1,0 +1,35 @@
+use portolan_core::Resource;
+use portolan_core::well_known::{
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, RUNTIME, SCOPED_ROUTE,
+    SECRET,
+};
+
+use crate::wire;
+
+/// `FilterChain.name`. The other messages have their name in the first field.
+const CHAIN_NAME: u32 = 7;
+
+/// The result of `portolan_resources::inner_name`.
+#[must_use]
+pub fn inner_name(resource: &Resource) -> Option<String> {
+    let (url, body) = (resource.type_url(), resource.body());
+    let named = [
+        CLUSTER,
+        ENDPOINT,
+        EXTENSION_CONFIG,
+        LISTENER,
+        ROUTE,
+        RUNTIME,
+        SCOPED_ROUTE,
+        SECRET,
+    ];
+    let name = match named.contains(url) {
+        true => wire::get_bytes(&body, 1).ok()?,
+        false if *url == FILTER_CHAIN => {
+            let name = wire::get_bytes(&body, CHAIN_NAME).ok()?;
+            name.filter(|name| !name.is_empty())
+        }
+        false => None,
+    };
+    wire::text(name?).ok().map(str::to_owned)
+}
