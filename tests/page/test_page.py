@@ -146,6 +146,8 @@ class PageTest(unittest.TestCase):
         self.page.get_by_role("link", name="Groups", exact=True).click()
         expect(self.page.locator("#group-list .row")).to_contain_text("The source is invalid")
         self.page.locator("#problems").get_by_role("link", name="edge").click()
+        expect(self.page.locator("#group .problems")).to_contain_text("frozen too")
+        self.fleet.send("source", "current")
         expect(self.page.locator("#group .problems")).to_contain_text("still follow the model")
         expect(self.page.locator(".findings")).to_contain_text('"missing": there is no such Cluster')
         self.fleet.publish("edge", *SERVICES)
