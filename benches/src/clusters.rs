@@ -33,7 +33,7 @@ impl Clusters {
     pub fn new(size: usize) -> Self {
         let seconds = 5;
         let mut snapshot = Snapshot::builder();
-        let secret = build::tls_certificate(CERTIFICATE, "a chain", "a key");
+        let secret = build::watched_tls_certificate(CERTIFICATE, "/etc/tls");
         snapshot.add(&secret).expect("it is the only one");
         for index in 0..size {
             let endpoints = build::assignment(name(index), [([10, 0, 0, 1], 8080).into()]);

@@ -121,7 +121,7 @@ impl Growth {
     fn max_total(self) -> u64 {
         match self {
             // Sufficient for one pass over a cluster with TLS and a health check, but not for a second one. A pass takes
-            // about 16,000 instructions; the rest is the margin for other compilers.
+            // about 17,000 instructions; the rest is the margin for other compilers.
             Self::Validation => 24_000,
             _ => u64::MAX,
         }
