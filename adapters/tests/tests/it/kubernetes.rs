@@ -33,6 +33,8 @@ async fn a_node_follows_an_outage_a_restart_and_an_expired_watch() -> TestResult
     let route = |service| json!({"prefix": "/", "service": service});
     server.put_route("all", route("web")).await?;
     server.put_endpoint("web", 1).await?;
+    // After an outage, the watch of the routes can recover first. The new route then needs an earlier endpoint.
+    server.put_endpoint("shop", 9).await?;
 
     let network = Forwarder::to_ports(&[server.port]).await?;
     let source = gateway::source(

@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use kube::Client;
 use kube::api::PostParams;
 use kube::client::Body;
 use kube::core::Request;
 use portolan_adapter_examples::local::ApiServer;
+use tokio::time::sleep;
 
 use crate::TestResult;
 
@@ -43,6 +45,19 @@ async fn the_manifests_have_no_unknown_fields_and_only_restricted_pods() -> Test
 
 /// Returns the first warning or error. Only a namespace is stored.
 async fn create(client: &Client, document: &str) -> TestResult<Option<String>> {
+    // A new server answers requests before it can allocate the address of a Service.
+    let is_early = |error: &String| error.contains("allocator not ready");
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let answer = post(client, document).await?;
+        if !answer.as_ref().is_some_and(is_early) || Instant::now() > deadline {
+            return Ok(answer);
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn post(client: &Client, document: &str) -> TestResult<Option<String>> {
     let field = |name| {
         let value = document.lines().find_map(|line| line.strip_prefix(name));
         value.ok_or_else(|| format!("no {name} in {document}"))
