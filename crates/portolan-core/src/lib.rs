@@ -8,6 +8,13 @@
 //! | [`Version`] | identifies content on the wire |
 //! | [`Node`], [`Peer`] | the client's description of itself; its address and TLS identity |
 //! | [`NodeHash`] | assigns a node to a group. The module [`node_hash`] has ready-made implementations |
+//!
+//! # For implementers
+//!
+//! These traits connect the crates. You need them only to write a cache, a publisher or a reader of references of your own.
+//!
+//! | trait | meaning |
+//! |---|---|
 //! | [`Source`], [`View`] | provides resources to a server; the source as one stream sees it |
 //! | [`SnapshotWriter`] | receives snapshots from a publisher |
 //! | [`DeliverySink`], [`GroupObserver`] | receives the progress of each stream; is notified when groups get or lose their nodes |
@@ -52,8 +59,10 @@ mod xdstp;
 pub use compat::{Refusal, RefusalKind};
 #[doc(hidden)]
 pub use delivery::Standing;
+/// *For implementers.*
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use error::ResourceError;
+/// *For implementers.*
 pub use group_observer::GroupObserver;
 #[doc(hidden)]
 pub use log_limit::LogLimit;
@@ -69,14 +78,19 @@ pub use peer::Peer;
 pub use peer_queue::{PeerQueue, QueuePlace};
 #[doc(hidden)]
 pub use pool::Pool;
-pub use references::{Facts, NoReferences, ReadyWhen, Reference, References, SourceId, Strength};
+#[doc(hidden)]
+pub use references::NoReferences;
+/// *For implementers.*
+pub use references::{Facts, ReadyWhen, Reference, References, SourceId, Strength};
 #[doc(hidden)]
 pub use resource::EntryForm;
 #[doc(hidden)]
 pub use resource::{Identity, empty_entry};
 pub use resource::{Resource, ResourceBuilder};
 pub use resource_failure::{FailureCode, ResourceFailure};
-pub use resource_set::{Diff, ResourceSet, ResourceSetEdit, Selection};
+/// *For implementers.*
+pub use resource_set::Selection;
+pub use resource_set::{Diff, ResourceSet, ResourceSetEdit};
 #[doc(hidden)]
 pub use resource_set::{NewReference, ValueId, coalesce, encoded_chunks};
 pub use resource_type::{
@@ -86,9 +100,12 @@ pub use resource_type::{
 #[doc(hidden)]
 pub use secret_text::{REDACTED, text_without_secrets, without_secrets};
 pub use snapshot::{Coverage, Generation, Publication, Referrer, Snapshot, SnapshotBuilder};
+pub use snapshot_writer::Published;
+/// *For implementers.*
+pub use snapshot_writer::SnapshotWriter;
 #[doc(hidden)]
 pub use snapshot_writer::Withheld;
-pub use snapshot_writer::{Published, SnapshotWriter};
+/// *For implementers.*
 pub use source::{Announced, Source, SubscriptionChange, TurnEnd, View};
 pub use stream_error::{StreamError, StreamErrorKind};
 #[doc(hidden)]

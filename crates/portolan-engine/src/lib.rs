@@ -1,5 +1,8 @@
 //! The xDS protocol without I/O: a [`Session`] turns the requests of one stream into responses.
 //!
+//! **This crate is for implementers** of a transport or a test harness. A control plane needs only its settings and events, such as
+//! [`SessionConfig`], [`Transitions`] and [`Event`], which `portolan-server` exports too.
+//!
 //! The engine does not await, lock or sleep, and knows neither gRPC nor protobuf. The caller passes requests and the time; see
 //! [`Session`]. A session reads resources from a [`View`](portolan_core::View) at the moment when the stream can be written.
 //!

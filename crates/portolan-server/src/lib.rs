@@ -53,6 +53,9 @@
 //!
 //! # Using your own server
 //!
+//! A plain `Server::builder()` is supported. Set its HTTP/2 keepalive, and pass [`XdsServer::drain_after`] as its shutdown signal.
+//! [`XdsServer::ads`] has the program.
+//!
 //! Most features for long streams are part of the services and work on every server: readiness, admission, limits,
 //! detection of clients that stop reading, the maximum age of streams, health and reflection. The others depend on the
 //! transport. [`XdsServer::serve`] provides all of them, and you can also use them individually:
@@ -61,7 +64,8 @@
 //! |---|---|---|
 //! | a pause when file descriptors run out, `TCP_NODELAY`, TCP keepalive, limits for connections and handshakes | yes | [`Incoming`](transport::Incoming) with `serve_with_incoming` |
 //! | replacing connections without an admitted stream at the limit | yes | only those with an unfinished handshake |
-//! | HTTP/2 keepalive, window sizes, calls per connection | yes | [`XdsServer::transport`] instead of `Server::builder` |
+//! | HTTP/2 keepalive | yes | `http2_keepalive_interval` |
+//! | smaller stream windows, a limit for the calls of a connection | yes | [`XdsServer::transport`] instead of `Server::builder`, which affects your other services too |
 //! | closing connections when their streams reach the maximum age | yes | [`XdsServer::transport`], or `max_connection_age` without a grace period |
 //! | closing streams at shutdown | yes | [`XdsServer::drain_after`] as the signal of `serve_with_shutdown` |
 //! | a time limit for the shutdown | yes | your own timeout, and then [`Connections::close`](transport::Connections::close) |

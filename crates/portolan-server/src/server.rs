@@ -43,25 +43,32 @@ impl XdsServer {
 
     /// The aggregated discovery service (ADS), which serves all types on one stream.
     ///
-    /// To serve it beside services of your own, use [`serve`](Self::serve) and [`Serve::with_service`].
+    /// Add it to a tonic server like any other service. Discovery streams stay open for as long as their clients run, so the server
+    /// needs two settings:
     ///
-    /// **Do not add it to a plain `Server::builder()`.** Such a server never completes its graceful shutdown, because discovery
-    /// streams do not end by themselves. It also has no keepalive, so a frozen proxy counts as connected. If you need a tonic
-    /// server of your own, for example for its layers, start from [`transport`](Self::transport), and shut it down with
-    /// [`drain_after`](Self::drain_after):
+    /// - **An HTTP/2 keepalive.** Without it, a frozen proxy counts as connected.
+    /// - **[`drain_after`](Self::drain_after) as its shutdown signal.** Without it, tonic's graceful shutdown waits for the streams,
+    ///   and never ends.
     ///
     /// ```no_run
+    /// use std::time::Duration;
+    ///
     /// use portolan_server::XdsServer;
     /// use portolan_server::transport::shutdown_signal;
+    /// use tonic::transport::Server;
     ///
     /// # async fn example(xds: XdsServer) -> Result<(), Box<dyn std::error::Error>> {
-    /// xds.transport()
+    /// Server::builder()
+    ///     .http2_keepalive_interval(Some(Duration::from_secs(30)))
     ///     .add_service(xds.ads())
     ///     .serve_with_shutdown("[::1]:18000".parse()?, xds.drain_after(shutdown_signal()))
     ///     .await?;
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// If xDS has a port of its own, [`serve`](Self::serve) does both, and also limits connections. The
+    /// [crate's documentation](crate#using-your-own-server) compares the two ways.
     #[must_use]
     pub fn ads(&self) -> DiscoveryService<Ads> {
         self.service()
@@ -104,9 +111,14 @@ impl XdsServer {
     /// | setting | value | tonic's default |
     /// |---|---|---|
     /// | HTTP/2 keepalive: time until a PING, and timeout for its answer | 30 s, 20 s | disabled |
-    /// | flow control window of a stream and of a connection | 64 KiB, 8 MiB | 64 KiB |
+    /// | flow control window of a stream | 64 KiB | 1 MiB |
+    /// | flow control window of a connection | 8 MiB | 1 MiB |
     /// | maximum number of calls per connection. Without ADS, Envoy has one for the endpoints of each cluster | 10,000 | no limit |
     /// | maximum age of a connection | the minimum of the [maximum stream ages](XdsServerBuilder::with_max_stream_age) | no limit |
+    ///
+    /// **The settings apply to all services of this server.** The smaller stream window limits the memory of each waiting stream, but
+    /// a client can then send only 64 KiB per round trip in each call. If your other services receive large messages, raise
+    /// `initial_stream_window_size` again, or [use a plain server](Self::ads).
     ///
     /// ```no_run
     /// use portolan_server::XdsServer;

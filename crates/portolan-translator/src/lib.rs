@@ -27,7 +27,9 @@
 //!   [limited number of details](PublishLoopBuilder::with_max_details). The loop keeps only the newest model and uses a
 //!   limited number of threads.
 //!
-//! # A translator
+//! # For implementers: wiring the loop
+//!
+//! `portolan::ControlPlane` connects the loop, a cache and a server for you. Read this section only if you assemble them yourself.
 //!
 //! The cache needs its observers when it is created, and the loop needs the cache. So create the [`GroupWatch`] and the
 //! [`DeliveryTracker`] first, and pass each to both the cache and the loop:
@@ -265,10 +267,13 @@ pub use confirm_deletion::{ConfirmError, DeletionId};
 #[cfg(feature = "consistency")]
 pub use consistency::Inconsistent;
 pub use debounce::DebounceConfig;
-pub use delivery_tracker::{DeliveryTracker, NodeOutcome, Rejection, WaitScope};
+/// *For implementers.*
+pub use delivery_tracker::DeliveryTracker;
+pub use delivery_tracker::{NodeOutcome, Rejection, WaitScope};
 pub use difference::{Names, TypeDiff};
 pub use endpoint_loss::EndpointLoss;
 pub use gate::{Gate, GateError, Proposal};
+/// *For implementers.*
 pub use group_watch::{GroupWatch, WatchedGroups};
 pub use malformed::MalformedResource;
 #[doc(hidden)]
@@ -279,7 +284,9 @@ pub use model_source::PartlyInvalid;
 pub use model_source::{Feed, Follower, ModelSource, Polled, SourceState, SourceStatus};
 pub use past_denial::PastDenial;
 pub use publish_error::PublishError;
-pub use publish_loop::{PublishLoop, PublishLoopBuilder};
+/// *For implementers.*
+pub use publish_loop::PublishLoop;
+pub use publish_loop::PublishLoopBuilder;
 pub use publisher::{Closed, Publisher};
 pub use repair::{Repair, Repairs};
 pub use report::{Extent, Outcome, PublishObserver, PublishReport, Reports, Stage, StageTimes};
@@ -288,4 +295,4 @@ pub use status::{Cause, Problem, PublishStatus};
 #[doc(hidden)]
 pub use translator::Withheld;
 pub use translator::{BoxError, IncrementalTranslator, Translator};
-pub use wait_result::{GroupRollout, Publishing, Rollout, WaitError};
+pub use wait_result::{GroupRollout, GroupWaitReport, Publishing, Rollout, WaitError, WaitReport};

@@ -5,14 +5,19 @@ use portolan_core::{Generation, GroupKey};
 
 use crate::{Closed, NodeOutcome, PublishReport};
 
-/// The result of [`Publisher::wait`](crate::Publisher::wait): how far a model has come, by group and node. It is not one of
-/// steering's rollouts in steps.
+/// The result of [`Publisher::wait`](crate::Publisher::wait): which nodes have ACKed or NACKed a model, by group.
 ///
 /// It contains only groups that had nodes when the wait started.
+pub type WaitReport<G> = Rollout<G>;
+
+/// The part of a [`WaitReport`] for one group.
+pub type GroupWaitReport = GroupRollout;
+
+/// The older name of [`WaitReport`]. Prefer that name, because this type has nothing to do with steering's rollouts in steps.
 #[derive(Clone, Debug)]
 pub struct Rollout<G>(BTreeMap<G, GroupRollout>);
 
-/// The result of a wait for one group.
+/// The older name of [`GroupWaitReport`].
 #[derive(Clone, Debug)]
 pub struct GroupRollout {
     pub(crate) publishing: Publishing,

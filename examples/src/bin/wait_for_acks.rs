@@ -14,7 +14,7 @@ use std::time::Duration;
 use portolan::core::node_hash::Constant;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
-use portolan::translator::{Rollout, WaitScope};
+use portolan::translator::{WaitReport, WaitScope};
 use portolan_examples::{DemoClient, node};
 use tonic::Status;
 
@@ -55,13 +55,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn print(rollout: &Rollout<Group>) {
-    println!("ACKed by all: {}", rollout.is_accepted());
+fn print(report: &WaitReport<Group>) {
+    println!("ACKed by all: {}", report.is_accepted());
     // If the translation fails or a gate rejects the snapshot, the change is not published.
-    for (group, failed) in rollout.not_published() {
+    for (group, failed) in report.not_published() {
         println!("  {group} was not published: {:?}", failed.report());
     }
-    for (_, node, outcome) in rollout.nodes() {
+    for (_, node, outcome) in report.nodes() {
         println!("  {node}: {outcome}");
     }
 }
