@@ -78,8 +78,10 @@ pub use linear_cache::{LinearCache, LinearCacheReader, LinearCacheWriter, Linear
 pub use mux_cache::{Clash, ClashObserver, MuxCache, MuxCacheBuilder, PartId};
 pub use on_demand_cache::{
     Clock, Keep, OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, OnDemandLimits,
-    RequestedName, Resolution, Resolutions, Resolver, Step, Ticket,
+    RequestedName, Resolution, Resolutions, Resolver,
 };
+#[doc(hidden)]
+pub use on_demand_cache::{Step, Ticket};
 #[doc(hidden)]
 pub use portolan_core::internal::CONFIGURATION;
 pub use snapshot_cache::{

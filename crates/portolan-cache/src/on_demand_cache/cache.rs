@@ -24,33 +24,25 @@ use crate::SnapshotCache;
 /// To resolve names, implement [`Resolver`](super::Resolver) and call [`Resolutions::run`].
 ///
 /// ```
-/// use std::sync::Arc;
-/// use std::task::Waker;
-/// use std::time::Duration;
+/// use portolan_cache::{Clock, OnDemandCache, RequestedName, Resolution, Resolver, SnapshotCache};
+/// use portolan_core::{NodeId, Snapshot, well_known::CLUSTER};
 ///
-/// use portolan_cache::{OnDemandCache, Resolution, SnapshotCache, Step};
-/// use portolan_core::{SubscriptionChange, Lookup, Node, NodeId, Peer, Resource, Snapshot, Source, well_known::CLUSTER};
+/// struct Catalog;
 ///
-/// let cache = OnDemandCache::new(SnapshotCache::new(NodeId::default()), [CLUSTER]);
-/// let (writer, reader, resolutions) = cache.with_base(Snapshot::empty()).split();
+/// impl Resolver<String> for Catalog {
+///     async fn resolve(&self, requested: &RequestedName<String>) -> Resolution {
+///         println!("a client subscribed to {}", requested.name);
+///         Resolution::absent()
+///     }
+/// }
 ///
-/// // A client subscribes to a cluster that the base does not contain.
-/// let node = Arc::new(Node::new("edge-1"));
-/// let mut view = reader.open(&node, &Peer::unknown(), Waker::noop().clone())?;
-/// view.subscription_changed(&SubscriptionChange::new(&CLUSTER, &["a".into()], &[], false));
-/// let lookup = |view: &dyn portolan_core::View| {
-///     let publication = view.load().expect("there is a base");
-///     publication.snapshot().lookup(&CLUSTER, "a").present().is_some()
-/// };
-/// assert!(!lookup(&*view));
-///
-/// // The name is resolved.
-/// let Some(Step::Resolve(ticket, requested)) = resolutions.next(Duration::ZERO) else { panic!() };
-/// let cluster = Resource::builder(requested.type_url, requested.name, &b"\x0a\x01a"[..]).build()?;
-/// resolutions.answer(ticket, Resolution::found(cluster), Duration::ZERO);
-/// assert!(lookup(&*view));
-/// # drop(writer);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// /// `portolan::TokioClock` is a clock.
+/// async fn resolve_clusters(clock: impl Clock) {
+///     let cache = OnDemandCache::new(SnapshotCache::new(NodeId::default()), [CLUSTER]);
+///     let (_writer, reader, resolutions) = cache.with_base(Snapshot::empty()).split();
+///     // Pass `reader` to a server.
+///     resolutions.run(Catalog, clock).await;
+/// }
 /// ```
 #[derive(Debug)]
 #[must_use]

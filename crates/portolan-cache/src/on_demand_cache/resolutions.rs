@@ -9,15 +9,13 @@ use super::resolution::Resolution;
 use super::step::{Step, Ticket};
 use super::store::Store;
 
-/// The names of an [`OnDemandCache`](super::OnDemandCache) that have to be resolved. Usually, you call
-/// [`run`](Self::run) with a [`Resolver`](super::Resolver). For a loop of your own, repeat these steps:
-///
-/// 1. Call [`register`](Self::register) with a waker.
-/// 2. Call [`next`](Self::next) and execute the step, until the result is `None`.
-/// 3. Wait until the waker is woken, the time of [`deadline`](Self::deadline) is reached, or a resolution completes.
-///    Pass its result to [`answer`](Self::answer).
-///
-/// No name is resolved without such a loop.
+/// The names of an [`OnDemandCache`](super::OnDemandCache) that have to be resolved. No name is resolved until you call
+/// [`run`](Self::run) with a [`Resolver`](super::Resolver).
+// `run` and the tests repeat these steps:
+//
+// 1. Call `register` with a waker.
+// 2. Call `next` and execute the step, until the result is `None`.
+// 3. Wait until the waker is woken, the time of `deadline` is reached, or a resolution completes. Pass its result to `answer`.
 pub struct Resolutions<K: GroupKey> {
     pub(super) store: Arc<Store<K>>,
 }
@@ -28,29 +26,34 @@ impl<K: GroupKey> Resolutions<K> {
     }
 
     /// Registers a waker for the next step. Replaces the previous one.
+    #[doc(hidden)]
     pub fn register(&self, waker: Waker) {
         self.store.register(waker);
     }
 
     /// Returns the next step. `now` is the time since any fixed moment.
     #[must_use]
+    #[doc(hidden)]
     pub fn next(&self, now: Duration) -> Option<Step<K>> {
         self.store.next(now)
     }
 
     /// The time at which [`next`](Self::next) must be called, if nothing else happens before.
     #[must_use]
+    #[doc(hidden)]
     pub fn deadline(&self) -> Option<Duration> {
         self.store.deadline()
     }
 
     /// Stores the result for a name.
+    #[doc(hidden)]
     pub fn answer(&self, ticket: Ticket, resolution: Resolution, now: Duration) {
         self.store.settle([(ticket, Some(resolution))], now);
     }
 
     /// Marks a resolution as failed because of an error in the resolver. An earlier resource remains published.
     /// Otherwise, the name is reported as missing until the next attempt.
+    #[doc(hidden)]
     pub fn fail(&self, ticket: Ticket, now: Duration) {
         self.store.settle([(ticket, None)], now);
     }
