@@ -7,6 +7,7 @@ use portolan_core::internal::lock;
 use portolan_core::{Node, Peer, StreamError};
 use portolan_engine::Variant;
 
+use crate::stream::OpenStreams;
 use crate::{Method, RequestInfo};
 
 /// Checks whether the server accepts a stream.
@@ -14,7 +15,8 @@ use crate::{Method, RequestInfo};
 /// The server calls it once per stream, after the first request, which contains the node. Until the check has returned,
 /// the server sends nothing on the stream and reads no further requests, so the check should be fast. With
 /// [`with_admission_per_request`](crate::XdsServerBuilder::with_admission_per_request) the server also checks each
-/// further request. If the check panics, the server closes the stream.
+/// further request. If the check panics, the server closes the stream. If you [close streams](crate::XdsServer::close_streams) before
+/// this stream has started, the server calls the check a second time.
 ///
 /// ```
 #[doc = include_str!("../../tests/it/own_node_only.rs")]
@@ -70,6 +72,8 @@ pub struct AdmissionRequest<'a> {
     pub(crate) request: RequestInfo<'a>,
     /// The peer with the attached values, if there are any.
     pub(crate) attached: &'a Mutex<Option<Peer>>,
+    pub(crate) open_streams: &'a OpenStreams,
+    pub(crate) stream_id: u64,
 }
 
 impl<'a> AdmissionRequest<'a> {
@@ -124,7 +128,10 @@ impl<'a> AdmissionRequest<'a> {
     pub fn attach<T: Send + Sync + 'static>(&self, value: T) {
         let mut attached = lock(self.attached);
         let peer = attached.take().unwrap_or_else(|| self.peer.clone());
-        *attached = Some(peer.with_extension(value));
+        let peer = peer.with_extension(value);
+        // `close_streams` must find the stream by this value while the check runs, and while the stream waits for its start.
+        self.open_streams.update_peer(self.stream_id, peer.clone());
+        *attached = Some(peer);
     }
 
     /// The type and the size of the request.

@@ -3,6 +3,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use http::request::Parts;
+use portolan_core::Node;
 use portolan_core::internal::unpoisoned;
 use portolan_engine::{SotwRequest, Variant};
 use portolan_types::envoy::service::load_stats::v3::LoadStatsResponse;
@@ -114,43 +115,53 @@ impl LoadStream {
     }
 
     async fn admit(&mut self, first: Bytes) -> Result<(), CloseReason> {
-        let (config, len) = (&self.shared.server.config, first.len());
+        let server = Arc::clone(&self.shared.server);
+        let len = first.len();
         let node = load_report::node(first)?.ok_or(CloseReason::NoNode)?;
-        let node = parse_node(node, config.max_node_size)?;
+        let node = parse_node(node, server.config.max_node_size)?;
         self.info.set_node(Arc::new(node.clone().without_raw()));
-        self.shared
-            .server
-            .open_streams
-            .update(&self.info, &self.signal);
-        if let Some(admission) = &config.admission {
-            let request = &SotwRequest::default().into();
-            let attached = Mutex::default();
-            let decision = admission.admit_boxed(AdmissionRequest {
-                service: LoadService::NAME,
-                method: Method::Stream,
-                peer: self.info.peer(),
-                headers: &self.head.headers,
-                extensions: &self.head.extensions,
-                node: &node,
-                request: RequestInfo {
-                    type_url: "",
-                    request,
-                    len,
-                },
-                attached: &attached,
-            });
-            decision.await.map_err(CloseReason::NotAdmitted)?;
-            // `close_streams` selects this stream by the attached values, too.
-            if let Some(peer) = unpoisoned(attached.into_inner()) {
-                self.info.set_peer(peer);
-                let open_streams = &self.shared.server.open_streams;
-                open_streams.update(&self.info, &self.signal);
-            }
+        server.open_streams.update(&self.info, &self.signal);
+        let revocations = server.open_streams.revocations();
+        self.check(&node, len).await?;
+        if server.open_streams.revocations() != revocations {
+            // The revocation may have missed this stream, because the check had not attached its values yet.
+            self.check(&node, len).await?;
         }
         if let Some(connection) = connection_of(&self.head.extensions) {
-            self.shared.server.listeners.admitted(connection);
+            server.listeners.admitted(connection);
         }
         self.node = Some(node.id().into());
+        Ok(())
+    }
+
+    /// Runs the admission check, if there is one. `len` is the size of the first request in bytes.
+    async fn check(&mut self, node: &Node, len: usize) -> Result<(), CloseReason> {
+        let server = &self.shared.server;
+        let Some(admission) = &server.config.admission else {
+            return Ok(());
+        };
+        let request = &SotwRequest::default().into();
+        let attached = Mutex::default();
+        let decision = admission.admit_boxed(AdmissionRequest {
+            service: LoadService::NAME,
+            method: Method::Stream,
+            peer: self.info.peer(),
+            headers: &self.head.headers,
+            extensions: &self.head.extensions,
+            node,
+            request: RequestInfo {
+                type_url: "",
+                request,
+                len,
+            },
+            attached: &attached,
+            open_streams: &server.open_streams,
+            stream_id: self.info.id(),
+        });
+        decision.await.map_err(CloseReason::NotAdmitted)?;
+        if let Some(peer) = unpoisoned(attached.into_inner()) {
+            self.info.set_peer(peer);
+        }
         Ok(())
     }
 }

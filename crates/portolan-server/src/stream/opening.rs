@@ -53,6 +53,7 @@ pub(super) async fn open(
         .open_streams
         .update(&stream.info, &stream.signal);
     let scope = call.scope.clone();
+    let revocations = stream.server.open_streams.revocations();
     admit(stream, &mut call, &node, RequestInfo::of(&scope, &first)).await?;
     let start = match call.method {
         Method::Fetch => None,
@@ -73,6 +74,11 @@ pub(super) async fn open(
         .server
         .open_streams
         .update(&stream.info, &stream.signal);
+    if stream.server.open_streams.revocations() != revocations {
+        // The revocation may have missed this stream, which had no group yet.
+        let request = RequestInfo::of(&scope, &first);
+        Box::pin(admit(stream, &mut call, &node, request)).await?;
+    }
     // From here on, a new connection cannot replace this one.
     if let Some(connection) = connection_of(&call.head.extensions) {
         stream.server.listeners.admitted(connection);
@@ -131,6 +137,7 @@ pub(super) async fn admit(
     let Some(admission) = stream.server.config.admission.clone() else {
         return Ok(());
     };
+    let server = Arc::clone(&stream.server);
     let attached = Mutex::default();
     let decision = admission.admit_boxed(AdmissionRequest {
         service: call.service,
@@ -141,6 +148,8 @@ pub(super) async fn admit(
         node,
         request,
         attached: &attached,
+        open_streams: &server.open_streams,
+        stream_id: stream.info.id(),
     });
     tokio::select! {
         biased;

@@ -1,10 +1,12 @@
 //! Streams that the program closes, and streams that lose their place before their first request.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use portolan_core::{Peer, StreamError};
-use portolan_server::{StreamInfo, XdsServer};
+use portolan_server::{Admission, AdmissionRequest, StreamInfo, XdsServer, XdsServerBuilder};
 use portolan_types::envoy::service::load_stats::v3::LoadStatsRequest;
 use tokio::time::sleep;
 use tonic::Code;
@@ -121,4 +123,108 @@ async fn streams_without_a_request_have_a_limit_by_default() {
     }
     assert_eq!(clients[0].ended().await.code, Code::Unavailable);
     clients[1].assert_quiet().await;
+}
+
+struct Tenant;
+
+/// Reads the permission, waits for a second, and attaches the tenant before or after the wait.
+#[derive(Debug, Default)]
+struct SlowCheck {
+    attaches_first: bool,
+    is_revoked: AtomicBool,
+    calls: AtomicUsize,
+}
+
+impl Admission for SlowCheck {
+    async fn admit(&self, request: AdmissionRequest<'_>) -> Result<(), StreamError> {
+        self.calls.fetch_add(1, SeqCst);
+        if self.is_revoked.load(SeqCst) {
+            return Err(StreamError::denied("revoked"));
+        }
+        if self.attaches_first {
+            request.attach(Tenant);
+        }
+        sleep(Duration::from_secs(1)).await;
+        request.attach(Tenant);
+        Ok(())
+    }
+}
+
+fn has_tenant(stream: &StreamInfo) -> bool {
+    stream.peer().extension::<Tenant>().is_some()
+}
+
+fn checked_server(check: &Arc<SlowCheck>) -> XdsServerBuilder {
+    let source = TestSource::with_clusters(&[("a", b"1")]);
+    XdsServer::builder(Arc::new(source)).with_admission(Arc::clone(check))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revocation_ends_streams_whose_admission_is_running() {
+    for (attaches_first, selected) in [(true, 2), (false, 0)] {
+        let check = Arc::new(SlowCheck {
+            attaches_first,
+            ..SlowCheck::default()
+        });
+        let xds = checked_server(&check).build();
+        let discovery = Client::of_clusters(&xds, "n").await;
+        let path = "/envoy.service.load_stats.v3.LoadReportingService/StreamLoadStats";
+        let reports = xds.load_reports(Duration::from_secs(1));
+        let mut load = Client::open_on(reports.service(), path).await;
+        load.send(&LoadStatsRequest {
+            node: Some(node("n")),
+            ..LoadStatsRequest::default()
+        });
+        // A stream for load reports runs only while its response is read.
+        let load = tokio::spawn(async move { load.ended().await });
+        sleep(Duration::from_millis(500)).await;
+
+        check.is_revoked.store(true, SeqCst);
+        let error = StreamError::denied("revoked");
+        assert_eq!(xds.close_streams(&error, has_tenant), selected);
+        for ended in [{ discovery }.ended().await, load.await.unwrap()] {
+            assert_eq!((ended.code, ended.unread), (Code::PermissionDenied, 0));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revocation_ends_streams_that_wait_for_their_start() {
+    let has_group = |stream: &StreamInfo| stream.group().is_some();
+    for is_meant in [has_tenant as fn(&StreamInfo) -> bool, has_group] {
+        let check = Arc::<SlowCheck>::default();
+        let xds = checked_server(&check).with_max_start_rate(1).build();
+        let mut clients = Vec::new();
+        for id in ["a", "b", "c", "d"] {
+            clients.push(Client::of_clusters(&xds, id).await);
+        }
+        sleep(Duration::from_millis(1_100)).await;
+        let waiting = xds.starts().waiting;
+        assert!(waiting >= 2, "{waiting}");
+
+        check.is_revoked.store(true, SeqCst);
+        xds.close_streams(&StreamError::denied("revoked"), is_meant);
+        for client in clients.iter_mut().rev().take(2) {
+            let ended = client.ended().await;
+            assert_eq!((ended.code, ended.unread), (Code::PermissionDenied, 0));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn constant_revocations_of_others_repeat_an_admission_only_once() {
+    for (error, calls) in [
+        (StreamError::denied("revoked"), 2),
+        (StreamError::unavailable("moved"), 1),
+    ] {
+        let check = Arc::<SlowCheck>::default();
+        let xds = checked_server(&check).build();
+        let mut client = Client::of_clusters(&xds, "n").await;
+        for _ in 0..30 {
+            sleep(Duration::from_millis(100)).await;
+            xds.close_streams(&error, |_| false);
+        }
+        assert_eq!(bodies(&client.response().await), [b"1"]);
+        assert_eq!(check.calls.load(SeqCst), calls);
+    }
 }
