@@ -23,7 +23,7 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
         crate::node_hash::group_name(group)
     }
 
-    /// The publisher has its first model. From now on, each group with a stream gets `set` or one of the two calls below.
+    /// The publisher has its first model. From now on, each group with a stream gets `set` or one of the three calls below.
     #[doc(hidden)]
     fn model_arrived(&self) {}
 
@@ -34,6 +34,12 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
     /// A translation of the group ended without a publication for another reason: a gate, a panic or the deadline.
     #[doc(hidden)]
     fn publication_denied(&self, _group: &K) {}
+
+    /// The model has no such group. Its streams must get nothing further, also after a restart, until `set` is called again.
+    #[doc(hidden)]
+    fn group_ended(&self, group: &K) {
+        self.clear(group);
+    }
 
     /// The state of a group whose nodes may get other snapshots than the last one that was set.
     #[doc(hidden)]

@@ -65,6 +65,14 @@ impl<H: NodeHash> SteeredCache<H> {
         });
         lease
     }
+
+    /// Counts a group that only remains for its history against the limit for such groups.
+    fn limit_histories(&self, lease: &Lease) {
+        if lease.group().is_only_history() {
+            let is_unchanged = lease.group().archive.history.len() == 1;
+            self.steering.groups.note_absent(&lease.name, is_unchanged);
+        }
+    }
 }
 
 impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
@@ -80,8 +88,10 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
             .groups
             .find(&self.writer.group_name(group), group)?;
         let group = driver.group();
-        let model = group.newest_model().filter(|_| !group.is_only_history());
-        Some(model?.snapshot.clone())
+        if group.is_only_history() || group.has_ended() {
+            return None;
+        }
+        Some(group.newest_model()?.snapshot.clone())
     }
 
     /// Also deletes the history of the group, in memory and on the disk. Its decisions remain, and for a day also the
@@ -89,10 +99,7 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
     fn clear(&self, group: &H::Key) {
         let lease = self.lease(group);
         lease.clear_if(Removal::Unused, |_| true);
-        if lease.group().is_only_history() {
-            let is_unchanged = lease.group().archive.history.len() == 1;
-            self.steering.groups.note_absent(&lease.name, is_unchanged);
-        }
+        self.limit_histories(&lease);
     }
 
     fn groups(&self) -> Vec<H::Key> {
@@ -115,6 +122,12 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
             .clear_if(Removal::Revoked, |group| group.is_restored());
     }
 
+    fn group_ended(&self, group: &H::Key) {
+        let lease = self.lease(group);
+        lease.end();
+        self.limit_histories(&lease);
+    }
+
     fn withheld(&self, group: &H::Key) -> Option<Withheld> {
         let name = self.writer.group_name(group);
         self.steering.groups.find(&name, group)?.group().withheld()
@@ -133,7 +146,12 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
             .groups
             .find(&self.writer.group_name(group), group)
         {
-            driver.change(|group| group.keep_restored());
+            driver.change(|group| {
+                // A timeout does not prove that an ended group exists again.
+                if !group.has_ended() {
+                    group.keep_restored();
+                }
+            });
         }
     }
 }

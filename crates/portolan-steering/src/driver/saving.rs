@@ -65,6 +65,21 @@ impl Driver {
         }
     }
 
+    /// Stops serving a group that the model no longer has, and deletes it from the disk. Its history stays in memory like that of a
+    /// group without nodes, so that a rollback works if the deletion was a mistake.
+    pub(crate) fn end(&self) {
+        let write = self.change(|group| {
+            if group.has_ended() || group.newest_model().is_none() {
+                return None;
+            }
+            group.end();
+            Some(self.save(group, Removal::Revoked))
+        });
+        if let Some((disk, number)) = self.stores.disk.as_ref().zip(write) {
+            disk.wait(&self.receipt, number);
+        }
+    }
+
     /// Writes the changes that no publisher waits for, repeats failed writes, and publishes the models of slow ones.
     pub(crate) async fn keep_saved(&self) {
         let mut retry = Duration::ZERO;
@@ -105,16 +120,19 @@ impl Driver {
         let Some(disk) = &self.stores.disk else {
             return 0;
         };
-        let (number, archive) = group.begin_write();
-        let (secrets, receipt) = (self.stores.secrets, Arc::clone(&self.receipt));
+        let (number, mut archive) = group.begin_write();
+        if group.has_ended() {
+            // The disk deletes an archive without a model. A restart would otherwise serve the group again.
+            archive.history.clear();
+        }
         disk.submit(
             &self.name,
             Save {
                 archive,
-                secrets,
+                secrets: self.stores.secrets,
                 removal,
                 number,
-                receipt,
+                receipt: Arc::clone(&self.receipt),
             },
         );
         number

@@ -31,7 +31,8 @@ impl Group {
             (text, clock.time_at(since))
         });
         // The model source has a model, which the group gets with its first node.
-        let is_unused = self.origin == Origin::DiskUntilTranslated && self.streams.is_empty();
+        let awaits_node = self.origin == Origin::DiskUntilTranslated && self.streams.is_empty();
+        let is_unused = awaits_node || self.has_ended();
         let restored = (self.is_restored() && !is_unused).then(|| {
             let text = "no model has been published since the start; new nodes get the stored one";
             (text.to_owned(), clock.time_at(Duration::ZERO))

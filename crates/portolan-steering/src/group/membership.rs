@@ -21,6 +21,8 @@ pub(super) struct Membership {
     pub(super) is_commanded: bool,
     /// The time since when the publisher no longer serves the group. It only remains for its earlier configuration.
     pub(super) parked: Option<Duration>,
+    /// Whether the group is parked because the model no longer has it.
+    pub(super) has_ended: bool,
     /// The shares of the group in [`Fleet::sharing_groups`](crate::fleet::Fleet) and `sharing_nodes`.
     pub(super) counted: (usize, usize),
     /// The state that the last pass of the fleet was notified of.

@@ -18,11 +18,26 @@ impl Group {
             self.membership
                 .parked
                 .get_or_insert_with(|| self.settings.clock.elapsed());
-            (self.origin, self.is_commanded) = (Origin::DiskUntilTranslated, false);
+            self.membership.has_ended = false;
+            self.origin = Origin::DiskUntilTranslated;
+            self.is_commanded = false;
             self.staging.discard();
             self.fleet.needs_pass.notify_one();
         }
         stays
+    }
+
+    /// The model no longer has the group. Only a new model serves it again.
+    pub(crate) fn end(&mut self) {
+        if self.park() {
+            self.membership.has_ended = true;
+        } else {
+            self.clear();
+        }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.is_parked() && self.membership.has_ended
     }
 
     pub(crate) fn is_parked(&self) -> bool {
