@@ -39,7 +39,8 @@ pub trait Gate<G>: Debug + Send + Sync {
     /// snapshot.
     ///
     /// # Errors
-    /// Returns an error to deny the snapshot. The message should name the problem and its solution.
+    /// Returns an error to deny the snapshot. The message should name the problem and its solution. If the check itself fails,
+    /// for example because a service is down, return [`GateError::no_verdict`], and the loop tries again.
     fn check(&self, proposal: &Proposal<'_, G>) -> Result<(), GateError>;
 
     /// Removes or replaces single resources, so that one invalid resource does not stop the other changes. Default: no
@@ -115,31 +116,55 @@ impl<'a, G> Proposal<'a, G> {
     }
 }
 
-/// The error of a gate that denies a snapshot. The fault is in the data, or in the model.
+/// The error of a gate that denies a snapshot. The fault is in the data or in the model, unless the gate has
+/// [no verdict](Self::no_verdict).
 #[derive(Debug)]
-pub struct GateError(BoxError);
+pub struct GateError {
+    reason: BoxError,
+    has_verdict: bool,
+}
 
 impl GateError {
     /// Creates an error from a text or an error value. Observers can downcast the value with [`reason`](Self::reason).
     pub fn new(reason: impl Into<BoxError>) -> Self {
-        Self(reason.into())
+        Self {
+            reason: reason.into(),
+            has_verdict: true,
+        }
+    }
+
+    /// Creates the error of a gate that could not judge the snapshot. The fault is in the environment, such as a full disk.
+    ///
+    /// The loop denies the snapshot, reports [`Cause::GateUnavailable`](crate::Cause::GateUnavailable), and translates the group
+    /// again after a second. This delay doubles up to 16 s.
+    pub fn no_verdict(reason: impl Into<BoxError>) -> Self {
+        Self {
+            reason: reason.into(),
+            has_verdict: false,
+        }
+    }
+
+    /// Whether the gate has judged the snapshot. `false` for an error from [`no_verdict`](Self::no_verdict).
+    #[must_use]
+    pub const fn has_verdict(&self) -> bool {
+        self.has_verdict
     }
 
     /// The reason.
     #[must_use]
     pub fn reason(&self) -> &(dyn Error + Send + Sync + 'static) {
-        &*self.0
+        &*self.reason
     }
 }
 
 impl fmt::Display for GateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
+        fmt::Display::fmt(&self.reason, f)
     }
 }
 
 impl Error for GateError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.0.source()
+        self.reason.source()
     }
 }

@@ -219,7 +219,8 @@
 //!
 //! - The loop does no I/O. Build the first model from all your sources. Unless the cache has a store, the loop does not
 //!   know after a restart which configuration proxies had before, and publishes an incomplete first model as it is.
-//! - The loop retries a failed translation only after a new change. To retry it earlier, pass the same model again.
+//! - The loop retries a failed translation only after a new change, unless a gate had [no verdict](GateError::no_verdict). To
+//!   retry it earlier, pass the same model again.
 //! - By default the loop denies only bodies that are not valid protobuf messages, and
 //!   mass deletions. With feature `consistency`, the checks that you pass to `with_checks` of the loop's builder report
 //!   or deny inconsistent resources, such as a reference to a resource that does not exist. Write a gate for other

@@ -6,6 +6,7 @@ use std::time::Duration;
 use portolan_core::{Generation, GroupKey};
 
 use crate::consistency::Findings;
+use crate::model_source::with_causes;
 use crate::tracked::PartError;
 use crate::{BoxError, DeletionId, GateError, Names, PastDenial, PublishError, Revision, TypeDiff};
 
@@ -67,7 +68,7 @@ pub enum Outcome {
         /// The number of the existing publication.
         generation: Generation,
     },
-    /// A gate denied the snapshot.
+    /// A gate denied the snapshot. If it had [no verdict](GateError::no_verdict), the loop tries again and sends another report.
     Denied(GateError),
     /// The translator returned an error.
     TranslateFailed(BoxError),
@@ -186,6 +187,9 @@ impl fmt::Display for Outcome {
         match self {
             Self::Published { generation } => write!(f, "published as {}", generation.get()),
             Self::Unchanged { .. } => f.write_str("unchanged"),
+            Self::Denied(error) if !error.has_verdict() => {
+                write!(f, "a gate has no verdict: {}", with_causes(error))
+            }
             Self::Denied(error) => write!(f, "denied by a gate: {error}"),
             Self::TranslateFailed(error) => write!(f, "translator failed: {error}"),
             Self::Panicked { stage, message } => write!(f, "{stage} panicked: {message}"),

@@ -21,9 +21,13 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let began = self.now();
         let without_verdict = |outcome| (PublishReport::new(job.revision, outcome), None);
         let mut assembly = None;
+        let mut lacks_verdict = false;
         let (mut report, publication) = match ended.end {
             End::StagesResult(mut verdict) => {
                 assembly = verdict.assembly.take();
+                if let Judgement::Denied(denied) = &verdict.judgement {
+                    lacks_verdict = denied.lacks_verdict;
+                }
                 self.publish(&job, *verdict)
             }
             End::Panicked(message) => without_verdict(Outcome::Panicked { stage, message }),
@@ -53,6 +57,11 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             self.call_cache(|cache| cache.publication_denied(&job.group));
         }
         self.report(&job.group, &Arc::new(report));
+        if lacks_verdict {
+            self.schedule.plan_retry(&job.group, self.now());
+        } else {
+            self.schedule.cancel_retry(&job.group);
+        }
         if let Some(forgotten) = self.schedule.finish(&job, ending, publication) {
             self.forget(&forgotten);
         }

@@ -148,6 +148,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             // Finished jobs come first, because they free their groups and threads for this iteration.
             self.finish_jobs();
             self.expire_groups();
+            self.retry_groups();
             if !self.draining {
                 let flushes = self.take_updates();
                 self.take_groups();
@@ -262,6 +263,15 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     fn expire_groups(&mut self) {
         for forgotten in self.schedule.expire(self.now()) {
             self.forget(&forgotten);
+        }
+    }
+
+    fn retry_groups(&mut self) {
+        if self.draining {
+            // The retries of a slow gate could overlap, and the loop would never end.
+            self.schedule.cancel_all_retries();
+        } else {
+            self.schedule.queue_retries(self.now());
         }
     }
 

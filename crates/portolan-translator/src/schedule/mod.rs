@@ -17,6 +17,7 @@ mod group;
 #[cfg(test)]
 mod order_tests;
 mod queue;
+mod retries;
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +30,7 @@ use portolan_core::GroupKey;
 pub(crate) use self::assignment::{Assignment, DeletionGuard, Publication, Work};
 use self::group::{Group, Leaving, State};
 use self::queue::{Class, Queue, Turn};
+use self::retries::Retries;
 use crate::Revision;
 use crate::pending_changes::{PendingChanges, Revisions};
 
@@ -38,6 +40,7 @@ pub(crate) struct Schedule<G, D> {
     groups: BTreeMap<G, Group<D>>,
     queue: Queue<G>,
     leaving: BTreeSet<(Duration, G)>,
+    retries: Retries<G>,
     linger: Duration,
     max_details: usize,
     newest: Revision,
@@ -86,6 +89,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
             groups: BTreeMap::new(),
             queue: Queue::default(),
             leaving: BTreeSet::new(),
+            retries: Retries::default(),
             linger,
             max_details,
             newest: Revision::NONE,
@@ -183,9 +187,10 @@ impl<G: GroupKey, D> Schedule<G, D> {
         None
     }
 
-    /// The time at which [`expire`](Self::expire) has something to do.
+    /// The time at which [`expire`](Self::expire) or [`queue_retries`](Self::queue_retries) has something to do.
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
-        self.leaving.first().map(|(at, _)| *at)
+        let expiry = self.leaving.first().map(|(at, _)| *at);
+        expiry.into_iter().chain(self.retries.next_at()).min()
     }
 
     /// Forgets groups whose linger time has passed. A group that failed keeps its last known good snapshot until it is
@@ -259,6 +264,33 @@ impl<G: GroupKey, D> Schedule<G, D> {
         }
     }
 
+    /// Translates a group again after a delay, which grows with each call until [`cancel_retry`](Self::cancel_retry).
+    pub(crate) fn plan_retry(&mut self, name: &G, now: Duration) {
+        self.retries.plan(name, now);
+    }
+
+    pub(crate) fn cancel_retry(&mut self, name: &G) {
+        self.retries.cancel(name);
+    }
+
+    pub(crate) fn cancel_all_retries(&mut self) {
+        self.retries = Retries::default();
+    }
+
+    /// Queues the groups whose delay has passed.
+    pub(crate) fn queue_retries(&mut self, now: Duration) {
+        // A fault of a gate can affect all groups, and their retries must not delay a small change.
+        let turn = self.queue.turn_of(self.groups.len());
+        while let Some(name) = self.retries.pop_due(now) {
+            // A group that is queued or running has its next attempt already.
+            if let Some(group) = self.groups.get_mut(&name)
+                && matches!(group.state, State::Settled)
+            {
+                group.state = State::Queued(self.queue.push(name, Class::Stale(turn)));
+            }
+        }
+    }
+
     /// Whether no group is queued.
     pub(crate) fn is_idle(&self) -> bool {
         self.queue.is_empty()
@@ -297,6 +329,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
     fn forget(&mut self, name: &G) -> Forgotten<G> {
         let group = self.groups.remove(name);
         self.unreleased.remove(name);
+        self.retries.cancel(name);
         if let Some(State::Queued(place)) = group.as_ref().map(|group| group.state) {
             self.queue.remove(place);
         }

@@ -20,6 +20,8 @@ pub(crate) struct Denied {
     pub(crate) past: Option<PastDenial>,
     /// The published snapshot with the endpoints and secrets that pass, if there are any.
     pub(crate) mixed: Option<Snapshot>,
+    /// Whether a gate had no verdict, on the snapshot or on its endpoints. Another attempt may then publish more.
+    pub(crate) lacks_verdict: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +36,7 @@ impl Denied {
     fn by(by: Denier) -> impl Fn(GateError) -> Box<Self> {
         move |error| {
             Box::new(Self {
+                lacks_verdict: !error.has_verdict(),
                 error,
                 by,
                 past: None,
@@ -117,11 +120,16 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             }
         }
         // The user's gates run last, so they have not seen the snapshot. Their denial must not depend on this order.
-        let mut strict = self.gates.iter().filter(|gate| !gate.lets_endpoints_pass());
-        let is_allowed =
-            || catch_panic(move || strict.all(|gate| gate.check(proposal).is_ok())) == Ok(true);
-        if !self.passes_users_gates && !is_allowed() {
-            return;
+        if !self.passes_users_gates {
+            let mut strict = self.gates.iter().filter(|gate| !gate.lets_endpoints_pass());
+            match catch_panic(move || strict.try_for_each(|gate| gate.check(proposal))) {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => {
+                    denied.lacks_verdict |= !error.has_verdict();
+                    return;
+                }
+                Err(_) => return,
+            }
         }
         let mut diff = Vec::new();
         for _ in 0..MAX_ROUNDS {
@@ -139,7 +147,11 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
                 }
                 // One invalid assignment must not stop the others.
                 Ok(Err(again)) if consistency::withhold_denied(&again.error, &mut selection) => {}
-                _ => break,
+                Ok(Err(again)) => {
+                    denied.lacks_verdict |= again.lacks_verdict;
+                    break;
+                }
+                Err(_) => break,
             }
         }
         if denied.mixed.is_none() {

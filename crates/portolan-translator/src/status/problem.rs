@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use portolan_core::LogLimit;
 use tokio::time::Instant;
 
+use crate::model_source::with_causes;
 use crate::{
     DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome,
     PublishReport, consistency,
@@ -66,6 +67,8 @@ pub enum Cause {
     PartFailed,
     /// A part failed, and a function has handled its error. Nothing is held back, but the snapshot lacks this object.
     PartOmitted,
+    /// One of your gates had [no verdict](GateError::no_verdict). The loop tries again.
+    GateUnavailable,
 }
 
 impl Problem {
@@ -141,7 +144,9 @@ fn first_of(cause: Cause, all: &[impl fmt::Display]) -> Option<(Cause, String)> 
 /// A guard that the user added as a gate has the same errors as the loop's own guard, but takes no confirmation.
 fn denial(error: &GateError, is_by_guard: bool) -> (Cause, String) {
     let reason = error.reason();
-    if is_by_guard && let Some(deletion) = reason.downcast_ref::<MassDeletion>() {
+    if !error.has_verdict() {
+        (Cause::GateUnavailable, with_causes(error).to_string())
+    } else if is_by_guard && let Some(deletion) = reason.downcast_ref::<MassDeletion>() {
         (Cause::MassDeletion, deletion.summary())
     } else if is_by_guard && let Some(loss) = reason.downcast_ref::<EndpointLoss>() {
         (Cause::EndpointLoss, loss.summary())
@@ -156,7 +161,7 @@ fn denial(error: &GateError, is_by_guard: bool) -> (Cause, String) {
 
 impl Cause {
     #[cfg(feature = "metrics")]
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::SourceUnavailable,
         Self::SourceInvalid,
         Self::SourceSilent,
@@ -171,6 +176,7 @@ impl Cause {
         Self::Repaired,
         Self::PartFailed,
         Self::PartOmitted,
+        Self::GateUnavailable,
     ];
 
     /// The name in JSON and in labels of metrics, such as `mass_deletion`.
@@ -191,6 +197,7 @@ impl Cause {
             Self::Repaired => "repaired",
             Self::PartFailed => "part_failed",
             Self::PartOmitted => "part_omitted",
+            Self::GateUnavailable => "gate_unavailable",
         }
     }
 

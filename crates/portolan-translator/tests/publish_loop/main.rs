@@ -13,5 +13,6 @@ mod memory_cache;
 mod notices;
 mod publishing;
 mod reports;
+mod retries;
 mod timing;
 mod waiting;
