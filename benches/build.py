@@ -1,4 +1,4 @@
-"""Measures the cost of depending on Portolan: the builds of the README's program, beside a plain tonic server with `envoy-types`.
+"""Measures the cost of depending on Portolan: the builds of the example `minimal`, beside a plain tonic server with `envoy-types`.
 
     python3 benches/build.py              # debug builds
     python3 benches/build.py --release
@@ -132,8 +132,8 @@ def main() -> None:
     print("| program | cold: time, CPU | incremental | stripped | slowest crates |")
     print("|---|--:|--:|--:|---|")
     portolan = f'portolan = {{ path = "{ROOT / "crates/portolan"}" }}\n'
-    readme = (ROOT / "examples/src/bin/minimal.rs").read_text()
-    measure("Portolan", portolan, readme, flags)
+    minimal = (ROOT / "examples/src/bin/minimal.rs").read_text()
+    measure("Portolan", portolan, minimal, flags)
     measure("tonic and `envoy-types`", PLAIN_DEPENDENCIES, PLAIN, flags)
 
 
