@@ -10,7 +10,7 @@ use portolan_core::internal::lock;
 use portolan_core::{Snapshot, TypeUrl, Version};
 use portolan_translator::{Gate, GateError, Proposal};
 
-use crate::{EnvoyGate, Rejection, Verdict};
+use crate::{EnvoyGate, EnvoyGateError, Rejection, Verdict};
 
 /// The number of accepted snapshots that a gate remembers.
 const MAX_ACCEPTED: usize = 64;
@@ -18,7 +18,7 @@ const MAX_ACCEPTED: usize = 64;
 const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// Denies a snapshot that Envoy rejects, with a [`Rejection`] as the reason. It also denies the snapshot if there is no
-/// verdict, with an [`EnvoyGateError`](crate::EnvoyGateError).
+/// verdict, with an [`EnvoyGateError`]. If that is a fault of the machine, the loop [tries again](GateError::no_verdict).
 ///
 /// Groups often have equal snapshots. For a minute, the gate does not start Envoy again for content that Envoy has accepted.
 impl<G> Gate<G> for EnvoyGate {
@@ -27,13 +27,22 @@ impl<G> Gate<G> for EnvoyGate {
         if self.accepted.contains(&content) {
             return Ok(());
         }
-        match self.validate(proposal.next()).map_err(GateError::new)? {
+        match self.validate(proposal.next()).map_err(without_verdict)? {
             Verdict::Accepted => {
                 self.accepted.add(content);
                 Ok(())
             }
             Verdict::Rejected(rejection) => Err(GateError::new(rejection)),
         }
+    }
+}
+
+fn without_verdict(error: EnvoyGateError) -> GateError {
+    match error {
+        // Another attempt would meet the same bytes.
+        EnvoyGateError::Malformed { .. } => GateError::new(error),
+        // A crash is included, because the kernel kills Envoy if the memory runs out.
+        _ => GateError::no_verdict(error),
     }
 }
 
@@ -87,12 +96,19 @@ mod tests {
     use portolan_resources::{AddTyped as _, build};
 
     use super::*;
-    use crate::EnvoyGateError;
 
     fn check(gate: &EnvoyGate, cluster: &str) -> Result<(), GateError> {
         let mut snapshot = Snapshot::builder();
         snapshot.add(&build::eds_cluster(cluster)).unwrap();
         gate.check(&Proposal::new(&(), None, &snapshot.build()))
+    }
+
+    #[test]
+    fn an_envoy_that_does_not_start_or_that_fails_gives_no_verdict() {
+        for binary in ["not/there", "false"] {
+            let error = check(&EnvoyGate::new(binary), "web").unwrap_err();
+            assert!(!error.has_verdict(), "{error}");
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! One run of `envoy --mode validate`.
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -63,10 +63,13 @@ pub(super) fn run(
     })?;
     let output = match stderr_of(&mut process).recv_timeout(left) {
         Ok(output) => String::from_utf8_lossy(&output).into_owned(),
-        Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
+        Err(error) => {
             process.kill()?;
             process.wait()?;
-            return Err(timed_out());
+            return Err(match error {
+                RecvTimeoutError::Timeout => timed_out(),
+                RecvTimeoutError::Disconnected => io::Error::other("cannot start a thread").into(),
+            });
         }
     };
     let status = process.wait()?;
@@ -88,7 +91,8 @@ pub(super) fn run(
 fn stderr_of(process: &mut Child) -> Receiver<Vec<u8>> {
     let (sender, receiver) = channel();
     let stderr = process.stderr.take();
-    thread::spawn(move || {
+    // Without a thread, the sender is dropped, and the caller ends the process.
+    let _ = thread::Builder::new().spawn(move || {
         let mut end = VecDeque::new();
         let mut buffer = [0; 8 * 1024];
         if let Some(mut stderr) = stderr {
