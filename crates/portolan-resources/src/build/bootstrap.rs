@@ -13,16 +13,17 @@ use portolan_types::envoy::config::core::v3::health_check::HealthChecker;
 use portolan_types::envoy::config::core::v3::socket_address::PortSpecifier;
 use portolan_types::envoy::config::core::v3::transport_socket::ConfigType;
 use portolan_types::envoy::config::core::v3::{
-    ApiConfigSource, BackoffStrategy, Node, RetryPolicy,
+    ApiConfigSource, BackoffStrategy, Node, RetryPolicy, TransportSocket,
 };
 use portolan_types::envoy::config::endpoint::v3::lb_endpoint::HostIdentifier;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
+use portolan_types::envoy::extensions::transport_sockets::tls::v3::tls_parameters::TlsProtocol;
 use portolan_types::prost_types::{Struct, Value, value};
 
 use super::cluster::HTTP_OPTIONS;
 use super::duration::duration;
 use super::sealed::Sealed;
-use super::{ClusterExt, ads, config_source, socket_address};
+use super::{ClusterExt, ads, config_source, socket_address, transport_socket};
 
 /// The runtime flag that selects Envoy's implementation of the protocol.
 const UNIFIED_MUX: &str = "envoy.reloadable_features.unified_mux";
@@ -35,6 +36,9 @@ pub const RAISED_REGEX_LIMIT: u32 = 32_768;
 ///
 /// `server` is the cluster of the control plane. Unless it has HTTP options, it uses HTTP/2, and Envoy reconnects if the
 /// server does not respond to a ping within 10 s. Envoy sends a ping every 30 s.
+///
+/// If `server` has TLS without a maximum version, the bootstrap allows TLS 1.3. Envoy's default for clusters is TLS 1.2, in which
+/// it cannot connect to a server with a P-384 key.
 ///
 /// A load balancer in front of the control plane may route by `:authority`. Envoy sends the DNS name that it verifies with TLS,
 /// or else the host of the first endpoint, and the port unless it is the default. [`AuthorityExt`] sets another value.
@@ -61,10 +65,15 @@ pub const RAISED_REGEX_LIMIT: u32 = 32_768;
 /// ```
 #[must_use]
 pub fn bootstrap(node: Node, server: Cluster) -> Bootstrap {
-    let server = match server.typed_extension_protocol_options.get(HTTP_OPTIONS) {
+    let mut server = match server.typed_extension_protocol_options.get(HTTP_OPTIONS) {
         Some(_) => server,
         None => server.with_keepalive(Duration::from_secs(30), Duration::from_secs(10)),
     };
+    let of_replicas = server.transport_socket_matches.iter_mut();
+    let of_replicas = of_replicas.flat_map(|matched| &mut matched.transport_socket);
+    for socket in server.transport_socket.iter_mut().chain(of_replicas) {
+        allow_tls_1_3(socket);
+    }
     let authority = authority_of(&server);
     let bootstrap = Bootstrap {
         node: Some(node),
@@ -85,6 +94,23 @@ pub fn bootstrap(node: Node, server: Cluster) -> Bootstrap {
         ..Bootstrap::default()
     };
     bootstrap.with_authority(authority.unwrap_or_default())
+}
+
+fn allow_tls_1_3(socket: &mut TransportSocket) {
+    let Some(mut tls) = tls_of(socket) else {
+        return;
+    };
+    let common = tls.common_tls_context.get_or_insert_default();
+    let parameters = common.tls_params.get_or_insert_default();
+    if parameters.tls_maximum_protocol_version == TlsProtocol::TlsAuto as i32 {
+        parameters.tls_maximum_protocol_version = TlsProtocol::TlSv13 as i32;
+        *socket = transport_socket(socket.name.clone(), &tls);
+    }
+}
+
+fn tls_of(socket: &TransportSocket) -> Option<UpstreamTlsContext> {
+    let ConfigType::TypedConfig(config) = socket.config_type.as_ref()?;
+    config.unpack().ok()
 }
 
 /// The runtime of our bootstraps.
@@ -133,10 +159,7 @@ fn authority_of(server: &Cluster) -> Option<String> {
     let Address::SocketAddress(address) = endpoint.address.as_ref()?.address.as_ref()? else {
         return None;
     };
-    let tls = server.transport_socket.as_ref().and_then(|socket| {
-        let ConfigType::TypedConfig(config) = socket.config_type.as_ref()?;
-        config.unpack::<UpstreamTlsContext>().ok()
-    });
+    let tls = server.transport_socket.as_ref().and_then(tls_of);
     let default_port = if tls.is_some() { 443 } else { 80 };
     let host = match tls {
         Some(tls) if !tls.sni.is_empty() => tls.sni,
@@ -381,6 +404,29 @@ mod tests {
             with_layer(bootstrap().with_unified_mux(true)).with_unified_mux(false),
             with_layer(bootstrap().with_unified_mux(false))
         );
+    }
+
+    #[test]
+    fn tls_1_3_is_allowed_unless_the_server_has_a_maximum_version() {
+        for (given, expected) in [
+            (TlsProtocol::TlsAuto, TlsProtocol::TlSv13),
+            (TlsProtocol::TlSv12, TlsProtocol::TlSv12),
+        ] {
+            let with_maximum = |version: TlsProtocol| {
+                let mut tls = upstream_tls_from_file("xds.example", "ca.crt");
+                let common = tls.common_tls_context.get_or_insert_default();
+                let parameters = common.tls_params.get_or_insert_default();
+                parameters.tls_maximum_protocol_version = version as i32;
+                let mut server = static_cluster("xds", []).with_http2().with_tls(&tls);
+                server.transport_socket_matches = vec![Default::default()];
+                server.transport_socket_matches[0].transport_socket =
+                    server.transport_socket.clone();
+                server
+            };
+            let bootstrap = super::bootstrap(node("edge-1", "edge"), with_maximum(given));
+            let clusters = bootstrap.static_resources.unwrap().clusters;
+            assert_eq!(clusters, [with_maximum(expected)]);
+        }
     }
 
     #[test]
