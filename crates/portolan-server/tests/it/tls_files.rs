@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -13,12 +14,28 @@ use portolan_server::transport::{Incoming, Tls, TlsFiles};
 use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
 use tokio::time::sleep;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 
 use crate::client::bodies;
 use crate::mtls::first;
 use crate::source::TestSource;
 
 const HOUR: Duration = Duration::from_secs(3600);
+
+/// The bytes of this key are zeros.
+const ED448_KEY: &str = "MEcCAQAwBQYDK2VxBDsEOQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA==";
+const ED448_AUTHORITY: &str = "\
+-----BEGIN CERTIFICATE-----
+MIIBejCB+6ADAgECAhNIeb0oSfGwUIjNtQVPiPzj5Fk9MAUGAytlcTANMQswCQYD
+VQQDDAJjYTAgFw0yNjEyMjcxMTQyMTRaGA8yMTI2MTIwMzExNDIxNFowDTELMAkG
+A1UEAwwCY2EwQzAFBgMrZXEDOgD9sE0ftHHewUERa3ZieC2uuBDpxm78QtZ1a8tl
+/BLMAiK+C6orlyjNppItF812KEYH6KoGC1JObwCjUzBRMB0GA1UdDgQWBBQLlSgh
+G6qaDHW0bzIO35Xc1YeK7jAfBgNVHSMEGDAWgBQLlSghG6qaDHW0bzIO35Xc1YeK
+7jAPBgNVHRMBAf8EBTADAQH/MAUGAytlcQNzAO9pmO+1L5/qC8r3trD+FNNccyyX
+muCD8wklaseZKFFc6uekKBn9WBKp06EEzavFdf/PYiKWDuJ1AKN2EmyAGccDRUfI
+j2XMv7tUG+SWXfN4YEA6R8BNGnHxA+ZesMzn7uXER7G2kkeo8YZcYNEB1nkCAA==
+-----END CERTIFICATE-----
+";
 
 /// The files of a server.
 struct Files {
@@ -189,4 +206,54 @@ async fn neither_debug_output_nor_errors_contain_the_private_key() {
     ] {
         assert!(!shown.contains(&form), "{shown}");
     }
+}
+
+#[test]
+fn an_unsupported_key_is_an_error_that_names_its_type() {
+    let files = Files::new();
+    files.renew(SystemTime::now() + HOUR);
+    let label = "PRIVATE KEY";
+    let pem = format!("-----BEGIN {label}-----\n{ED448_KEY}\n-----END {label}-----\n");
+    fs::write(files.path("key"), pem).unwrap();
+    let error = files.names().load().unwrap_err();
+    assert_eq!(error.path(), files.path("key"));
+    assert!(error.to_string().contains("type is Ed448"), "{error}");
+}
+
+#[test]
+fn an_unsupported_authority_is_an_error_unless_the_file_has_another_one() {
+    let files = Files::new();
+    files.renew(SystemTime::now() + HOUR);
+    let load = |pem: &str| {
+        fs::write(files.path("ca"), pem).unwrap();
+        files.names().with_client_ca(files.path("ca")).load()
+    };
+    let error = load(ED448_AUTHORITY).unwrap_err();
+    assert_eq!(error.path(), files.path("ca"));
+    assert!(error.to_string().contains("the type Ed448"), "{error}");
+    load(&format!("{ED448_AUTHORITY}{}", files.authority.pem())).unwrap();
+}
+
+/// A process has only one provider, so the test starts itself in a process of its own.
+#[test]
+fn the_server_uses_the_installed_crypto_provider() {
+    const IS_ALONE: &str = "PORTOLAN_TEST_IS_ALONE";
+    if std::env::var_os(IS_ALONE).is_none() {
+        let mut itself = Command::new(std::env::current_exe().unwrap());
+        itself.arg("the_server_uses_the_installed_crypto_provider");
+        let output = itself.env(IS_ALONE, "1").output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains("1 passed"), "{text}");
+        return;
+    }
+    let files = Files::new();
+    files.renew(SystemTime::now() + HOUR);
+    files.names().load().unwrap();
+    let without_ciphers = CryptoProvider {
+        cipher_suites: Vec::new(),
+        ..ring::default_provider()
+    };
+    without_ciphers.install_default().unwrap();
+    let error = files.names().load().unwrap_err();
+    assert!(error.to_string().contains("cipher suites"), "{error}");
 }

@@ -17,6 +17,11 @@ use tokio_rustls::rustls::server::{
 use tokio_rustls::rustls::{self, RootCertStore, ServerConfig};
 use webpki::{EndEntityCert, KeyUsage};
 
+use super::key_type;
+
+/// The keys that both providers of rustls support, and Envoy too.
+const PORTABLE_KEYS: &str = "ECDSA P-256 or P-384, or RSA with 2048 to 4096 bits";
+
 /// A file that cannot be used for TLS, and the reason.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use {}: {problem}", path.display())]
@@ -36,6 +41,14 @@ enum Problem {
     },
     #[error(transparent)]
     Invalid(rustls::Error),
+    #[error(
+        "the crypto provider cannot load this key, whose type is {0}; use an intact key of type {PORTABLE_KEYS}"
+    )]
+    UnsupportedKey(&'static str),
+    #[error(
+        "the crypto provider cannot verify signatures of this authority, whose key has the type {0}; use {PORTABLE_KEYS}"
+    )]
+    UnsupportedAuthority(&'static str),
     #[error("its authorities are not usable: {0}")]
     NoVerifier(VerifierBuilderError),
     #[error("the validity of the certificate is unknown: {0}")]
@@ -61,6 +74,9 @@ impl TlsError {
 ///
 /// The server reads them again every 10 seconds, so you can renew the certificate without a restart. See
 /// [`Serve::with_tls`](crate::transport::Serve::with_tls).
+///
+/// The server uses the crypto provider that your program has installed with rustls's `CryptoProvider::install_default`. Without one, it
+/// uses that of its feature: ring with `tls-ring`, or else aws-lc-rs.
 #[derive(Clone, Debug)]
 #[must_use = "call `load` to read the files"]
 pub struct TlsFiles {
@@ -106,8 +122,8 @@ impl TlsFiles {
     /// Reads the files.
     ///
     /// # Errors
-    /// Returns an error if a file is missing or invalid, if the key does not belong to the certificate, or if the
-    /// certificate has expired.
+    /// Returns an error if a file is missing or invalid, if the crypto provider does not support the type of the key, if the key
+    /// does not belong to the certificate, or if the certificate has expired.
     pub fn load(self) -> Result<super::Tls, TlsError> {
         let loaded = self.read()?;
         Ok(super::Tls::new(self, loaded))
@@ -123,16 +139,25 @@ impl TlsFiles {
         let expires = expiry(&self.certificate, &chain)?;
         let key = PrivateKeyDer::from_pem_slice(&private_key)
             .map_err(|error| malformed(&self.private_key, "private key", &error))?;
-        let provider = Arc::new(provider());
+        let provider = provider();
+        if provider
+            .key_provider
+            .load_private_key(key.clone_key())
+            .is_err()
+        {
+            let problem = Problem::UnsupportedKey(key_type::of_private_key(&key));
+            return Err(TlsError::new(&self.private_key, problem));
+        }
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| TlsError::new(&self.certificate, Problem::Invalid(error)))?;
         let builder = match self.client_ca.as_deref().zip(client_ca) {
             Some((path, pem)) => {
-                let verifier =
-                    WebPkiClientVerifier::builder_with_provider(authorities(path, &pem)?, provider)
-                        .build()
-                        .map_err(|error| TlsError::new(path, Problem::NoVerifier(error)))?;
+                let roots = authorities(path, &pem)?;
+                check_key_types(path, &roots, &provider)?;
+                let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider)
+                    .build()
+                    .map_err(|error| TlsError::new(path, Problem::NoVerifier(error)))?;
                 builder.with_client_cert_verifier(verifier)
             }
             None => builder.with_no_client_auth(),
@@ -194,6 +219,27 @@ fn authorities(path: &Path, pem: &[u8]) -> Result<Arc<RootCertStore>, TlsError> 
     Ok(Arc::new(roots))
 }
 
+/// Fails if no authority can ever admit a client. A bundle may have some that the provider does not support.
+fn check_key_types(
+    path: &Path,
+    authorities: &RootCertStore,
+    provider: &CryptoProvider,
+) -> Result<(), TlsError> {
+    let mut unsupported = None;
+    for authority in &authorities.roots {
+        let key = authority.subject_public_key_info.as_ref();
+        let mut algorithms = provider.signature_verification_algorithms.all.iter();
+        if algorithms.any(|algorithm| key_type::contains(key, &algorithm.public_key_alg_id())) {
+            return Ok(());
+        }
+        unsupported = Some(key_type::of_der(key));
+    }
+    match unsupported {
+        Some(name) => Err(TlsError::new(path, Problem::UnsupportedAuthority(name))),
+        None => Ok(()),
+    }
+}
+
 /// When the first certificate expires, or an error if it has.
 fn expiry(path: &Path, chain: &[CertificateDer<'_>]) -> Result<SystemTime, TlsError> {
     let expires = chain.first().map_or(Err(webpki::Error::BadDer), not_after);
@@ -220,12 +266,20 @@ fn not_after(certificate: &CertificateDer<'_>) -> Result<SystemTime, webpki::Err
     }
 }
 
+/// Does not install the fallback, because that choice belongs to the program.
+fn provider() -> Arc<CryptoProvider> {
+    match CryptoProvider::get_default() {
+        Some(installed) => Arc::clone(installed),
+        None => Arc::new(provider_of_feature()),
+    }
+}
+
 #[cfg(feature = "tls-ring")]
-fn provider() -> CryptoProvider {
+fn provider_of_feature() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
 #[cfg(not(feature = "tls-ring"))]
-fn provider() -> CryptoProvider {
+fn provider_of_feature() -> CryptoProvider {
     rustls::crypto::aws_lc_rs::default_provider()
 }

@@ -2,6 +2,7 @@
 
 mod files;
 mod incoming;
+mod key_type;
 
 use std::fmt;
 use std::sync::{Arc, RwLock};
