@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::health::ServerHealth;
 use crate::service::{self, Ads, DiscoveryService, ServiceKind};
 use crate::shared::Shared;
-use crate::transport::{Incoming, Lenders, Serve, tuned};
+use crate::transport::{Incoming, Lenders, RefusedConnections, Serve, tuned};
 use crate::{StartStatus, StatusRegistry, StreamInfo, XdsServerBuilder};
 
 /// Serves the discovery services from a [`Source`]. Clones share the server.
@@ -103,7 +103,7 @@ impl XdsServer {
         if incoming.is_tcp() {
             self.0.listeners.add(incoming.connections().handshakes());
         }
-        Serve::new(self.clone(), incoming)
+        Serve::new(self.clone(), incoming.reporting_to(&self.0.refusals))
     }
 
     /// Returns a tonic server with settings for discovery services:
@@ -312,6 +312,13 @@ impl XdsServer {
         self.0.condition.send_replace(Condition::Draining);
         self.0.drain.start(window);
         self.0.open_streams.wake_all();
+    }
+
+    /// The connections that [`serve`](Self::serve) has refused lately; `None` if no client can still be waiting.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refused_connections(&self) -> Option<RefusedConnections> {
+        self.0.refusals.recent()
     }
 
     /// The certificate chains in PEM format that [`serve`](Self::serve) presents to clients.

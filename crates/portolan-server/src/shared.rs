@@ -10,6 +10,7 @@ use crate::config::Config;
 use crate::grpc_status::Rejection;
 use crate::limits::handshakes::Listeners;
 use crate::limits::large_work::LargeWork;
+use crate::limits::refusals::Refusals;
 use crate::limits::request_memory::RequestMemory;
 use crate::limits::start_queue::StartQueue;
 use crate::limits::stream_count::{Place, StreamCount};
@@ -36,6 +37,7 @@ pub(crate) struct Shared {
     pub(crate) starts: Arc<StartQueue>,
     pub(crate) open_streams: OpenStreams,
     pub(crate) listeners: Listeners,
+    pub(crate) refusals: Arc<Refusals>,
     pub(crate) lenders: Lenders,
     /// The TLS settings with which the server listens.
     #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
@@ -64,6 +66,7 @@ impl Shared {
             starts: StartQueue::new(config.starts),
             open_streams: OpenStreams::default(),
             listeners: Listeners::default(),
+            refusals: Arc::default(),
             lenders: Lenders::default(),
             #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
             tls: std::sync::Mutex::default(),

@@ -5,7 +5,7 @@
 //! | a client … | limit | module |
 //! |---|---|---|
 //! | connects | the rate of new connections | `transport/accept.rs` |
-//! | | the number of connections | `transport/connection.rs`; default: [`file_descriptors`] |
+//! | | the number of connections | `transport/connection.rs`; default: [`file_descriptors`]; status: [`refusals`] |
 //! | shakes hands | the time, and which connection a new one replaces | [`handshakes`] |
 //! | sends frames | the frames that the server reads at once | [`frame_bursts`] |
 //! | opens a stream | readiness, and the number of streams | [`stream_count`] |
@@ -29,6 +29,7 @@ pub(crate) mod frame_bursts;
 pub(crate) mod handshakes;
 pub(crate) mod large_work;
 mod peer_semaphore;
+pub(crate) mod refusals;
 pub(crate) mod request_memory;
 pub(crate) mod silent_streams;
 pub(crate) mod stalled_streams;

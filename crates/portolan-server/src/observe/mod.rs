@@ -19,9 +19,9 @@ use std::task::Waker;
 use portolan_engine::SessionConfig;
 
 #[cfg(feature = "metrics")]
-pub(crate) use self::metrics::StartGauges;
-#[cfg(feature = "metrics")]
 use self::metrics::{RECORDER, Series, StreamMetrics};
+#[cfg(feature = "metrics")]
+pub(crate) use self::metrics::{RefusalCounter, StartGauges};
 pub(crate) use self::registry::Commands;
 pub use self::registry::{
     DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, NodeSummaries, RejectionStatus,
@@ -47,12 +47,16 @@ pub(crate) struct Observatory {
 
 impl Observatory {
     pub(crate) fn new(session: &SessionConfig) -> Self {
+        #[cfg(feature = "metrics")]
+        let panics = Panics::default();
+        #[cfg(feature = "metrics")]
+        panics.contain(RECORDER, metrics::register_process);
         Self {
             status: StatusRegistry::new(session.types().clone()),
             #[cfg(feature = "metrics")]
             series: Series::new(session.types()),
             #[cfg(feature = "metrics")]
-            panics: Panics::default(),
+            panics,
         }
     }
 

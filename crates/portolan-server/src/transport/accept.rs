@@ -2,12 +2,14 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
+use crate::limits::refusals::{Refusal, Refusals};
 use crate::log::Limited;
 
 /// The pause after the first error. It doubles with each successive error.
@@ -44,6 +46,7 @@ pub(super) struct Acceptor<A> {
     accepted: usize,
     batch_end: Instant,
     log: Limited,
+    pub(super) refusals: Arc<Refusals>,
 }
 
 impl<A: Accept> Acceptor<A> {
@@ -56,6 +59,7 @@ impl<A: Accept> Acceptor<A> {
             accepted: 0,
             batch_end: Instant::now(),
             log: Limited::default(),
+            refusals: Arc::default(),
         }
     }
 
@@ -79,6 +83,7 @@ impl<A: Accept> Acceptor<A> {
                     tracing::debug!(%error, "connection closed before it was accepted");
                 }
                 Err(error) => {
+                    self.refusals.record(Refusal::AcceptFailed(&error));
                     let pause = self.next_pause;
                     self.log.write(error.raw_os_error(), |suppressed| {
                         tracing::warn!(%error, ?pause, suppressed, "cannot accept connections");
@@ -158,6 +163,7 @@ mod tests {
         let aborted = || Err(io::ErrorKind::ConnectionAborted.into());
         let mut acceptor = acceptor([aborted(), aborted(), Ok(1)]);
         assert_eq!(accept(&mut acceptor).await, (1, Duration::ZERO));
+        assert!(acceptor.refusals.recent().is_none());
     }
 
     #[tokio::test(start_paused = true)]
@@ -176,5 +182,7 @@ mod tests {
         let (last, waited) = accept(&mut acceptor).await;
         assert_eq!(last, 3);
         assert_eq!(waited, millis(10 * 127) + 2 * LONGEST);
+        let refused = acceptor.refusals.recent().unwrap();
+        assert!(refused.reason.ends_with("too many open files"));
     }
 }

@@ -3,6 +3,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use super::listener::Listener;
 use super::{Connection, Connections};
 use crate::limits::file_descriptors::max_connections;
 use crate::limits::handshakes::Layers;
+use crate::limits::refusals::{Refusal, Refusals};
 use crate::log::Limited;
 
 /// Maximum number of connections that wait in the kernel. Many proxies can reconnect at once. The kernel may have a
@@ -125,6 +127,12 @@ impl Incoming {
         self.acceptor.get_ref().is_tcp()
     }
 
+    /// Lets the status of a server show the connections that this listener refuses.
+    pub(crate) fn reporting_to(mut self, refusals: &Arc<Refusals>) -> Self {
+        self.acceptor.refusals = Arc::clone(refusals);
+        self
+    }
+
     fn listen(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(
             Domain::for_address(address),
@@ -159,7 +167,8 @@ impl Incoming {
     /// At the limit, a new connection replaces one with an unfinished handshake: the oldest of the address that has the most.
     /// With [`XdsServer::serve`](crate::XdsServer::serve), this includes each connection that never had an admitted discovery
     /// or LRS stream, even if it uses other services. If there is none, the server
-    /// closes the new connection at once, so that its client tries another replica.
+    /// closes the new connection at once, so that its client tries another replica. The log and the metric
+    /// `portolan_connections_refused_total` report that, and with `XdsServer::serve` the fleet page does too.
     pub fn with_max_connections(mut self, max: usize) -> Self {
         self.max_connections = max;
         self
@@ -220,6 +229,8 @@ impl Incoming {
                 .admit(stream, self.max_connections, self.handshake_timeout, layers);
         if connection.is_none() {
             let max = self.max_connections;
+            let refusals = &self.acceptor.refusals;
+            refusals.record(Refusal::TooManyConnections { max });
             self.refused.write((), |suppressed| {
                 tracing::warn!(max, suppressed, "connection closed: too many connections")
             });

@@ -36,4 +36,8 @@ pub use self::shutdown_signal::shutdown_signal;
 #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
 pub use self::tls::{Tls, TlsError, TlsFiles, TlsIncoming};
 #[doc(hidden)]
+pub use crate::limits::file_descriptors::max_http_connections;
+#[doc(hidden)]
+pub use crate::limits::refusals::RefusedConnections;
+#[doc(hidden)]
 pub use crate::peer::has_client_certificate;

@@ -161,6 +161,23 @@ async fn a_connection_above_the_limit_is_closed_and_others_continue() {
     incoming.accept().await;
 }
 
+#[tokio::test]
+async fn the_server_reports_that_it_refuses_connections() {
+    let xds = XdsServer::builder(Arc::new(TestSource::with_clusters(&[("a", b"1")]))).build();
+    let incoming = incoming().with_max_connections(1);
+    let address = incoming.local_addr().unwrap();
+    let running = Running::start_on(incoming, &xds, TOO_LONG);
+    let mut stream = Stream::open(&mut running.connect().await).await.unwrap();
+    stream.next().await.unwrap().unwrap();
+    assert!(xds.refused_connections().is_none());
+
+    let mut second = TcpStream::connect(address).await.unwrap();
+    second.read_u8().await.unwrap_err();
+    // The record follows the close in the same poll, and this runtime has one thread.
+    let refused = xds.refused_connections().unwrap();
+    assert!(refused.reason.ends_with("its maximum of 1"), "{refused:?}");
+}
+
 /// Sends and reads what the server takes for an HTTP/2 preface.
 async fn complete_handshake(client: &mut TcpStream, connection: &mut Connection) {
     client.write_all(&[0; 24]).await.unwrap();

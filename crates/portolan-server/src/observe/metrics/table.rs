@@ -13,6 +13,16 @@ const TYPE: &str = "type";
 const REASON: &str = "reason";
 const OUTCOME: &str = "outcome";
 
+pub(super) const BUILD_INFO: Metric = Metric::gauge(
+    "portolan_build_info",
+    &["version"],
+    "always 1; the label has the version of Portolan",
+);
+pub(super) const REFUSED: Metric = Metric::counter(
+    "portolan_connections_refused_total",
+    &[REASON],
+    "connections that the server closed at once (`too_many_connections`), and failed attempts to accept one (`accept_failed`)",
+);
 pub(super) const STREAMS: Metric = Metric::gauge(
     "portolan_streams",
     &[SERVICE, METHOD],
@@ -159,7 +169,9 @@ pub(super) const NOTICE_TO_SETTLED: Metric = Metric::histogram(
     "from the notice of a publication until the last ACK or NACK on a stream: the client `accepted` everything, or is `rejecting` a part",
 );
 
-pub(super) const ALL: [&Metric; 29] = [
+pub(super) const ALL: [&Metric; 31] = [
+    &BUILD_INFO,
+    &REFUSED,
     &STREAMS,
     &WAITING,
     &STARTING,
