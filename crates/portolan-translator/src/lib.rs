@@ -246,6 +246,7 @@ mod malformed;
 mod mass_deletion;
 mod member_loss;
 mod model_source;
+mod no_such_group;
 mod past_denial;
 mod pending_changes;
 mod publish_error;
@@ -283,6 +284,7 @@ pub use mass_deletion::{Loss, MassDeletion, MassDeletionGuard};
 #[doc(hidden)]
 pub use model_source::PartlyInvalid;
 pub use model_source::{Feed, Follower, ModelSource, Polled, SourceState, SourceStatus};
+pub use no_such_group::NoSuchGroup;
 pub use past_denial::PastDenial;
 pub use publish_error::PublishError;
 /// *For implementers.*

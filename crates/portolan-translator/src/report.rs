@@ -39,6 +39,8 @@ pub struct PublishReport {
     pub omitted_parts: Vec<PartError>,
     /// The assignments and secrets that do not follow the model because of `failed_parts`.
     pub(crate) frozen: Names,
+    /// Whether the function of the group is among `failed_parts`.
+    pub(crate) function_failed: bool,
     /// The deletion that the guard denied, and that waits for a [confirmation](crate::Publisher::confirm_deletion).
     pub deletion: Option<DeletionId>,
     /// The endpoints and secrets that the group took from a denied snapshot. `None` for other outcomes, for a group
@@ -94,6 +96,9 @@ pub enum Outcome {
     NotTried,
     /// A [validation](crate::Publisher::validate) found no reason against the snapshot. Nothing was published.
     Valid,
+    /// The translator returned [`NoSuchGroup`](crate::NoSuchGroup), and the loop deleted the group's snapshot. This is no failure. A
+    /// validation reports the same error as [`TranslateFailed`](Self::TranslateFailed).
+    NoSuchGroup,
 }
 
 /// A stage between a model and its publication.
@@ -158,6 +163,7 @@ impl PublishReport {
             failed_parts: Vec::new(),
             omitted_parts: Vec::new(),
             frozen: Names::default(),
+            function_failed: false,
             deletion: None,
             past_denial: None,
             times: StageTimes::default(),
@@ -198,6 +204,7 @@ impl fmt::Display for Outcome {
             }
             Self::NotTried => f.write_str("no thread available"),
             Self::Valid => f.write_str("valid"),
+            Self::NoSuchGroup => crate::NoSuchGroup.fmt(f),
         }
     }
 }
@@ -248,11 +255,13 @@ impl<G: GroupKey> Reports<G> {
     }
 
     /// The reports of groups whose published snapshot does not contain the model, sorted by group. After a
-    /// [validation](crate::Publisher::validate), the groups for which the model is not valid.
+    /// [validation](crate::Publisher::validate), the groups for which the model is not valid. A group that
+    /// [does not exist](Outcome::NoSuchGroup) has not failed.
     pub fn failed(&self) -> impl Iterator<Item = (&G, &Arc<PublishReport>)> {
-        let is_valid = |report: &PublishReport| matches!(report.outcome, Outcome::Valid);
-        self.iter()
-            .filter(move |(_, report)| !report.is_current() && !is_valid(report))
+        self.iter().filter(|(_, report)| {
+            let needs_no_snapshot = matches!(report.outcome, Outcome::Valid | Outcome::NoSuchGroup);
+            !report.is_current() && !needs_no_snapshot
+        })
     }
 }
 

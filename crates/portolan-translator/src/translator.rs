@@ -10,7 +10,7 @@ use crate::tracked::Tracking;
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The error of a translator for a group that exists, but has no valid model now. Unlike other errors, it lets a cache serve the
-/// snapshot that it stored before a restart.
+/// snapshot that it stored before a restart, and the group keeps its snapshot beyond the linger time.
 #[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -65,7 +65,8 @@ pub trait Translator<M, G: GroupKey>: Send + Sync + 'static {
     /// that have equal content. Groups share equal resources too.
     ///
     /// # Errors
-    /// After an error the group keeps its published snapshot.
+    /// After an error the group keeps its published snapshot, until it has had no nodes for the
+    /// [linger time](crate::PublishLoopBuilder::with_linger). The error [`NoSuchGroup`](crate::NoSuchGroup) ends the group at once.
     fn translate(&self, model: &M, group: &G, out: &mut SnapshotBuilder)
     -> Result<(), Self::Error>;
 

@@ -63,6 +63,7 @@
 //! | cause | the group holds |
 //! |---|---|
 //! | a part returns an error or panics | its resources; the parts that it included stay up to date |
+//! | the function of the group fails | the same, and each new private key of these parts. Validation contexts still pass |
 //! | a check denies a piece, or a body is malformed | this piece, and the endpoints of such a cluster |
 //! | hosts have an equal domain, or filter chains an equal match | those that did not have it in the last snapshot |
 //! | two parts add different resources with one name | this resource; both parts get an error |
@@ -86,7 +87,8 @@
 //! - **A new group has no published versions.** It takes the clusters, endpoints and secrets that other groups keep, and
 //!   [last good results](Reader::include_last_good), but no other listeners or routes. It publishes nothing if its own function fails,
 //!   or if it would lack a listener that other groups have because a check denies a whole resource. A group without nodes is freed as
-//!   usual, unless it keeps a listener, a route configuration or a piece of one.
+//!   usual, unless it keeps a listener, a route configuration or a piece of one for a failed part.
+//! - **A deleted workload is no failure.** Return [`NoSuchGroup`](crate::translator::NoSuchGroup) from the function of its group.
 //! - **Clusters are independent of routes.** A kept route leads to the newest version of its cluster, so give a cluster a new name
 //!   when it gets a backend with other access rules.
 

@@ -12,6 +12,7 @@ pub(crate) enum GapKind {
     Deletion,
     InvalidPart,
     OmittedPart,
+    NoSuchGroup,
     Store,
     StoreDamaged,
     Restored,
@@ -41,6 +42,7 @@ impl GapKind {
             Cause::MassDeletion | Cause::EndpointLoss => Self::Deletion,
             Cause::Repaired | Cause::PartFailed => Self::InvalidPart,
             Cause::PartOmitted => Self::OmittedPart,
+            Cause::NoSuchGroup => Self::NoSuchGroup,
             _ => Self::Unknown,
         }
     }
@@ -100,7 +102,7 @@ impl GapKind {
     }
 }
 
-const ADVICE: [(GapKind, &str, &str); 19] = [
+const ADVICE: [(GapKind, &str, &str); 20] = [
     (
         GapKind::Unavailable,
         "The source is unavailable",
@@ -130,6 +132,11 @@ const ADVICE: [(GapKind, &str, &str); 19] = [
         GapKind::OmittedPart,
         "An invalid object is left out",
         "Correct this object in the source.",
+    ),
+    (
+        GapKind::NoSuchGroup,
+        "Nodes are in a group that does not exist",
+        "Stop these nodes, or add their group to the source. They keep their configuration and their keys, and get nothing further.",
     ),
     (
         GapKind::Store,

@@ -10,7 +10,7 @@ use super::Running;
 use super::jobs::{End, Ended};
 use crate::schedule::{Ending, Forgotten, Job, Publication};
 use crate::stages::{Judgement, StagesResult};
-use crate::{Outcome, PublishReport, Stage, StageTimes, Withheld};
+use crate::{NoSuchGroup, Outcome, PublishReport, Stage, StageTimes, Withheld};
 
 impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
     /// Publishes, reports, and only then updates the schedule. So when `flush` returns, the cache has the snapshot and the caller
@@ -44,18 +44,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             gates: ended.took - translate,
             publish: self.now().saturating_sub(began),
         };
-        let ending = match report.outcome {
-            _ if report.is_current() && is_partial => Ending::Partial,
-            Outcome::Published { .. } | Outcome::Unchanged { .. } => Ending::Current,
-            Outcome::NotTried => Ending::NotTried,
-            _ => Ending::Failed,
-        };
-        // A cache with a store decides by these calls whether it serves a snapshot from before the restart.
-        if matches!(&report.outcome, Outcome::TranslateFailed(error) if !error.is::<Withheld>()) {
-            self.call_cache(|cache| cache.translation_failed(&job.group));
-        } else if !report.is_current() {
-            self.call_cache(|cache| cache.publication_denied(&job.group));
-        }
+        let ending = ending_of(&report, is_partial);
+        self.notify_cache(&job.group, &report.outcome);
         self.report(&job.group, &Arc::new(report));
         if lacks_verdict {
             self.schedule.plan_retry(&job.group, self.now());
@@ -64,6 +54,21 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         }
         if let Some(forgotten) = self.schedule.finish(&job, ending, publication) {
             self.forget(&forgotten);
+        }
+    }
+
+    /// A cache with a store decides by these calls whether it serves a snapshot from before the restart.
+    fn notify_cache(&mut self, group: &G, outcome: &Outcome) {
+        match outcome {
+            Outcome::Published { .. } | Outcome::Unchanged { .. } => {}
+            Outcome::NoSuchGroup => {
+                self.parts.stages.consistency.forget(group);
+                self.call_cache(|cache| cache.group_ended(group));
+            }
+            Outcome::TranslateFailed(error) if !error.is::<Withheld>() => {
+                self.call_cache(|cache| cache.translation_failed(group));
+            }
+            _ => self.call_cache(|cache| cache.publication_denied(group)),
         }
     }
 
@@ -85,7 +90,14 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                     (Outcome::Denied(denied.error), mixed.map(|(_, held)| held))
                 })
             }
-            Judgement::Failed(error) => Ok((Outcome::TranslateFailed(error), None)),
+            Judgement::Failed(error) => {
+                // The causes of an error are user code, and this runs in the task of the loop.
+                if catch_panic(|| NoSuchGroup::is_in(&*error)) == Ok(true) {
+                    Ok((Outcome::NoSuchGroup, None))
+                } else {
+                    Ok((Outcome::TranslateFailed(error), None))
+                }
+            }
         };
         let stage = Stage::Publish;
         let (outcome, publication) =
@@ -163,5 +175,28 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         if let Err(message) = catch_panic(|| call(&*self.parts.stages.writer)) {
             self.log.panicked(self.now(), "the cache", &message);
         }
+    }
+}
+
+/// `is_partial` is set if the snapshot keeps a listener or route that the group could not build again.
+fn ending_of(report: &PublishReport, is_partial: bool) -> Ending {
+    // The object behind a group whose own function fails may be deleted, so its snapshot must not outlast the linger time.
+    let function_failed = match &report.outcome {
+        Outcome::TranslateFailed(error) => !error.is::<Withheld>(),
+        Outcome::Panicked { stage, .. } => *stage == Stage::Translate,
+        _ => report.function_failed,
+    };
+    match report.outcome {
+        Outcome::NoSuchGroup => Ending::NoSuchGroup,
+        Outcome::NotTried => Ending::NotTried,
+        Outcome::Published { .. } | Outcome::Unchanged { .. } => {
+            if is_partial && !function_failed {
+                Ending::Partial
+            } else {
+                Ending::Current
+            }
+        }
+        _ if function_failed => Ending::FunctionFailed,
+        _ => Ending::Failed,
     }
 }

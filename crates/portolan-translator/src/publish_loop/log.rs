@@ -9,6 +9,7 @@ use crate::{Outcome, PublishReport, StageTimes, consistency};
 pub(super) struct ReportLog {
     published: LogLimit,
     failed: LogLimit,
+    ended: LogLimit,
     repaired: LogLimit,
     failed_parts: LogLimit,
     omitted_parts: LogLimit,
@@ -78,6 +79,7 @@ impl ReportLog {
                     "{outcome}"
                 );
             }
+            Outcome::NoSuchGroup => self.ended(now, revision, group),
             failed => {
                 let error = LogLimit::cut(failed);
                 if let Some(suppressed) = self.failed.next_line_for(&error, now) {
@@ -92,6 +94,17 @@ impl ReportLog {
                     );
                 }
             }
+        }
+    }
+
+    fn ended(&mut self, now: Duration, revision: u64, group: impl Fn() -> String) {
+        if let Some(suppressed) = self.ended.next_line(now) {
+            tracing::info!(
+                group = group(),
+                revision,
+                suppressed,
+                "the model has no such group, its nodes get no further response"
+            );
         }
     }
 

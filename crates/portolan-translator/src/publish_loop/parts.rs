@@ -32,17 +32,30 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let Some(tracking) = &self.parts.stages.tracking else {
             return;
         };
-        let depends_on_reads =
-            report.is_current() || matches!(report.outcome, Outcome::TranslateFailed(_));
-        match assembly.is_some() && depends_on_reads {
-            true => self.untracked.remove(group),
-            false => self.untracked.insert(group.clone()),
+        let Some(assembly) = assembly else {
+            self.untracked.insert(group.clone());
+            return;
         };
-        if let Some(assembly) = assembly {
-            report.failed_parts = assembly.failures();
-            report.omitted_parts = assembly.omissions();
-            report.frozen = assembly.frozen(self.parts.config.reported_names);
-            tracking.groups.conclude(group, assembly, &report.outcome);
+        if matches!(report.outcome, Outcome::NoSuchGroup) && assembly.has_published() {
+            // The assembly would keep the parts of the last publication up to date. The next model starts one without them.
+            drop(assembly);
+            tracking.groups.forget(group);
+            self.untracked.insert(group.clone());
+            return;
         }
+        let translator_failed = matches!(
+            report.outcome,
+            Outcome::TranslateFailed(_) | Outcome::NoSuchGroup
+        );
+        if report.is_current() || translator_failed {
+            self.untracked.remove(group);
+        } else {
+            self.untracked.insert(group.clone());
+        }
+        report.failed_parts = assembly.failures();
+        report.omitted_parts = assembly.omissions();
+        report.frozen = assembly.frozen(self.parts.config.reported_names);
+        report.function_failed = assembly.function_error().is_some();
+        tracking.groups.conclude(group, assembly, &report.outcome);
     }
 }

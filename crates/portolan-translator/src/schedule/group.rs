@@ -158,9 +158,13 @@ impl<D> Group<D> {
                 self.publication = publication;
                 self.failed = false;
             }
-            Ending::Failed => {
+            Ending::Failed | Ending::FunctionFailed => {
                 self.failed = true;
                 self.publication = publication.or(self.publication);
+            }
+            Ending::NoSuchGroup => {
+                self.current = Revision::NONE;
+                self.publication = None;
             }
             Ending::NotTried => {
                 self.since = Some(since);
@@ -179,7 +183,8 @@ impl<D> Group<D> {
     /// Whether the group can be forgotten: it is not running, and it does not keep a last known good snapshot that
     /// could not be built again.
     pub(super) fn is_free(&self) -> bool {
-        let keeps_last_good = self.has_published() && self.ending != Some(Ending::Current);
+        let may_end = matches!(self.ending, Some(Ending::Current | Ending::FunctionFailed));
+        let keeps_last_good = self.has_published() && !may_end;
         !keeps_last_good && !matches!(self.state, State::Running(_))
     }
 }

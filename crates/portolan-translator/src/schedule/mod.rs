@@ -61,6 +61,10 @@ pub(crate) enum Ending {
     Partial,
     /// The group keeps its published snapshot.
     Failed,
+    /// Like `Failed`, but only until the linger time has passed, because the group's own function failed.
+    FunctionFailed,
+    /// The model has no such group, and its snapshot is deleted.
+    NoSuchGroup,
     /// There was no thread for the job.
     NotTried,
 }
@@ -174,13 +178,14 @@ impl<G: GroupKey, D> Schedule<G, D> {
         }
     }
 
-    /// Removes a group after the linger time; at once if it had no job before.
+    /// Removes a group after the linger time; at once if it had no job before, or does not exist.
     #[must_use]
     pub(crate) fn remove_group(&mut self, name: &G, now: Duration) -> Option<Forgotten<G>> {
         let group = self.groups.get_mut(name)?;
         let at = now.saturating_add(self.linger);
         group.leaving = Leaving::At(at);
-        if group.ending.is_none() && !matches!(group.state, State::Running(_)) {
+        let has_no_result = matches!(group.ending, None | Some(Ending::NoSuchGroup));
+        if has_no_result && !matches!(group.state, State::Running(_)) {
             return Some(self.forget(name));
         }
         self.leaving.insert((at, name.clone()));
@@ -193,8 +198,8 @@ impl<G: GroupKey, D> Schedule<G, D> {
         expiry.into_iter().chain(self.retries.next_at()).min()
     }
 
-    /// Forgets groups whose linger time has passed. A group that failed keeps its last known good snapshot until it is
-    /// translated again.
+    /// Forgets groups whose linger time has passed. A group that a gate denied keeps its last known good snapshot until
+    /// it is translated again.
     pub(crate) fn expire(&mut self, now: Duration) -> Vec<Forgotten<G>> {
         let mut forgotten = Vec::new();
         while let Some((at, name)) = self.leaving.pop_first() {
@@ -235,6 +240,13 @@ impl<G: GroupKey, D> Schedule<G, D> {
     ) -> Option<Forgotten<G>> {
         let group = self.groups.get_mut(&job.group)?;
         group.finish(job.revision, job.since, ending, publication);
+        if ending == Ending::NoSuchGroup
+            && let Leaving::At(at) = group.leaving
+        {
+            // The group has no snapshot to keep for a node that reconnects.
+            self.leaving.remove(&(at, job.group.clone()));
+            group.leaving = Leaving::Expired;
+        }
         if group.leaving == Leaving::Expired
             && let Some(forgotten) = self.forget_if_free(&job.group)
         {

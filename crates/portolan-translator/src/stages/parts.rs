@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::{Base, Judgement, Purpose, Stages, StagesResult, TranslationProgress};
 use crate::schedule::{Assignment, DeletionGuard};
 use crate::tracked::{Assembly, Objection, PartError, Tracking};
-use crate::{Extent, MalformedResource, Proposal, consistency, malformed};
+use crate::{Extent, MalformedResource, NoSuchGroup, Proposal, consistency, malformed};
 
 /// How often the checks may deny further pieces. A report lists only its first findings, and a held piece can cause new ones.
 const MAX_ROUNDS: usize = 64;
@@ -30,6 +30,11 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             Ok(assembly) => assembly,
             Err(error) => return failed(error),
         };
+        if assembly.function_error().is_some_and(PartError::ends_group) {
+            let mut verdict = StagesResult::without_diff(Judgement::Failed(NoSuchGroup.into()));
+            verdict.assembly = Some(assembly);
+            return verdict;
+        }
         let previous = self.writer.get(group);
         let base = Base::new(previous.as_ref(), assignment.publication);
         if base.ours.is_none() {

@@ -13,7 +13,7 @@ const AGE: &str = "portolan_unpublished_change_age_seconds";
 const SOURCE_LAG: &str = "portolan_source_lag_seconds";
 const SOURCE_PROBLEM: &str = "portolan_source_problem";
 
-const OUTCOMES: [&str; 7] = [
+const OUTCOMES: [&str; 8] = [
     "published",
     "unchanged",
     "denied",
@@ -21,6 +21,7 @@ const OUTCOMES: [&str; 7] = [
     "panicked",
     "timed_out",
     "not_tried",
+    "no_such_group",
 ];
 
 /// Creates the series of a loop, because a rate in Prometheus only includes the first event of a series that exists
@@ -57,6 +58,7 @@ pub(crate) fn count(outcome: &Outcome) {
         Outcome::Panicked { .. } => "panicked",
         Outcome::TimedOut { .. } => "timed_out",
         Outcome::NotTried => "not_tried",
+        Outcome::NoSuchGroup => "no_such_group",
         Outcome::Valid => return,
     };
     counter!(TRANSLATIONS, "outcome" => outcome).increment(1);
@@ -71,7 +73,7 @@ pub(crate) fn record_groups(problems: &[Problem], waiting: Duration) {
     gauge!(AGE).set(
         problems
             .iter()
-            .filter(|problem| problem.cause != Cause::PartOmitted)
+            .filter(|problem| !matches!(problem.cause, Cause::PartOmitted | Cause::NoSuchGroup))
             .map(Problem::age)
             .fold(waiting, Duration::max),
     );

@@ -157,6 +157,7 @@ impl<G: GroupKey> Board<G> {
         entry.denied = None;
         match report.outcome {
             Outcome::Denied(_) => entry.denied = findings,
+            Outcome::NoSuchGroup => entry.published = None,
             _ if report.findings.is_some() => entry.published = findings,
             _ => {}
         }

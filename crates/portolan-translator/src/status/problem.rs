@@ -69,6 +69,8 @@ pub enum Cause {
     PartOmitted,
     /// One of your gates had [no verdict](GateError::no_verdict). The loop tries again.
     GateUnavailable,
+    /// The group has nodes, but the translator returned [`NoSuchGroup`](crate::NoSuchGroup). The nodes get no further response.
+    NoSuchGroup,
 }
 
 impl Problem {
@@ -94,12 +96,13 @@ impl Problem {
 
     /// The problem in a report; `None` if the group has the whole model.
     pub(super) fn of(report: &PublishReport, name: impl FnOnce() -> Arc<str>) -> Option<Self> {
-        let (cause, reason) = match &report.outcome {
+        let (cause, mut reason) = match &report.outcome {
             Outcome::Published { .. } | Outcome::Unchanged { .. } | Outcome::Valid => {
                 first_of(Cause::PartFailed, &report.failed_parts)
                     .or_else(|| first_of(Cause::Repaired, &report.repairs))
                     .or_else(|| first_of(Cause::PartOmitted, &report.omitted_parts))?
             }
+            outcome @ Outcome::NoSuchGroup => (Cause::NoSuchGroup, outcome.to_string()),
             Outcome::Denied(error) => denial(error, report.deletion.is_some()),
             Outcome::TranslateFailed(error) => (Cause::TranslatorFailed, error.to_string()),
             outcome @ Outcome::Panicked { .. } => (Cause::Panicked, outcome.to_string()),
@@ -107,6 +110,9 @@ impl Problem {
                 (Cause::TimedOut, outcome.to_string())
             }
         };
+        if cause == Cause::PartFailed && report.function_failed {
+            reason.push_str("; the group gets no new private key while its own function fails");
+        }
         Some(Self {
             deletion: report.deletion,
             withheld: match cause {
@@ -161,7 +167,7 @@ fn denial(error: &GateError, is_by_guard: bool) -> (Cause, String) {
 
 impl Cause {
     #[cfg(feature = "metrics")]
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::SourceUnavailable,
         Self::SourceInvalid,
         Self::SourceSilent,
@@ -176,6 +182,7 @@ impl Cause {
         Self::Repaired,
         Self::PartFailed,
         Self::PartOmitted,
+        Self::NoSuchGroup,
         Self::GateUnavailable,
     ];
 
@@ -197,6 +204,7 @@ impl Cause {
             Self::Repaired => "repaired",
             Self::PartFailed => "part_failed",
             Self::PartOmitted => "part_omitted",
+            Self::NoSuchGroup => "no_such_group",
             Self::GateUnavailable => "gate_unavailable",
         }
     }

@@ -109,6 +109,15 @@ impl Assembly {
         Some(&self.members.get(self.root.id())?.run)
     }
 
+    /// The error of the group's own function.
+    pub(crate) fn function_error(&self) -> Option<&PartError> {
+        self.root_run()?.error()
+    }
+
+    pub(crate) fn has_published(&self) -> bool {
+        self.inherited.is_some()
+    }
+
     /// Records the publication of the last snapshot, or the reason why there is none.
     pub(super) fn conclude(&mut self, result: Result<Generation, Arc<str>>) {
         // A status that has the new generation must find it in the log.

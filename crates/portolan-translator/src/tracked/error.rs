@@ -11,6 +11,8 @@ pub struct PartError {
     part: &'static str,
     key: Arc<str>,
     message: Arc<str>,
+    /// Whether the function of a group has returned [`NoSuchGroup`](crate::NoSuchGroup).
+    ends_group: bool,
 }
 
 impl PartError {
@@ -19,7 +21,17 @@ impl PartError {
             part,
             key: Arc::clone(key),
             message: LogLimit::cut(message).into(),
+            ends_group: false,
         }
+    }
+
+    pub(super) fn ending_group(mut self) -> Self {
+        self.ends_group = true;
+        self
+    }
+
+    pub(crate) fn ends_group(&self) -> bool {
+        self.ends_group
     }
 
     /// The name of the [`Part`](super::Part), or `group` for the function of a group.

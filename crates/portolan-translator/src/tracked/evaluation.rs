@@ -14,8 +14,8 @@ use super::reads::Expiry;
 use super::rows::Value;
 use super::run::{Outcome, Run, Types};
 use super::{Map, PartError, Reader, Tables};
-use crate::BoxError;
 use crate::model_source::with_causes;
+use crate::{BoxError, NoSuchGroup};
 
 /// How deep calls of `include_value` can be nested. Each level uses the stack.
 const MAX_DEPTH: usize = 64;
@@ -127,7 +127,10 @@ impl Evaluation {
 
     fn call(self: &Rc<Self>, part: &Arc<Instance>, before: Option<&Arc<Run>>) -> Run {
         let reader = Reader::new(Rc::clone(self));
-        let output = catch_panic(|| self.output(part, &reader).map_err(|e| error_of(part, e)));
+        let output = catch_panic(|| {
+            self.output(part, &reader)
+                .map_err(|error| self.error_of(part, error))
+        });
         let output = output.unwrap_or_else(|panic| Err(part.error(format!("panicked: {panic}"))));
         let fault = self.stack.borrow().last().and_then(|top| top.fault.clone());
         let failed_after = before.filter(|_| output.is_err() || fault.is_some());
@@ -191,12 +194,18 @@ impl Evaluation {
         }
         Ok((value, resources, settings))
     }
-}
 
-fn error_of(part: &Instance, error: BoxError) -> PartError {
-    match error.downcast::<PartError>() {
-        Ok(passed_on) => *passed_on,
-        Err(error) => part.error(with_causes(&*error)),
+    fn error_of(&self, part: &Instance, error: BoxError) -> PartError {
+        let error = match error.downcast::<PartError>() {
+            Ok(passed_on) => return *passed_on,
+            Err(error) => error,
+        };
+        let own = part.error(with_causes(&*error));
+        // Groups share their parts, so only the function of a group can end it.
+        if part.id() == self.root && NoSuchGroup::is_in(&*error) {
+            return own.ending_group();
+        }
+        own
     }
 }
 

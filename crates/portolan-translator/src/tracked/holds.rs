@@ -26,7 +26,7 @@ pub(super) struct Holds {
     /// The resources with a piece that is held, or whose next change would be. `None` if they are unknown.
     pub(super) involved: Option<BTreeSet<Key>>,
     /// The last good resources of failed or denied parts that the group never had.
-    spares: BTreeMap<Key, Resource>,
+    pub(super) spares: BTreeMap<Key, Resource>,
     /// The resources that `pieces` replace or remove.
     pub(super) reverted: BTreeMap<Key, Option<Resource>>,
     /// The parts whose results are not published completely.
@@ -57,8 +57,8 @@ impl Assembly {
         }
         let holds = self.holds.take();
         let holds = holds.unwrap_or_else(|| self.find_holds(previous, references));
-        let root = self.root_run().and_then(|root| root.error());
-        let fatal = root.filter(|_| self.published(self.root.id()).is_none());
+        let has_published = self.published(self.root.id()).is_some();
+        let fatal = self.function_error().filter(|_| !has_published);
         let result = match fatal.or(holds.fatal.as_ref()) {
             Some(error) => Err(error.clone()),
             None => Ok(holds.apply(&self.contents, previous)),
@@ -142,6 +142,7 @@ impl Assembly {
             return holds;
         }
         self.hold_denied(previous, &mut holds);
+        self.hold_private_keys(previous, &mut holds);
         let (empty, next) = (Snapshot::empty(), holds.apply(&self.contents, None));
         let old = previous.unwrap_or(&empty);
         let change = Pieces::new(old, &next, references);

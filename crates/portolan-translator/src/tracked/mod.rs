@@ -32,6 +32,7 @@ mod inherited;
 mod members;
 mod part;
 mod piece_log;
+mod private_keys;
 mod reader;
 mod reads;
 mod rows;

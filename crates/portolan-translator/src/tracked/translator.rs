@@ -8,7 +8,7 @@ use portolan_references::pieces::UNSTORED;
 use super::groups::Root;
 use super::{Assembly, Groups, PartError, Reader, Tables};
 use crate::debounce::Lane;
-use crate::{BoxError, Revision, Translator};
+use crate::{BoxError, NoSuchGroup, Revision, Translator};
 
 /// A [`Translator`] for [`Tables`] that runs only the functions whose inputs changed.
 ///
@@ -24,6 +24,9 @@ pub struct Tracked<G> {
 impl<G: GroupKey> Tracked<G> {
     /// Creates a translator from the function of a group. Unlike a part, this function can capture values, which must never
     /// change, and it can set the labels and the coverage of the snapshot.
+    ///
+    /// If the model has no such group, return [`NoSuchGroup`]. After any other error the group keeps its parts and gets their changes,
+    /// but no new private key.
     pub fn new(
         group: impl Fn(&G, &Reader, &mut SnapshotBuilder) -> Result<(), BoxError>
         + Send
@@ -60,6 +63,9 @@ impl<G: GroupKey> Translator<Tables, G> for Tracked<G> {
         );
         groups.advance(model, revision);
         let mut assembly = groups.update(model, revision, group, || group_name(group))?;
+        if assembly.function_error().is_some_and(PartError::ends_group) {
+            return Err(NoSuchGroup.into());
+        }
         // The caller can have another reader of references, and the resources must not store the result of this one.
         let snapshot = assembly.snapshot(None, &UNSTORED)?;
         if let Some(failure) = assembly.failures().into_iter().next() {

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Table};
+use portolan::translator::NoSuchGroup;
 
 /// By name.
 pub(crate) const SERVICES: Table<Service> = Table::new("services");
@@ -51,9 +52,7 @@ pub(crate) fn sidecar(
     model: &Reader,
     out: &mut SnapshotBuilder,
 ) -> Result<(), BoxError> {
-    let workload = model
-        .get(WORKLOADS, node)
-        .ok_or("there is no such workload")?;
+    let workload = model.get(WORKLOADS, node).ok_or(NoSuchGroup)?;
     let mut hosts = Vec::new();
     for name in workload
         .calls

@@ -1,0 +1,52 @@
+//! Keeps new private keys from a group whose own function fails.
+//!
+//! Say the workload `api-2` is deleted, and the function of its group returns an error. The group keeps the parts of its last good run,
+//! among them the certificate of the service `api`. When that certificate is renewed, `api-2` must not get the key. It does get new
+//! endpoints and new roots, because the error may as well be a typo in a workload that still runs.
+
+use portolan_core::internal::protobuf;
+use portolan_core::well_known::SECRET;
+use portolan_core::{Resource, Snapshot, without_secrets};
+use portolan_references::pieces::Piece;
+
+use super::assembly::Assembly;
+use super::contents::entry;
+use super::holds::Holds;
+use super::key_of;
+use super::run::Types;
+
+/// The field `validation_context` of Envoy's `Secret`. Its other kinds are certificates, ticket keys and generic secrets.
+const VALIDATION_CONTEXT: u32 = 4;
+
+impl Assembly {
+    /// Holds each new or changed resource with a private key, if the function of the group has failed.
+    pub(super) fn hold_private_keys(&self, previous: Option<&Snapshot>, holds: &mut Holds) {
+        let (Some(error), Some(previous)) = (self.function_error(), previous) else {
+            return;
+        };
+        for (type_url, set) in self.contents.snapshot.sets() {
+            if Types::ENDPOINTS.contains(type_url) {
+                continue;
+            }
+            for resource in set.iter() {
+                let published = entry(previous, &key_of(resource));
+                let is_new = published.is_none_or(|published| !published.same_content(resource));
+                if is_new && has_private_key(resource) {
+                    let held = holds.pieces.entry(Piece::of(resource));
+                    held.or_insert_with(|| error.clone());
+                }
+            }
+        }
+        holds.spares.retain(|_, spare| !has_private_key(spare));
+    }
+}
+
+fn has_private_key(resource: &Resource) -> bool {
+    let body = resource.body();
+    if *resource.type_url() == SECRET {
+        let mut contexts = protobuf::repeated(&body, VALIDATION_CONTEXT);
+        return resource.is_resource() && contexts.next().is_none();
+    }
+    // A listener or a cluster can have its key inline.
+    without_secrets(&body).is_some()
+}
