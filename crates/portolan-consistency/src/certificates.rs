@@ -79,9 +79,9 @@ pub(crate) fn blocks(pem: &[u8]) -> Vec<Block> {
         };
         let content = from_fn(|| lines.next_if(|line| !line.starts_with("-----")));
         let content: String = content.flat_map(str::split_whitespace).collect();
-        let has_end = lines
-            .peek()
-            .is_some_and(|line| line.starts_with("-----END "));
+        // Envoy rejects an end with another label, or with further text in its line.
+        let end = format!("-----END {label}-----");
+        let has_end = lines.peek().is_some_and(|line| *line == end);
         blocks.push(Block {
             label: label.to_owned(),
             der: BASE64.decode(content).ok().filter(|_| has_end),

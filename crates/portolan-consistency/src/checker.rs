@@ -10,6 +10,7 @@ use portolan_references::inner_name;
 use crate::change::{EntryChange, changes, cover_same_types};
 use crate::cycles::{Cycles, cycle_of, members, shortest_cycle};
 use crate::finding::{FindingKey, short};
+use crate::on_demand::OnDemandHosts;
 use crate::report::Store;
 #[cfg(feature = "schema")]
 use crate::schema::Rule;
@@ -25,6 +26,7 @@ pub struct Checker {
     /// The listeners of each bound address.
     listeners: BTreeMap<String, BTreeSet<Name>>,
     cycles: Cycles,
+    on_demand_hosts: OnDemandHosts,
     store: Store,
     #[cfg(feature = "explain")]
     shadows: portolan_explain::ShadowSearch,
@@ -50,6 +52,7 @@ impl Checker {
             previous: None,
             listeners: BTreeMap::new(),
             cycles: Cycles::default(),
+            on_demand_hosts: OnDemandHosts::default(),
             store: Store::default(),
             #[cfg(feature = "explain")]
             shadows: portolan_explain::ShadowSearch::default(),
@@ -78,6 +81,7 @@ impl Checker {
         self.check_names(&changes, next);
         self.check_addresses(&changes);
         self.check_cycles(&changes, next);
+        self.check_on_demand_hosts(&changes, next);
         self.check_external_types(next);
         self.previous = Some(next.clone());
         self.store.report(self.checks.most_shown)
@@ -386,6 +390,21 @@ impl Checker {
         self.store
             .remove_of(&CLUSTER, cycle.first(), FindingKind::Cycle);
         cycle.iter().cloned().collect()
+    }
+
+    fn check_on_demand_hosts(&mut self, changes: &[EntryChange], next: &Snapshot) {
+        if self.checks.external_types.contains(&LISTENER) {
+            return;
+        }
+        for (host, is_unreachable) in self.on_demand_hosts.update(changes, next) {
+            let key = key(host, FindingKind::Unreferenced, "");
+            if is_unreachable {
+                let says = "it is sent only on demand, and no listener has the HTTP filter on_demand to request it";
+                self.put(key, Severity::Warning, "", says);
+            } else {
+                self.store.remove(&key);
+            }
+        }
     }
 
     fn check_external_types(&mut self, next: &Snapshot) {

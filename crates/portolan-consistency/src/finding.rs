@@ -1,5 +1,6 @@
 use std::fmt;
 
+use portolan_core::well_known::VIRTUAL_HOST;
 use portolan_core::{Name, TypeUrl};
 
 use crate::Policy;
@@ -41,7 +42,8 @@ pub(crate) struct FindingKey {
 pub enum FindingKind {
     /// A resource refers to one that does not exist.
     Missing,
-    /// No resource refers to a `ClusterLoadAssignment`, route configuration, secret or extension configuration.
+    /// No resource refers to a `ClusterLoadAssignment`, route configuration, secret or extension configuration. Or no
+    /// listener can request a virtual host that is sent only on demand.
     Unreferenced,
     /// Two resources of a type share an alias, or the alias of one is the name of the other. A snapshot cannot have two
     /// resources of the same name.
@@ -184,6 +186,9 @@ impl Finding {
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         self.remedy.or_else(|| match self.kind() {
+            FindingKind::Unreferenced if self.key.type_url == VIRTUAL_HOST => {
+                Some("add the filter, or serve the virtual host without on_demand; in a file, without a wrapper")
+            }
             FindingKind::Unreferenced => Some("remove it, or refer to it"),
             FindingKind::DuplicateName => Some("use each alias for one resource only"),
             FindingKind::InnerName => Some("use the same name for both"),

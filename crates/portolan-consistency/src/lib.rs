@@ -19,7 +19,7 @@
 //! | [`DuplicateName`](FindingKind::DuplicateName) | warning | an alias is also a name or an alias of another resource |
 //! | [`NoServiceName`](FindingKind::NoServiceName) | warning | an EDS cluster with an `xdstp:` name has no `service_name` |
 //! | [`ServedElsewhere`](FindingKind::ServedElsewhere) | warning | the snapshot has resources of a type that another source serves |
-//! | [`Unreferenced`](FindingKind::Unreferenced) | info | no resource refers to a `ClusterLoadAssignment`, route configuration, secret or extension configuration |
+//! | [`Unreferenced`](FindingKind::Unreferenced) | info; warning for a virtual host | no resource refers to a `ClusterLoadAssignment`, route configuration, secret or extension configuration; or no listener can request a virtual host that is sent on demand |
 //!
 //! The [`Policy`] of a kind decides whether its findings are ignored, reported, or block the publication.
 //! [`Checks::strict`] blocks it for each error. A reference
@@ -45,6 +45,7 @@ mod checks;
 mod compat;
 mod cycles;
 mod finding;
+mod on_demand;
 mod policy;
 mod reader;
 mod report;

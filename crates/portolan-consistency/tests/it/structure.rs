@@ -1,5 +1,7 @@
+use std::sync::Arc;
+
 use portolan_consistency::schema::{Rule, Validator};
-use portolan_consistency::{Checks, FindingKind, Policy, Severity};
+use portolan_consistency::{Checker, Checks, FindingKind, Policy, Severity};
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_resources::EnvoyReferences;
@@ -306,4 +308,64 @@ fn equal_server_names_are_found_among_many() {
         listener(&(chain(&names) + &chain(r#"server_names: "N5""#))),
         ["filter_chains[1].filter_chain_match: matches the same connections as filter_chains[0]"]
     );
+}
+
+#[test]
+fn a_repeated_address_is_a_warning_since_only_grpc_rejects_it() {
+    let checks = Checks::strict().with_schema(Validator::new());
+    let check = |ports: [u16; 2]| {
+        let localities = ports.map(|port| {
+            let address = format!(r#"socket_address {{ address: "10.0.0.1" port_value: {port} }}"#);
+            format!("endpoints {{ lb_endpoints {{ endpoint {{ address {{ {address} }} }} }} }}")
+        });
+        checks.check(&snapshot([resource(&ENDPOINT, "c", &localities.concat())]))
+    };
+    assert_eq!(check([1, 2]).count(FindingKind::Structure), 0);
+    let report = check([1, 1]);
+    assert!(!report.is_denied());
+    assert_eq!(
+        report.findings()[0].path(),
+        "endpoints[1].lb_endpoints[0].endpoint.address"
+    );
+}
+
+#[test]
+fn the_remote_address_excludes_an_extension_that_detects_the_address() {
+    let extension = r#"original_ip_detection_extensions { name: "xff" typed_config { [@ext.http.original_ip_detection.xff.v3.XffConfig] {} } }"#;
+    let problems = |value: bool| {
+        http(&format!(
+            "use_remote_address {{ value: {value} }} {extension}"
+        ))
+    };
+    assert_eq!(problems(false).len(), 0);
+    assert!(problems(true)[0].ends_with("excludes use_remote_address"));
+}
+
+#[test]
+fn a_virtual_host_on_demand_needs_a_listener_that_can_request_it() {
+    let on_demand = r#"http_filters { name: "d" typed_config { [@ext.filters.http.on_demand.v3.OnDemand] {} } }"#;
+    let gateway = |filter: &str, host_name: &str| {
+        let chain = format!(
+            r#"filter_chains {{ filters {{ name: "http" typed_config {{ [@HCM] {{ {filter} {ROUTER} }} }} }} }}"#
+        );
+        snapshot([
+            resource(&LISTENER, "l", &chain),
+            resource(&VIRTUAL_HOST, host_name, "").without_wildcard(),
+        ])
+    };
+    let mut checker = Checker::new(Arc::new(Checks::strict()));
+    for (filter, host_name, warnings) in [
+        ("", "r/a", 1),
+        ("", "r/b", 1),
+        (on_demand, "r/b", 0),
+        ("", "r/b", 1),
+    ] {
+        let report = checker.check(&gateway(filter, host_name));
+        assert_eq!(
+            report.count(FindingKind::Unreferenced),
+            warnings,
+            "{report}"
+        );
+        assert!(!report.is_denied());
+    }
 }

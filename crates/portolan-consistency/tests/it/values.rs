@@ -398,6 +398,9 @@ fn a_bundle_of_authorities_needs_one_current_certificate() {
     };
     let (old, new) = (issued(2020, 2021).0, issued(2020, 2999).0);
     assert_one(&warnings(&bundle(&old)), "only expired");
+    let joined = format!("{}{new}", old.trim_end());
+    assert_one(&errors(&bundle(&joined)), "without a line break");
+    assert_one(&errors(&bundle("")), "is empty");
     assert_valid(&bundle(&(old + &new)));
     assert_one(&errors(&bundle("/etc/ssl/ca.pem")), "has no certificate");
 }
@@ -421,7 +424,7 @@ fn a_health_check_needs_a_range_of_statuses() {
 }
 
 #[test]
-fn only_a_typing_error_in_a_cipher_or_curve_is_certain() {
+fn a_cipher_or_curve_is_an_error_only_if_no_library_knows_it() {
     let tls = |parameters: &str| {
         let context = format!(
             "[@ext.transport_sockets.tls.v3.UpstreamTlsContext] {{ common_tls_context {{ tls_params {{ {parameters} }} }} }}"
@@ -433,8 +436,27 @@ fn only_a_typing_error_in_a_cipher_or_curve_is_certain() {
         )
     };
     assert_valid(&tls(
-        r#"cipher_suites: ["!ECDHE-RSA-AES128-GCM-SHA256", "DHE-RSA-AES128-GCM-SHA256"] ecdh_curves: ["x25519", "P-224"]"#,
+        r#"cipher_suites: ["!ECDHE-RSA-AES128-GCM-SHA256", "[AES128-SHA|TLS_AES_128_GCM_SHA256]"] ecdh_curves: "x25519:P-256""#,
     ));
+    for of_openssl in [
+        r#"cipher_suites: "DHE-RSA-AES128-GCM-SHA256""#,
+        r#"ecdh_curves: "P-224""#,
+    ] {
+        assert_one(
+            &warnings(&tls(of_openssl)),
+            "unless it is built with OpenSSL",
+        );
+    }
+    for (invalid, cause) in [
+        (
+            r#"cipher_suites: "TLS_AES_128_GCM_SHA256""#,
+            "only ciphers of TLS 1.3",
+        ),
+        (r#"cipher_suites: "HIGH:modern""#, r#""modern" is unknown"#),
+        (r#"ecdh_curves: "curve25519""#, "is unknown"),
+    ] {
+        assert_one(&errors(&tls(invalid)), cause);
+    }
     assert_one(
         &errors(&tls(r#"cipher_suites: "ecdhe-rsa-aes128-gcm-sha256""#)),
         "did you mean",
@@ -446,7 +468,7 @@ fn only_a_typing_error_in_a_cipher_or_curve_is_certain() {
 }
 
 #[test]
-fn a_path_template_has_a_slash_and_pairs_of_braces() {
+fn a_path_template_has_a_slash_pairs_of_braces_and_valid_names() {
     let template = |text: &str| {
         let config = format!(
             "[@ext.path.match.uri_template.v3.UriTemplateMatchConfig] {{ path_template: {text:?} }}"
@@ -458,7 +480,27 @@ fn a_path_template_has_a_slash_and_pairs_of_braces() {
         )
     };
     assert_valid(&template("/a/{id}/{rest=**}"));
-    for invalid in ["a/{id}", "/a/{id", "/a/}id{"] {
+    for invalid in [
+        "a/{id}",
+        "/a/{id",
+        "/a/}id{",
+        "/{user-id}",
+        "/{}",
+        "/{a}/{a=*}",
+    ] {
         assert_one(&errors(&template(invalid)), "path_template: ");
     }
+}
+
+#[test]
+fn a_route_can_switch_a_filter_on_with_an_empty_configuration() {
+    let wrapper = |fields: &str| {
+        let value =
+            format!("[type.googleapis.com/envoy.config.route.v3.FilterConfig] {{ {fields} }}");
+        route(&format!(
+            r#"typed_per_filter_config {{ key: "f" value {{ {value} }} }}"#
+        ))
+    };
+    assert_valid(&wrapper("config {}"));
+    assert_one(&errors(&wrapper("")), "has no configuration");
 }

@@ -45,6 +45,7 @@ pub(crate) fn keyed(type_url: &TypeUrl, name: &str, text: &str) -> Resource {
     let message = message.unwrap_or_else(|error| panic!("{error}: {text}"));
     let body = Bytes::from(message.encode_to_vec());
     Resource::builder(type_url, name, body)
+        .on_demand(false)
         .build()
         .expect("it has a name")
 }

@@ -3,6 +3,7 @@ use super::endpoints::addresses;
 use super::extensions::{Kind, kind_of};
 use super::formats::ENTRY_KEY;
 use super::reporter::Reporter;
+use super::routes;
 
 pub(super) const DISCOVERY_TYPE: Field = Field("type", 2);
 pub(super) const CLUSTER_TYPE: Field = Field("cluster_type", 38);
@@ -11,6 +12,8 @@ pub(super) const EDS_CONFIG: Field = Field("eds_config", 1);
 pub(super) const LB_POLICY: Field = Field("lb_policy", 6);
 pub(super) const LOAD_BALANCING_POLICY: Field = Field("load_balancing_policy", 41);
 pub(super) const LB_SUBSET_CONFIG: Field = Field("lb_subset_config", 22);
+pub(super) const SUBSET_SELECTORS: Field = Field("subset_selectors", 3);
+pub(super) const DNS_FAILURE_REFRESH_RATE: Field = Field("dns_failure_refresh_rate", 44);
 pub(super) const RING_HASH_LB_CONFIG: Field = Field("ring_hash_lb_config", 23);
 pub(super) const MINIMUM_RING_SIZE: Field = Field("minimum_ring_size", 1);
 pub(super) const MAXIMUM_RING_SIZE: Field = Field("maximum_ring_size", 4);
@@ -35,6 +38,7 @@ pub(super) const RANGE_END: Field = Field("end", 2);
 
 /// `Cluster.DiscoveryType`.
 const STATIC: u64 = 0;
+const STRICT_DNS: u64 = 1;
 const LOGICAL_DNS: u64 = 2;
 const EDS: u64 = 3;
 const ORIGINAL_DST: u64 = 4;
@@ -78,6 +82,11 @@ pub(super) fn cluster(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
         None => {
             let discovery = cluster.number(DISCOVERY_TYPE);
             discovery_type(cluster, discovery, reporter);
+            if let Some(rate) = cluster.message(DNS_FAILURE_REFRESH_RATE)
+                && [STRICT_DNS, LOGICAL_DNS].contains(&discovery)
+            {
+                routes::intervals(rate, "dns_failure_refresh_rate.max_interval", reporter);
+            }
             if !cluster.has(LOAD_BALANCING_POLICY) {
                 provided_policy(cluster, discovery, reporter);
             }
@@ -191,7 +200,7 @@ fn policy(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
                 );
             }
         }
-        CLUSTER_PROVIDED if cluster.has(LB_SUBSET_CONFIG) => {
+        CLUSTER_PROVIDED if has_subsets(cluster) => {
             reporter.envoy(
                 "lb_subset_config",
                 "does not apply to CLUSTER_PROVIDED",
@@ -203,6 +212,18 @@ fn policy(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
             reporter.envoy("load_balancing_policy", says, "set the policy");
         }
         _ => {}
+    }
+}
+
+fn has_subsets(cluster: Body<'_>) -> bool {
+    let config = cluster.message(LB_SUBSET_CONFIG);
+    config.is_some_and(|config| config.has(SUBSET_SELECTORS))
+}
+
+/// The intervals between failed DNS requests. The check of a cluster covers its own, which only DNS clusters read.
+pub(super) fn refresh_rate(rate: Body<'_>, reporter: &mut Reporter<'_>) {
+    if reporter.parent != "envoy.config.cluster.v3.Cluster" {
+        routes::back_off(rate, reporter);
     }
 }
 

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::body::{Body, Field};
-use super::listeners::ip;
+use super::listeners::{IP, SOCKET_ADDRESS, ip};
 use super::reporter::Reporter;
 
 pub(super) const ENDPOINTS: Field = Field("endpoints", 2);
@@ -10,12 +10,17 @@ pub(super) const LB_ENDPOINTS: Field = Field("lb_endpoints", 2);
 pub(super) const ENDPOINT: Field = Field("endpoint", 1);
 pub(super) const ENDPOINT_NAME: Field = Field("endpoint_name", 5);
 pub(super) const ADDRESS: Field = Field("address", 1);
+pub(super) const PORT_VALUE: Field = Field("port_value", 3);
 
 /// Endpoints that are discovered. Those in a cluster are checked with it.
 pub(super) fn assignment(assignment: Body<'_>, reporter: &mut Reporter<'_>) {
     if reporter.is_resource {
         addresses(assignment, "", reporter);
         priorities(assignment, reporter);
+        // This check allocates, which the validation of a single resource does not.
+        if reporter.warns {
+            repeated_addresses(assignment, reporter);
+        }
     }
 }
 
@@ -38,6 +43,31 @@ pub(super) fn addresses(assignment: Body<'_>, path: &str, reporter: &mut Reporte
             }
         }
     }
+}
+
+/// Reports the first address that an earlier endpoint has too, in any locality or priority.
+fn repeated_addresses(assignment: Body<'_>, reporter: &mut Reporter<'_>) {
+    let mut known = BTreeSet::new();
+    for (at, locality) in assignment.all(ENDPOINTS).enumerate() {
+        for (nth, endpoint) in locality.all(LB_ENDPOINTS).enumerate() {
+            let Some((host, port)) = socket_address(endpoint) else {
+                continue;
+            };
+            if !known.insert((port, host)) {
+                return reporter.grpc(
+                    format!("endpoints[{at}].lb_endpoints[{nth}].endpoint.address"),
+                    format!("repeats {host:?} with port {port}; gRPC clients reject this"),
+                    "list each address once, and use load_balancing_weight for a larger share",
+                );
+            }
+        }
+    }
+}
+
+fn socket_address(endpoint: Body<'_>) -> Option<(&str, u64)> {
+    let address = endpoint.message(ENDPOINT)?.message(ADDRESS)?;
+    let socket = address.message(SOCKET_ADDRESS)?;
+    Some((socket.text(IP), socket.number(PORT_VALUE)))
 }
 
 fn priorities(assignment: Body<'_>, reporter: &mut Reporter<'_>) {

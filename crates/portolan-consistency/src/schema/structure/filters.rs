@@ -12,6 +12,7 @@ pub(super) const UPGRADE_FILTERS: Field = Field("filters", 2);
 pub(super) const STRIP_MATCHING_PORT: Field = Field("strip_matching_host_port", 39);
 pub(super) const STRIP_ANY_PORT: Field = Field("strip_any_host_port", 42);
 pub(super) const TRUSTED_HOPS: Field = Field("xff_num_trusted_hops", 19);
+pub(super) const USE_REMOTE_ADDRESS: Field = Field("use_remote_address", 14);
 pub(super) const IP_DETECTION: Field = Field("original_ip_detection_extensions", 46);
 /// These fields have the same numbers in network filters and HTTP filters.
 pub(super) const NAME: Field = Field("name", 1);
@@ -73,6 +74,16 @@ pub(super) fn http(manager: Body<'_>, reporter: &mut Reporter<'_>) {
                 "remove one of them",
             );
         }
+    }
+    exclusions(manager, reporter);
+}
+
+/// Finds options of a connection manager that exclude each other.
+fn exclusions(manager: Body<'_>, reporter: &mut Reporter<'_>) {
+    let uses_remote_address = manager.wrapped(USE_REMOTE_ADDRESS).unwrap_or_default() != 0;
+    if uses_remote_address && manager.has(IP_DETECTION) {
+        let remedy = "use one of them";
+        reporter.envoy(IP_DETECTION.0, "excludes use_remote_address", remedy);
     }
     for (one, other) in [
         (STRIP_MATCHING_PORT, STRIP_ANY_PORT),

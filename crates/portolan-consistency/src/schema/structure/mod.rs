@@ -4,6 +4,7 @@
 //! and allocates only for what it must compare.
 
 mod body;
+mod ciphers;
 mod clusters;
 mod commands;
 mod endpoints;
@@ -19,6 +20,7 @@ mod reporter;
 mod routes;
 mod secrets;
 mod slot;
+mod templates;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -37,7 +39,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("envoy.config.cluster.v3.Cluster", clusters::cluster),
     (
         "envoy.config.cluster.v3.Cluster.RefreshRate",
-        routes::back_off,
+        clusters::refresh_rate,
     ),
     (
         "envoy.config.cluster.v3.OutlierDetection",
@@ -139,11 +141,15 @@ const CHECKS: &[(&str, Check)] = &[
     ),
     (
         "envoy.extensions.path.match.uri_template.v3.UriTemplateMatchConfig",
-        patterns::template,
+        templates::matcher,
+    ),
+    (
+        "envoy.extensions.path.rewrite.uri_template.v3.UriTemplateRewriteConfig",
+        templates::rewrite,
     ),
     (
         "envoy.extensions.transport_sockets.tls.v3.TlsParameters",
-        tls::parameters,
+        ciphers::parameters,
     ),
     ("envoy.type.v3.Int64Range", clusters::statuses),
     ("envoy.type.v3.TokenBucket", values::token_bucket),

@@ -4,7 +4,6 @@ use crate::schema::RegexLimit;
 use crate::schema::re2::{self, Charset, Unparsed};
 
 pub(super) const REGEX: Field = Field("regex", 2);
-pub(super) const PATH_TEMPLATE: Field = Field("path_template", 1);
 
 /// UTF-8 makes a program at most this many times larger, unless it has a Unicode class.
 const MAX_GROWTH: usize = 8;
@@ -59,30 +58,6 @@ pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
 /// Envoy does not limit the size of the expressions in `xds` matchers.
 pub(super) fn unlimited_regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
     parsed(matcher, reporter);
-}
-
-/// Checks the outline of a template such as `/orders/{id}/{rest=**}`.
-pub(super) fn template(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
-    let template = matcher.text(PATH_TEMPLATE);
-    let mut braces = template.matches(['{', '}']);
-    let is_paired = braces.clone().count().is_multiple_of(2)
-        && ["{", "}"]
-            .into_iter()
-            .cycle()
-            .zip(&mut braces)
-            .all(|(a, b)| a == b);
-    let says = if !template.is_empty() && !template.starts_with('/') {
-        "must start with a slash"
-    } else if !is_paired {
-        "has a brace without its partner"
-    } else {
-        return;
-    };
-    reporter.envoy(
-        PATH_TEMPLATE.0,
-        says,
-        "use a form such as /orders/{id}/{rest=**}",
-    );
 }
 
 /// The expression as Envoy 1.40 reads it.

@@ -55,6 +55,7 @@ pub(super) fn configurations(message: Body<'_>, map: Field, reporter: &mut Repor
         let fault = match entry.any(ENTRY_VALUE) {
             Some((WRAPPER, wrapper)) if wrapper.number(DISABLED) != 0 => None,
             Some((WRAPPER, wrapper)) if wrapper.number(IS_OPTIONAL) != 0 => None,
+            Some((WRAPPER, wrapper)) if switches_on(wrapper) => None,
             Some((WRAPPER, wrapper)) => fault(wrapper.any(CONFIG)),
             config => fault(config),
         };
@@ -63,6 +64,11 @@ pub(super) fn configurations(message: Body<'_>, map: Field, reporter: &mut Repor
             reporter.envoy(path, says, remedy);
         }
     }
+}
+
+/// With `config: {}`, a route enables a filter that is disabled by default, and keeps the filter's own configuration.
+fn switches_on(wrapper: Body<'_>) -> bool {
+    wrapper.has(CONFIG) && wrapper.any(CONFIG).is_none()
 }
 
 fn fault(config: Option<(&str, Body<'_>)>) -> Option<(String, &'static str)> {

@@ -231,7 +231,9 @@ pub(super) fn action(action: Body<'_>, reporter: &mut Reporter<'_>) {
                 "remove one of them",
             );
         }
-        if upgrade.has(CONNECT_CONFIG) && !kind.eq_ignore_ascii_case("CONNECT") {
+        let is_connect =
+            kind.eq_ignore_ascii_case("CONNECT") || kind.eq_ignore_ascii_case("CONNECT-UDP");
+        if upgrade.has(CONNECT_CONFIG) && !is_connect {
             let path = format!("upgrade_configs[{at}].connect_config");
             reporter.envoy(
                 path,
@@ -288,14 +290,19 @@ pub(super) fn mirror(policy: Body<'_>, reporter: &mut Reporter<'_>) {
     }
 }
 
-/// The intervals between retries, or between failed DNS requests.
+/// The intervals between retries.
 pub(super) fn back_off(back_off: Body<'_>, reporter: &mut Reporter<'_>) {
+    intervals(back_off, MAX_INTERVAL.0, reporter);
+}
+
+/// `path` leads to the field `max_interval` of this message.
+pub(super) fn intervals(back_off: Body<'_>, path: &str, reporter: &mut Reporter<'_>) {
     let intervals = back_off
         .duration(BASE_INTERVAL)
         .zip(back_off.duration(MAX_INTERVAL));
     if intervals.is_some_and(|(base, max)| max < base) {
         reporter.envoy(
-            "max_interval",
+            path,
             "must not be less than base_interval",
             "increase max_interval",
         );

@@ -71,9 +71,13 @@ pub(super) fn certificate(secret: Body<'_>, reporter: &mut Reporter<'_>) {
 
 pub(super) fn authorities(context: Body<'_>, reporter: &mut Reporter<'_>) {
     let pem = context.message(TRUSTED_CA).and_then(inline);
-    let Some(pem) = pem.filter(|pem| !pem.is_empty() && !context.has(CUSTOM_VALIDATOR)) else {
+    let Some(pem) = pem.filter(|_| !context.has(CUSTOM_VALIDATOR)) else {
         return;
     };
+    if pem.is_empty() {
+        let remedy = "add the certificates of the authorities";
+        return reporter.envoy(TRUSTED_CA.0, "is empty", remedy);
+    }
     first_certificate(pem, TRUSTED_CA, reporter);
     // A bundle often keeps an expired authority beside its successor.
     let validities = if reporter.warns {
@@ -102,7 +106,14 @@ fn first_certificate(pem: &[u8], field: Field, reporter: &mut Reporter<'_>) -> O
     }
     let certificates = blocks(pem).into_iter().filter(Block::is_certificate);
     let keys: Vec<_> = certificates.map(|block| block.certified_key()).collect();
-    if keys.is_empty() {
+    let is_unreadable = keys.is_empty() || keys.contains(&None);
+    if is_unreadable && String::from_utf8_lossy(pem).contains("----------BEGIN ") {
+        reporter.envoy(
+            field.0,
+            "has two PEM blocks without a line break between them",
+            "end each block with a line break before you join them",
+        );
+    } else if keys.is_empty() {
         reporter.envoy(field.0, "has no certificate in PEM", USE_PEM);
     } else if let Some(at) = keys.iter().position(Option::is_none) {
         let says = format!(

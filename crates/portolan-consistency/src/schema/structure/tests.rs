@@ -30,6 +30,7 @@ fn of_clusters() -> Vec<(&'static str, Vec<Field>)> {
         clusters::LB_POLICY,
         clusters::LOAD_BALANCING_POLICY,
         clusters::LB_SUBSET_CONFIG,
+        clusters::DNS_FAILURE_REFRESH_RATE,
         clusters::RING_HASH_LB_CONFIG,
         clusters::MAGLEV_LB_CONFIG,
         clusters::LOAD_ASSIGNMENT,
@@ -42,6 +43,10 @@ fn of_clusters() -> Vec<(&'static str, Vec<Field>)> {
     let times = vec![clusters::BASE_EJECTION_TIME, clusters::MAX_EJECTION_TIME];
     vec![
         ("envoy.config.cluster.v3.Cluster", cluster),
+        (
+            "envoy.config.cluster.v3.Cluster.LbSubsetConfig",
+            vec![clusters::SUBSET_SELECTORS],
+        ),
         (
             "envoy.config.cluster.v3.Cluster.CustomClusterType",
             vec![clusters::TYPE_CONFIG],
@@ -95,6 +100,10 @@ fn of_endpoints() -> Vec<(&'static str, Vec<Field>)> {
         (
             "envoy.config.endpoint.v3.Endpoint",
             vec![endpoints::ADDRESS],
+        ),
+        (
+            "envoy.config.core.v3.SocketAddress",
+            vec![endpoints::PORT_VALUE],
         ),
         (
             "envoy.config.core.v3.Address",
@@ -190,6 +199,7 @@ fn of_http() -> Vec<(&'static str, Vec<Field>)> {
                 filters::STRIP_MATCHING_PORT,
                 filters::STRIP_ANY_PORT,
                 filters::TRUSTED_HOPS,
+                filters::USE_REMOTE_ADDRESS,
                 filters::IP_DETECTION,
             ],
         ),
@@ -359,11 +369,15 @@ fn of_values() -> Vec<(&'static str, Vec<Field>)> {
         ),
         (
             "envoy.extensions.path.match.uri_template.v3.UriTemplateMatchConfig",
-            vec![patterns::PATH_TEMPLATE],
+            vec![templates::PATH_TEMPLATE],
+        ),
+        (
+            "envoy.extensions.path.rewrite.uri_template.v3.UriTemplateRewriteConfig",
+            vec![templates::PATH_TEMPLATE_REWRITE],
         ),
         (
             "envoy.extensions.transport_sockets.tls.v3.TlsParameters",
-            vec![tls::CIPHER_SUITES, tls::ECDH_CURVES],
+            vec![ciphers::CIPHER_SUITES, ciphers::ECDH_CURVES],
         ),
         ("google.protobuf.Struct", vec![STRUCT_FIELDS]),
         (

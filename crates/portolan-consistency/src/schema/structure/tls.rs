@@ -19,51 +19,13 @@ pub(super) const NAMES: [Field; 2] = [
     Field("match_subject_alt_names", 9),
 ];
 /// Ways to verify the certificates of peers.
-pub(super) const AUTHORITIES: [Field; 3] = [
+pub(super) const AUTHORITIES: [Field; 4] = [
     Field("trusted_ca", 1),
+    // Only gRPC clients have this one.
+    Field("system_root_certs", 17),
     Field("ca_certificate_provider_instance", 13),
     Field("custom_validator_config", 12),
 ];
-pub(super) const CIPHER_SUITES: Field = Field("cipher_suites", 3);
-pub(super) const ECDH_CURVES: Field = Field("ecdh_curves", 4);
-
-/// The names that configurations use. An Envoy with another TLS library has more, so only a typing error in one is certain.
-const CIPHERS: [&str; 6] = [
-    "ECDHE-ECDSA-AES128-GCM-SHA256",
-    "ECDHE-ECDSA-AES256-GCM-SHA384",
-    "ECDHE-ECDSA-CHACHA20-POLY1305",
-    "ECDHE-RSA-AES128-GCM-SHA256",
-    "ECDHE-RSA-AES256-GCM-SHA384",
-    "ECDHE-RSA-CHACHA20-POLY1305",
-];
-const CURVES: [&str; 5] = ["X25519", "x25519", "P-256", "P-384", "P-521"];
-
-pub(super) fn parameters(parameters: Body<'_>, reporter: &mut Reporter<'_>) {
-    for (field, known) in [(CIPHER_SUITES, &CIPHERS[..]), (ECDH_CURVES, &CURVES)] {
-        for (at, name) in parameters.all(field).map(Body::as_text).enumerate() {
-            // An element can be a list, or start with an operator.
-            if known.contains(&name)
-                || name.len() > 64
-                || name.contains([':', ',', ' ', '!', '+', '[', ']', '|'])
-                || name.starts_with(['-', '?', '*'])
-            {
-                continue;
-            }
-            let is_like = |it: &&&str| {
-                strsim::osa_distance(it, name) == 1
-                    || field.1 == CIPHER_SUITES.1 && it.eq_ignore_ascii_case(name)
-            };
-            if let Some(meant) = known.iter().find(is_like) {
-                let says = format!("{name:?} is unknown; did you mean {meant:?}?");
-                reporter.envoy(
-                    format!("{}[{at}]", field.0),
-                    says,
-                    "use the name that BoringSSL has",
-                );
-            }
-        }
-    }
-}
 
 pub(super) fn downstream(context: Body<'_>, reporter: &mut Reporter<'_>) {
     let common = context.message(COMMON_TLS_CONTEXT).unwrap_or(Body::EMPTY);
