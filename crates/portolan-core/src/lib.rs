@@ -24,6 +24,7 @@
 
 mod compat;
 mod delivery;
+mod delivery_record;
 mod digest;
 mod error;
 mod group_observer;
@@ -61,6 +62,9 @@ pub use compat::{Refusal, RefusalKind};
 pub use delivery::Standing;
 /// *For implementers.*
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
+pub use delivery_record::RejectedResource;
+#[doc(hidden)]
+pub use delivery_record::{Blame, DeliveryRecord, MissingSecret};
 pub use error::ResourceError;
 /// *For implementers.*
 pub use group_observer::GroupObserver;

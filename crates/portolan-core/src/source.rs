@@ -3,8 +3,8 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use crate::{
-    Delivery, Name, Node, Peer, Publication, ResourceSet, Settlement, Snapshot, Standing,
-    StreamError, TypeUrl,
+    Delivery, DeliveryRecord, Name, Node, Peer, Publication, ResourceSet, Settlement, Snapshot,
+    Standing, StreamError, TypeUrl,
 };
 
 /// Provides resources to a server. It is usually the reading side of a cache.
@@ -114,13 +114,10 @@ pub struct TurnEnd<'a> {
     /// Whether no transition is in progress, so that the session only needs the resources that the client subscribes to.
     #[doc(hidden)]
     pub is_steady: bool,
-    /// The types of which the client lacks a permitted change, or has not answered it. `None` if the session has not determined
-    /// them, as in the turn that sends a publication to a settled client.
+    /// The differences between the client and `loaded`. `None` for a polling client, and in the turn that sends a publication to a
+    /// settled client, whose answer follows.
     #[doc(hidden)]
-    pub unanswered: Option<&'a [TypeUrl]>,
-    /// The resources that the client NACKed, with the message if it NACKed one alone. Only set with `unanswered`.
-    #[doc(hidden)]
-    pub rejected: &'a [(TypeUrl, Name, Option<Arc<str>>)],
+    pub record: Option<&'a DeliveryRecord>,
     /// Whether steering has given the stream another snapshot than that of the newest model.
     #[doc(hidden)]
     pub lacks_model: bool,
@@ -140,8 +137,7 @@ impl<'a> TurnEnd<'a> {
             nacked,
             is_poll: false,
             is_steady: false,
-            unanswered: None,
-            rejected: &[],
+            record: None,
             lacks_model: false,
         }
     }

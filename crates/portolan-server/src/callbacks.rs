@@ -2,7 +2,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::{Generation, Node, TypeUrl, Version};
+use portolan_core::{Generation, Node, RejectedResource, TypeUrl, Version};
 use portolan_engine::{ErrorDetail, Event, Nonce, Reason, Request, Scope};
 use tokio::time::Instant;
 
@@ -57,6 +57,13 @@ pub trait Callbacks: Debug + Send + Sync {
     /// A protocol event, for example an ACK, a NACK or a change of a subscription.
     fn event(&self, _stream: &StreamInfo, _event: &Event) {}
 
+    /// The published resources that the client rejects have changed. `resources` has all of them, ordered by type and name, and is empty
+    /// when the last one was corrected or removed.
+    ///
+    /// Alert on this call rather than on [`Event::Nacked`]: a NACK can arrive when its content was already replaced, and no call follows
+    /// then. If the client does not name the invalid resource, the list has all of the response that can be the cause.
+    fn rejected(&self, _stream: &StreamInfo, _resources: &[RejectedResource]) {}
+
     /// A later request contained a different node. Envoy sends one if its dynamic parameters change. The stream
     /// continues with its original node.
     fn node_changed(&self, _stream: &StreamInfo, _node: &Node) {}
@@ -89,6 +96,10 @@ impl<C: Callbacks + ?Sized> Callbacks for Arc<C> {
 
     fn event(&self, stream: &StreamInfo, event: &Event) {
         (**self).event(stream, event);
+    }
+
+    fn rejected(&self, stream: &StreamInfo, resources: &[RejectedResource]) {
+        (**self).rejected(stream, resources);
     }
 
     fn node_changed(&self, stream: &StreamInfo, node: &Node) {

@@ -136,6 +136,7 @@ mod wire;
 #[doc(hidden)]
 #[expect(deprecated, reason = "only exported")]
 pub use compat::BoxFuture;
+pub use portolan_core::RejectedResource;
 pub use portolan_engine::{
     ClientFeatures, EmptyClusterReason, Event, HeldResource, HoldingState, Holdings, Limits,
     ProtocolError, Reason, RemovalDelay, RemovalDelayEnd, SafeTimes, SessionConfig,

@@ -99,7 +99,7 @@ impl View for SteeredView {
             self.driver.wake();
         }
         let mut own = *turn;
-        own.lacks_model = turn.unanswered.is_some() && !self.driver.group().has_model(self.id);
+        own.lacks_model = turn.record.is_some() && !self.driver.group().has_model(self.id);
         self.inner.borrow().turn_ended(&own);
         let is_rejecting = turn.nacked.map(|nacked| !nacked.is_empty());
         if self.settlement.get().map(Settlement::is_rejecting) == is_rejecting {

@@ -204,8 +204,9 @@ impl View for MuxView {
             let own = |all: &[TypeUrl]| Vec::from_iter(all.iter().filter(is_own).cloned());
             let nacked = turn.nacked.map(own);
             let mut own = TurnEnd::new(&loaded, turn.permitted, nacked.as_deref());
-            (own.is_poll, own.is_steady) = (turn.is_poll, turn.is_steady);
-            (own.unanswered, own.rejected) = (turn.unanswered, turn.rejected);
+            own.is_poll = turn.is_poll;
+            own.is_steady = turn.is_steady;
+            own.record = turn.record;
             part.view.turn_ended(&own);
         }
     }

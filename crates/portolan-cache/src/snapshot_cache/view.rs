@@ -111,7 +111,7 @@ impl<K: GroupKey> View for GroupView<K> {
         let is_usual =
             turn.is_steady && !turn.lacks_model && turn.nacked.is_some_and(<[_]>::is_empty);
         if let Some((generation, _)) = self.loaded.get()
-            && turn.unanswered.is_some()
+            && turn.record.is_some()
             && !is_usual
         {
             self.notify(|sink, key, view| sink.answered(key, view, generation, turn));

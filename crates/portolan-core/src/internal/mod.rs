@@ -2,6 +2,7 @@
 
 mod configuration;
 mod locks;
+pub mod nack_text;
 mod panics;
 pub mod protobuf;
 pub mod text;

@@ -5,7 +5,7 @@ pub(crate) mod doubt_marks;
 mod doubts;
 mod early_replies;
 mod in_flight;
-mod nack_messages;
+mod nack_causes;
 mod nack_retry;
 mod nacked;
 mod pacing;
@@ -18,12 +18,13 @@ mod suspects;
 mod ttl;
 mod type_state;
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, SECRET};
-use portolan_core::{Resource, ResourceType, Snapshot, TypeUrl, Version};
+use portolan_core::{Name, Resource, ResourceType, Snapshot, TypeUrl, Version};
 
 pub(crate) use self::delivered::Delivered;
 use self::doubts::Doubts;
@@ -52,6 +53,8 @@ pub(crate) struct Client {
     pub(crate) config_source_resends: ConfigSourceResends,
     /// Resources that the client did not ACK on its previous stream, until they are sent again.
     pub(crate) unacked: Vec<UnackedResources>,
+    /// The subscribed secrets that did not exist when they were last compared. The client can have unsubscribed since.
+    pub(crate) absent_secrets: Box<[Name]>,
     pub(crate) events: VecDeque<Event>,
     /// Whether a response may be due that the current turn does not send.
     pub(crate) needs_turn: bool,
@@ -80,6 +83,7 @@ impl Client {
             early_replies: EarlyReplies::default(),
             config_source_resends: ConfigSourceResends::default(),
             unacked: Vec::new(),
+            absent_secrets: Box::default(),
             events: VecDeque::new(),
             needs_turn: false,
         }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use portolan_core::{Name, Version};
 
 use super::doubts::Doubts;
-use super::nack_messages::NackMessages;
+use super::nack_causes::NackCauses;
 use super::nack_retry::NackRetry;
 use super::substitutes::Substitutes;
 use super::suspects::Suspects;
@@ -22,7 +22,7 @@ pub(crate) struct NackedResources {
     /// Only for a client and a type with false ACKs. They count in the status.
     pub(crate) doubts: Option<Box<Doubts>>,
     pub(crate) retry: NackRetry,
-    pub(crate) messages: NackMessages,
+    pub(crate) causes: NackCauses,
     /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this
     /// includes late NACKs and removed resources.
     pub(crate) unreplaced: NackedBatches,
@@ -41,7 +41,7 @@ impl NackedResources {
             substitutes: Substitutes::default(),
             doubts: None,
             retry: NackRetry::default(),
-            messages: NackMessages::default(),
+            causes: NackCauses::default(),
             unreplaced: NackedBatches::new(max_batches),
             applied: None,
             is_reported: false,

@@ -1,9 +1,11 @@
 //! Reads ACKs and NACKs. A request with an error is a NACK, whatever the error's code and the request's version are (C-099 to
 //! C-101).
 
+use alloc::string::String;
+
+use portolan_core::internal::nack_text::NackText;
 use portolan_core::{Draining, Resource};
 
-use super::blame::Blame;
 use super::escape::escape;
 use crate::client::{Client, NackCause, ResponseId, ResponseNames, SentResponse, TypeState};
 use crate::{ErrorDetail, Event, Nonce, Variant};
@@ -23,30 +25,26 @@ impl Client {
             return;
         }
         let is_safe = self.stream.config.transitions().safe().is_some();
+        let max_message = self.stream.config.limits().nack_text();
         let variant = self.stream.variant;
         let state = &mut self.types[at];
         let nonce = Nonce::parse(text);
+        let mut answered = None;
         if let Some(nonce) = nonce {
-            state.note_doubt(nonce, error.as_ref());
+            answered = match &error {
+                None => state.acked(nonce, variant),
+                Some(error) => {
+                    let text = NackText::read(&error.message);
+                    state.note_cause(nonce, &text, escape(&error.message, max_message));
+                    state.note_doubt(nonce, Some(error));
+                    let blame = if is_safe { Some(&text) } else { None };
+                    match variant {
+                        Variant::Sotw => state.nacked_sotw(nonce, blame),
+                        Variant::Delta => state.nacked_delta(nonce, blame),
+                    }
+                }
+            };
         }
-        let names = nonce.and_then(|nonce| state.in_flight.names(nonce));
-        let is_false_ack = |names: &&ResponseNames| {
-            error.is_none() && state.nacked.doubted().any(|name| names.contains(name))
-        };
-        if let Some(names) = names.filter(|names| !is_false_ack(names)) {
-            let limit = self.stream.config.limits().nack_text();
-            let message = error
-                .as_ref()
-                .map(|it| move || escape(&it.message, limit).into());
-            state.nacked.messages.answered(names, message);
-        }
-        let blame = |error: &ErrorDetail| is_safe.then(|| Blame::read(&error.message));
-        let answered = nonce.and_then(|nonce| match (variant, &error) {
-            (Variant::Sotw, None) => state.acked_sotw(nonce),
-            (Variant::Sotw, Some(error)) => state.nacked_sotw(nonce, blame(error)),
-            (Variant::Delta, None) => state.acked_delta(nonce),
-            (Variant::Delta, Some(error)) => state.nacked_delta(nonce, blame(error)),
-        });
         if let Some(id) = answered {
             return self.report_answer(at, id, error);
         }
@@ -59,7 +57,7 @@ impl Client {
         }
     }
 
-    fn report_answer(&mut self, at: usize, id: ResponseId, error: Option<ErrorDetail>) {
+    fn report_answer(&mut self, at: usize, id: ResponseId, mut error: Option<ErrorDetail>) {
         let ResponseId {
             nonce,
             version,
@@ -69,7 +67,10 @@ impl Client {
         let state = &mut self.types[at];
         // A doubt from the previous stream has no NACK on this one, but the status needs an error.
         let is_unreported = !state.nacked.is_reported && state.nacked.doubted().next().is_some();
-        let error = error.or_else(|| is_unreported.then(|| ErrorDetail::new(INTERNAL, SKIPPED)));
+        if error.is_none() && is_unreported {
+            error = Some(ErrorDetail::new(INTERNAL, SKIPPED));
+            state.nacked.causes.suspect_all(SKIPPED.into());
+        }
         state.nacked.is_reported |= error.is_some();
         let type_url = state.url().clone();
         self.events.push_back(match error {
@@ -93,6 +94,58 @@ impl Client {
 }
 
 impl TypeState {
+    fn acked(&mut self, nonce: Nonce, variant: Variant) -> Option<ResponseId> {
+        self.note_doubt(nonce, None);
+        if !self.nacked.causes.is_empty() {
+            self.forget_causes(nonce);
+        }
+        match variant {
+            Variant::Sotw => self.acked_sotw(nonce),
+            Variant::Delta => self.acked_delta(nonce),
+        }
+    }
+
+    /// The client has ACKed a response, which ends the NACKs of its resources.
+    fn forget_causes(&mut self, nonce: Nonce) {
+        let Some(names) = self.in_flight.names(nonce) else {
+            return;
+        };
+        // Envoy also ACKs an invalid secret that it has skipped.
+        let is_false_ack = self.nacked.doubted().any(|name| names.contains(name));
+        if is_false_ack {
+            return;
+        }
+        if self.nacked.is_empty() && self.nacked.doubted().next().is_none() {
+            self.nacked.causes.clear();
+        } else {
+            self.nacked.causes.forget(names);
+        }
+    }
+
+    /// Notes which resources have caused a NACK. Must run while the response is in flight.
+    fn note_cause(&mut self, nonce: Nonce, text: &NackText<'_>, message: String) {
+        let Some(mut names) = self.in_flight.names(nonce).cloned() else {
+            return;
+        };
+        let has_earlier;
+        if self.is_full_state() {
+            // The response also holds the resources of all earlier ones, and its message replaces theirs.
+            for other in self.in_flight.awaited() {
+                names = names.and(other.clone());
+            }
+            let earlier = self.nacked.names().into_iter().collect();
+            names = names.and(ResponseNames::Names(earlier));
+            has_earlier = false;
+        } else {
+            let nacked = self.nacked.names();
+            let mut earlier = nacked.iter().chain(self.nacked.doubted());
+            has_earlier = earlier.any(|name| !names.contains(name));
+        }
+        let causes = &mut self.nacked.causes;
+        causes.forget(&names);
+        causes.nacked(&names, text, message.into(), has_earlier);
+    }
+
     /// Must run before the answer changes the resources that the client ACKed last.
     fn note_doubt(&mut self, nonce: Nonce, error: Option<&ErrorDetail>) {
         let is_complete = self.is_complete();
@@ -125,27 +178,27 @@ impl TypeState {
     }
 
     /// Only safe transitions need `blame`.
-    fn nacked_sotw(&mut self, nonce: Nonce, blame: Option<Blame>) -> Option<ResponseId> {
+    fn nacked_sotw(&mut self, nonce: Nonce, blame: Option<&NackText<'_>>) -> Option<ResponseId> {
         let is_full_state = self.is_full_state();
-        let response = match is_full_state {
-            true => self.in_flight.nack_through(nonce)?,
-            false => self.in_flight.settle_through(nonce)?,
+        let response = if is_full_state {
+            self.in_flight.nack_through(nonce)?
+        } else {
+            self.in_flight.settle_through(nonce)?
         };
         let id = response.id.clone();
         let is_overtaken = self.in_flight.is_overtaken(nonce);
-        if response.is_heartbeat() {
-            match is_full_state {
-                // There is nothing else to refresh in a response with everything.
-                true => self.ttls.clear(),
-                false => self.ttls.require_bodies(),
-            }
+        if response.is_heartbeat() && is_full_state {
+            // There is nothing else to refresh in a response with everything.
+            self.ttls.clear();
+        } else if response.is_heartbeat() {
+            self.ttls.require_bodies();
         }
-        if is_full_state && blame.as_ref().is_some_and(Blame::has_names) {
+        if is_full_state && blame.is_some_and(NackText::is_envoy_list) {
             self.nacked.applied = Some(id.version.clone());
         }
         if let Some(blame) = blame.filter(|_| !(is_full_state && is_overtaken)) {
             let all = response.names.len();
-            self.note_unreplaced(&response.names, all, &blame);
+            self.note_unreplaced(&response.names, all, blame);
         }
         // The NACK of a response changes nothing if a newer one was sent since (C-111). If that holds everything, its answer
         // decides.
@@ -164,7 +217,7 @@ impl TypeState {
         self.in_flight.ack(nonce)
     }
 
-    fn nacked_delta(&mut self, nonce: Nonce, blame: Option<Blame>) -> Option<ResponseId> {
+    fn nacked_delta(&mut self, nonce: Nonce, blame: Option<&NackText<'_>>) -> Option<ResponseId> {
         let all = self.in_flight.names(nonce).map_or(0, ResponseNames::len);
         let nacked = self.in_flight.nack(nonce)?;
         if nacked.is_heartbeat() {
@@ -172,37 +225,43 @@ impl TypeState {
         }
         // A rejected listener keeps its old port, which can be the reason to reject another one. So they are re-sent together.
         let may_collide = self.resource_type.draining() == Draining::KeepsVersion
-            && blame.as_ref().is_some_and(Blame::has_names);
+            && blame.is_some_and(NackText::is_envoy_list);
         if let Some(blame) = blame {
-            self.note_unreplaced(&nacked.names, all, &blame);
+            self.note_unreplaced(&nacked.names, all, blame);
             // A later response has replaced an invalid resource, which may have been the reason to reject others too, such as a
             // listener with its port. The rest counts as NACKed until the client ACKs it.
             let rest = nacked.names.names();
-            let blamed = rest.iter().filter(|name| blame.concerns(name)).count();
-            if rest.len() < all && blamed < blame.len() {
-                rest.into_iter().for_each(|name| self.resend(name));
+            let blamed = rest.iter().filter(|name| blame.lists(name)).count();
+            if blame.is_envoy_list() && rest.len() < all && blamed < blame.entries() {
+                for name in rest {
+                    self.resend(name);
+                }
             }
         }
-        match self.isolates_nacked() {
-            true => self.nacked.suspects.nacked(&nacked.names, all),
-            false if may_collide => self.nacked.batches.join(&nacked.names),
-            false => self.nacked.batches.add(nacked.names),
+        if self.isolates_nacked() {
+            self.nacked.suspects.nacked(&nacked.names, all);
+        } else if may_collide {
+            self.nacked.batches.join(&nacked.names);
+        } else {
+            self.nacked.batches.add(nacked.names);
         }
         Some(nacked.id)
     }
 
     /// Notes the resources of a NACKed response that had `all` names. If another response in flight has a resource too, the
     /// answer to that response decides about the resource.
-    fn note_unreplaced(&mut self, names: &ResponseNames, all: usize, blame: &Blame) {
+    fn note_unreplaced(&mut self, names: &ResponseNames, all: usize, blame: &NackText<'_>) {
         let is_in_flight = |name: &_| self.in_flight.awaited().any(|other| other.contains(name));
         let names = names.clone().filtered(|name| !is_in_flight(name));
-        match names.len() < all {
-            _ if blame.has_names() => self
-                .nacked
-                .unreplaced
-                .add(names.filtered(|name| blame.concerns(name))),
-            true => self.nacked.unreplaced.add_rest(names),
-            false => self.nacked.unreplaced.add(names),
+        let unreplaced = &mut self.nacked.unreplaced;
+        if blame.is_envoy_list() {
+            // A resource behind the end of a cut message counts as applied. The server then sends what refers to it, as it does
+            // without safe transitions. The opposite error would delay valid changes without a limit.
+            unreplaced.add(names.filtered(|name| blame.lists(name)));
+        } else if names.len() < all {
+            unreplaced.add_rest(names);
+        } else {
+            unreplaced.add(names);
         }
     }
 

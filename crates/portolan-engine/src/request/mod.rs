@@ -1,7 +1,6 @@
 //! Reads requests. A request may ACK or NACK a response, change the subscription, and resume an earlier stream.
 
 mod ack;
-mod blame;
 mod delta;
 mod escape;
 mod limits;

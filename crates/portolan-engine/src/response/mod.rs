@@ -7,6 +7,7 @@ mod find_invalid;
 mod full_state;
 mod mark_doubts;
 mod partial;
+mod record;
 mod refresh;
 mod resend_endpoints;
 mod resend_for_config_source;

@@ -1,15 +1,16 @@
 //! Sends the types of a publication one after the other, in rank order.
 
 use alloc::collections::{BTreeSet, VecDeque};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use portolan_core::well_known::SECRET;
 use portolan_core::{
     Facts, Generation, MissingName, Name, Publication, ResourceSet, Selection, Snapshot, TurnEnd,
     TypeUrl, View,
 };
 
+use super::record::EndedTurn;
 use super::{Changes, Context, Outcome, Payload, compose, version};
 use crate::client::{Client, ReplyReason, TypeState};
 use crate::transition::Planner;
@@ -97,16 +98,9 @@ impl Turns {
             }
             turn.end(client, planner, now);
             let nacked = turn.nacked_types(client);
-            let loaded = turn.publication.snapshot();
-            let mut end = TurnEnd::new(loaded, &turn.snapshot, nacked.as_deref());
-            end.is_steady = !planner.is_delaying() && turn.snapshot.same_content(loaded);
-            let is_due = nacked.is_some() || self.was_unsettled;
-            let answers = is_due.then(|| (turn.unanswered(client), turn.rejected(client)));
-            if let Some((unanswered, rejected)) = &answers {
-                end.unanswered = Some(unanswered);
-                end.rejected = rejected;
-            }
-            view.turn_ended(&end);
+            // A settled client is about to answer the responses of this turn, so its record would have no reader.
+            let needs_record = nacked.is_some() || self.was_unsettled;
+            turn.report_end(client, planner, view, nacked.as_deref(), needs_record);
             self.was_complete &= turn.is_complete && !client.needs_turn;
             let nacked = nacked.filter(|_| !planner.is_delaying() && !planner.awaits_clusters());
             turn.report_cleared_nacks(client, nacked.as_ref().is_some_and(Vec::is_empty));
@@ -239,31 +233,34 @@ impl Turn {
         Some(nacked.map(|state| state.url().clone()).collect())
     }
 
-    /// The types of which the client lacks a permitted change, or has not answered it.
-    fn unanswered(&self, client: &Client) -> Vec<TypeUrl> {
-        let open = client.types.iter().filter(|state| {
-            state.has_suspects_to_send()
-                || !state.in_flight.is_settled()
-                || self.incomplete.contains(state.url())
-        });
-        open.map(|state| state.url().clone()).collect()
-    }
-
-    /// The permitted resources that the client NACKed.
-    fn rejected(&self, client: &Client) -> Vec<(TypeUrl, Name, Option<Arc<str>>)> {
-        let mut rejected = Vec::new();
-        for state in &client.types {
-            let set = self.snapshot.set(state.url());
-            let mut names = state.nacked.names();
-            names.extend(state.nacked.doubted().cloned());
-            let names = names.into_iter();
-            let names = names.filter(|name| set.is_some_and(|set| set.entry(name).is_some()));
-            for name in names {
-                let message = state.nacked.messages.of(&name).cloned();
-                rejected.push((state.url().clone(), name, message));
-            }
+    /// Passes the state of the client to the view.
+    fn report_end(
+        &self,
+        client: &Client,
+        planner: &Planner,
+        view: &dyn View,
+        nacked: Option<&[TypeUrl]>,
+        needs_record: bool,
+    ) {
+        let published = self.publication.snapshot();
+        let mut end = TurnEnd::new(published, &self.snapshot, nacked);
+        end.is_steady = !planner.is_delaying() && self.snapshot.same_content(published);
+        if !needs_record {
+            return view.turn_ended(&end);
         }
-        rejected
+        let turn = EndedTurn {
+            client,
+            planner,
+            view,
+            generation: self.generation(),
+            published,
+            permitted: &self.snapshot,
+            incomplete: &self.incomplete,
+            has_answered_permitted: nacked.is_some(),
+        };
+        let record = turn.record();
+        end.record = Some(&record);
+        view.turn_ended(&end);
     }
 
     /// Reports the types whose NACKed resources were all replaced or removed. If the stream `settles` without a NACK, that event
@@ -341,6 +338,9 @@ impl Turn {
         state.subscription.names_mut().rebase(&set);
         let resumes = state.replies.resumes();
         state.trust_resumed_version(&set, encoding.timed);
+        if *state.url() == SECRET {
+            client.review_absent_secrets(at, &set);
+        }
         let outcome = self.compose(client, planner, at, &set, was_waiting);
 
         let (payload, is_complete) = (outcome.payload, outcome.is_complete);

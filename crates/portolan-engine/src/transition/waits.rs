@@ -106,6 +106,10 @@ impl Waits {
         self.members.contains_key(key)
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.members.keys()
+    }
+
     /// The sorted names of the delayed resources of a type.
     pub(super) fn names<'a>(&'a self, url: &'a TypeUrl) -> impl Iterator<Item = &'a Name> {
         let keys = self.members.keys();

@@ -22,7 +22,7 @@ use portolan_engine::SessionConfig;
 use self::metrics::{RECORDER, Series, StreamMetrics};
 #[cfg(feature = "metrics")]
 pub(crate) use self::metrics::{RefusalCounter, StartGauges};
-pub(crate) use self::registry::Commands;
+pub(crate) use self::registry::{Answers, Commands};
 pub use self::registry::{
     DelayedRemoval, DelayedUpdate, EndedStream, NodeStatus, NodeSummaries, RejectionStatus,
     ResponseStatus, StatusRegistry, StepAside, StreamStatus, TransitionStatus, TypeStatus,
@@ -117,6 +117,11 @@ impl StreamRecord {
     /// Whether the node connected with this stream.
     pub(crate) fn is_first_of_node(&self) -> bool {
         self.status.is_first_of_node()
+    }
+
+    /// The session's record has changed. Returns whether the rejected resources have.
+    pub(crate) fn answered(&self, answers: Answers) -> bool {
+        self.status.answered(answers)
     }
 
     /// The source has notified the stream, which has not loaded yet.

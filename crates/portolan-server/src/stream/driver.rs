@@ -321,14 +321,22 @@ impl<'a> Driver<'a> {
     }
 
     fn report_turn(&mut self, answered: bool) {
-        let outcome = match answered {
-            true => TurnOutcome::Answered,
-            false if self.session.is_paced() => TurnOutcome::Paced,
-            false => TurnOutcome::Unchanged,
+        let outcome = if answered {
+            TurnOutcome::Answered
+        } else if self.session.is_paced() {
+            TurnOutcome::Paced
+        } else {
+            TurnOutcome::Unchanged
         };
         if let Some(turn) = self.view.take_turn(outcome) {
             self.stream
                 .observe(|callbacks, stream| callbacks.turn(stream, &turn));
+        }
+        if let Some(answers) = self.view.take_answers()
+            && self.stream.record.answered(answers.clone())
+        {
+            self.stream
+                .observe(|callbacks, stream| callbacks.rejected(stream, answers.rejected()));
         }
     }
 

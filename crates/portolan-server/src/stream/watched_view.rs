@@ -1,4 +1,4 @@
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use portolan_core::{
@@ -8,6 +8,7 @@ use portolan_core::{
 use tokio::time::Instant;
 
 use crate::notice_times::NoticeTimes;
+use crate::observe::Answers;
 use crate::{TurnInfo, TurnOutcome};
 
 /// The view of a stream. When the session loads a publication, a turn starts.
@@ -23,6 +24,8 @@ pub(super) struct WatchedView {
     previous: Option<Generation>,
     /// The last publication that did not affect the stream, since the last call of `take_turn`.
     skipped: Cell<Option<Generation>>,
+    answers: RefCell<Answers>,
+    has_new_answers: Cell<bool>,
 }
 
 impl WatchedView {
@@ -35,12 +38,22 @@ impl WatchedView {
             has_loaded: false,
             previous: None,
             skipped: Cell::default(),
+            answers: RefCell::default(),
+            has_new_answers: Cell::default(),
         }
     }
 
     /// Records a notification of the source.
     pub(super) fn notice(&mut self, moment: Instant) {
         self.noticed.get_or_insert(moment);
+    }
+
+    /// Returns the answers of the client if they have changed since the last call.
+    pub(super) fn take_answers(&mut self) -> Option<Answers> {
+        if !self.has_new_answers.take() {
+            return None;
+        }
+        Some(self.answers.get_mut().clone())
     }
 
     /// Returns the turn since the last call, if there was one, with its outcome.
@@ -97,6 +110,9 @@ impl View for WatchedView {
     }
 
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        if self.answers.borrow_mut().update(turn) {
+            self.has_new_answers.set(true);
+        }
         self.view.turn_ended(turn);
     }
 

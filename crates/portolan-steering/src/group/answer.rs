@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::SECRET;
-use portolan_core::{Name, References, Resource, Snapshot, TurnEnd, TypeUrl};
+use portolan_core::{DeliveryRecord, Name, References, Resource, Snapshot, TurnEnd, TypeUrl};
 
 use crate::config::STEERED;
 
@@ -14,8 +14,15 @@ pub(super) struct Answer {
     pub(super) rejected: BTreeMap<TypeUrl, BTreeSet<Name>>,
     /// The types with updates that a transition delays.
     pub(super) delayed: Vec<TypeUrl>,
-    /// A NACKed secret that the target of a rollout uses instead of another one.
-    pub(super) replacing_secret: Option<Name>,
+    /// A secret that the target of a rollout uses instead of one that worked.
+    pub(super) replacing_secret: Option<BrokenSecret>,
+}
+
+/// A secret with which the client cannot serve.
+#[derive(Clone, Debug)]
+pub(super) enum BrokenSecret {
+    Nacked(Name),
+    Missing(Name),
 }
 
 impl Answer {
@@ -30,27 +37,51 @@ impl Answer {
     }
 }
 
-/// A NACKed secret to which a resource has moved since `base`. Envoy ACKs this resource, and then serves no certificate with it.
+/// The secrets that the client has NACKed, or requests in vain.
+pub(super) fn broken_secrets(record: &DeliveryRecord) -> Vec<BrokenSecret> {
+    let mut broken = Vec::new();
+    for rejected in &record.rejected {
+        if rejected.type_url == SECRET {
+            broken.push(BrokenSecret::Nacked(rejected.name.clone()));
+        }
+    }
+    for missing in &record.missing_secrets {
+        broken.push(BrokenSecret::Missing(missing.name.clone()));
+    }
+    broken
+}
+
+/// A broken secret to which a resource has moved since `base`. Envoy ACKs this resource, and then serves no certificate with it.
 ///
-/// A resource that only gains a secret loses nothing that worked. A rollback for it would let one new tenant stop all others.
+/// A resource loses nothing that worked if it only gains a secret, or if the client was `never_served` its old one. A rollback for it
+/// would let one new tenant stop all others.
 pub(super) fn replacing_secret(
     turn: &TurnEnd<'_>,
     base: &Snapshot,
+    never_served: &[Name],
     references: &dyn References,
-) -> Option<Name> {
-    let secrets = |resource: &Resource| {
+) -> Option<BrokenSecret> {
+    let secrets_of = |resource: &Resource| {
         BTreeSet::from_iter(resource.facts(references).references_to(&SECRET).cloned())
     };
-    let has_moved = |new: &Resource, name: &Name| {
-        let old = base.lookup(new.type_url(), new.name()).present();
-        let (old, new) = (old.map(secrets).unwrap_or_default(), secrets(new));
-        new.contains(name) && !old.contains(name) && !old.is_subset(&new)
-    };
-    let nacked = turn.rejected.iter().filter(|(url, ..)| *url == SECRET);
-    let mut names = nacked.map(|(_, name, _)| name);
-    let found = names.find(|name| {
-        let mut sets = STEERED.iter().filter_map(|url| turn.loaded.set(url));
-        sets.any(|set| set.iter().any(|new| has_moved(new, name)))
-    });
-    found.cloned()
+    for broken in broken_secrets(turn.record?) {
+        let (BrokenSecret::Nacked(name) | BrokenSecret::Missing(name)) = broken.clone();
+        for user in turn.loaded.referrers(references, &SECRET, &name) {
+            if !STEERED.contains(user.type_url()) {
+                continue;
+            }
+            let Some(old_user) = base.lookup(user.type_url(), user.name()).present() else {
+                continue;
+            };
+            let old = secrets_of(old_user);
+            let new = secrets_of(user.resource());
+            let has_left_served = old
+                .difference(&new)
+                .any(|left| !never_served.contains(left));
+            if has_left_served && !old.contains(&name) {
+                return Some(broken);
+            }
+        }
+    }
+    None
 }

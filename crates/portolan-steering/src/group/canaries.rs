@@ -7,6 +7,7 @@ use portolan_core::Resource;
 use portolan_core::internal::text::cut;
 use portolan_core::well_known::SECRET;
 
+use super::answer::BrokenSecret;
 use super::state::Group;
 use super::stream::{Ended, Stream};
 use crate::config::ConfigId;
@@ -237,7 +238,11 @@ pub(super) fn outcome(stream: &Stream, config: ConfigId) -> Outcome {
     };
     match (answer.first_nacked(), &answer.replacing_secret) {
         (Some(url), _) => Outcome::Nacked(stream.error(url)),
-        (None, Some(name)) => Outcome::Nacked(format!(
+        (None, Some(BrokenSecret::Missing(name))) => Outcome::Nacked(format!(
+            "the secret {:?} is not published; publish it, and then release the group",
+            cut(name, MAX_SECRET_NAME)
+        )),
+        (None, Some(BrokenSecret::Nacked(name))) => Outcome::Nacked(format!(
             "the secret {:?}, whose correction needs a release of the group: {}",
             cut(name, MAX_SECRET_NAME),
             stream.error(&SECRET)

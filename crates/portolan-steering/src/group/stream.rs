@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portolan_core::internal::text::cut;
 use portolan_core::well_known::{CLUSTER, SECRET};
-use portolan_core::{Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
+use portolan_core::{Name, Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
 
 use super::answer::Answer;
 use super::probing::Probing;
@@ -54,6 +54,7 @@ pub(crate) struct Stream {
     pub(super) has_probe: bool,
     /// The last answer to the loaded configuration.
     pub(super) answer: Option<Answer>,
+    pub(super) missing_secrets: MissingSecrets,
     /// The last configuration that the client ACKed, and the one before.
     pub(super) acked: Option<Acked>,
     acked_before: Option<Acked>,
@@ -65,6 +66,15 @@ pub(crate) struct Stream {
     pub(super) ended: Option<Duration>,
     /// The configuration of the last search. A client gets one search for each configuration.
     pub(super) searched: Option<ConfigId>,
+}
+
+/// The secrets that a client has requested in vain.
+#[derive(Debug, Default)]
+pub(super) struct MissingSecrets {
+    /// With the loaded configuration.
+    now: Vec<Name>,
+    /// With the configuration before it.
+    pub(super) before: Vec<Name>,
 }
 
 /// A stream that ended during a rollout.
@@ -107,6 +117,7 @@ impl Stream {
             loaded: None,
             has_probe: false,
             answer: None,
+            missing_secrets: MissingSecrets::default(),
             acked: None,
             acked_before: None,
             was_overtaken: false,
@@ -163,6 +174,7 @@ impl Stream {
         let loaded = self.loaded.as_ref();
         if loaded.is_none_or(|it| it.origin != variant.origin) {
             self.loaded_since = now;
+            self.missing_secrets.before = std::mem::take(&mut self.missing_secrets.now);
         }
         self.has_probe = self.probing.is_some();
         self.was_overtaken |=
@@ -186,46 +198,46 @@ impl Stream {
 
     /// Returns the answer, if the turn ended with one.
     pub(super) fn turn_ended(&mut self, turn: &TurnEnd<'_>) -> Option<&Answer> {
-        let loaded = self.loaded.as_ref();
-        let content = loaded
-            .filter(|loaded| loaded.snapshot.id() == turn.loaded.id())?
-            .content;
+        let loaded = self.loaded.as_ref()?;
+        if loaded.snapshot.id() != turn.loaded.id() {
+            return None;
+        }
+        let content = loaded.content;
         let nacked = self.nacked_types(turn)?;
-        let is_delayed = |url: &&TypeUrl| {
-            let (loaded, permitted) = (set_of(turn.loaded, url), set_of(turn.permitted, url));
-            !loaded.same_content(&permitted) && !loaded.diff_from(&permitted).upserts().is_empty()
-        };
-        let requested = self
-            .steered
-            .iter()
-            .filter(|url| self.types.contains_key(*url));
-        let delayed: Vec<_> = requested.filter(is_delayed).cloned().collect();
+        let mut delayed = Vec::new();
+        let mut rejected = BTreeMap::<_, BTreeSet<_>>::new();
+        // A polling client has no record, and no transitions.
+        if let Some(record) = turn.record {
+            for (url, _) in &record.delayed_updates {
+                let is_requested = self.steered.contains(url) && self.types.contains_key(url);
+                if is_requested && !delayed.contains(url) {
+                    delayed.push(url.clone());
+                }
+            }
+            for resource in &record.rejected {
+                if nacked.contains(&resource.type_url) {
+                    let of_type = rejected.entry(resource.type_url.clone()).or_default();
+                    of_type.insert(resource.name.clone());
+                }
+            }
+            let missing = record.missing_secrets.iter();
+            self.missing_secrets.now = missing.map(|secret| secret.name.clone()).collect();
+        }
         if !nacked.is_empty() {
             // A client ACKs a listener before it subscribes to the routes that it then NACKs.
-            if self
-                .acked
-                .as_ref()
-                .is_some_and(|acked| acked.content == content)
-            {
+            let was_acked = self.acked.as_ref().map(|acked| acked.content) == Some(content);
+            if was_acked {
                 self.acked = self.acked_before.take();
             }
         } else if delayed.is_empty() && !self.subscriptions.is_empty() {
-            let (snapshot, subscriptions) = (turn.loaded.clone(), Arc::clone(&self.subscriptions));
             let before = self.acked.replace(Acked {
                 content,
-                snapshot,
-                subscriptions,
+                snapshot: turn.loaded.clone(),
+                subscriptions: Arc::clone(&self.subscriptions),
             });
-            self.acked_before = before
-                .filter(|before| before.content != content)
-                .or_else(|| self.acked_before.take());
-        }
-        let mut rejected = BTreeMap::<_, BTreeSet<_>>::new();
-        for (url, name, _) in turn.rejected.iter().filter(|it| nacked.contains(&it.0)) {
-            rejected
-                .entry(url.clone())
-                .or_default()
-                .insert(name.clone());
+            if let Some(before) = before.filter(|before| before.content != content) {
+                self.acked_before = Some(before);
+            }
         }
         Some(self.answer.insert(Answer {
             permitted: turn.permitted.clone(),
@@ -242,12 +254,18 @@ impl Stream {
     /// tenant's mistake would stop all searches and rollouts.
     fn nacked_types(&self, turn: &TurnEnd<'_>) -> Option<Vec<TypeUrl>> {
         let has_pending = |url: &TypeUrl| set_of(turn.permitted, url).has_pending();
-        let mut nacked = match (turn.nacked, turn.unanswered) {
-            (Some(nacked), _) => nacked.to_vec(),
-            (None, Some([])) if has_pending(&SECRET) && !self.steered.iter().any(has_pending) => {
-                turn.rejected.iter().map(|(url, ..)| url.clone()).collect()
+        let mut nacked = if let Some(nacked) = turn.nacked {
+            nacked.to_vec()
+        } else {
+            let record = turn.record?;
+            let waits_only_for_secrets = record.unanswered.is_empty()
+                && has_pending(&SECRET)
+                && !self.steered.iter().any(has_pending);
+            if !waits_only_for_secrets {
+                return None;
             }
-            _ => return None,
+            let rejected = record.rejected.iter();
+            rejected.map(|resource| resource.type_url.clone()).collect()
         };
         nacked.dedup();
         nacked.retain(|url| self.steered.contains(url));

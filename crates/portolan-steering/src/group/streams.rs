@@ -93,10 +93,13 @@ impl Group {
             return has_new_sets;
         };
         let base = self.archive.ledger.decisions().base();
-        if let Some((answer, base)) = stream.answer.as_mut().zip(base) {
-            let base = self.archive.config(base).map(|it| &it.snapshot);
+        if let Some(answer) = &mut stream.answer
+            && let Some(base) = base.and_then(|id| self.archive.config(id))
+        {
+            let never_served = &stream.missing_secrets.before;
+            let references = &*self.settings.references;
             answer.replacing_secret =
-                base.and_then(|base| replacing_secret(turn, base, &*self.settings.references));
+                replacing_secret(turn, &base.snapshot, never_served, references);
         }
         if let Some(loaded) = stream
             .loaded

@@ -1,17 +1,22 @@
 //! The answers of a stream that has not settled, or that rejects a resource.
 //!
 //! A settlement needs all resources of a publication, and so never comes while neighbours keep changing. The status of a part needs
-//! only its own resources.
+//! only its own resources. The session's [record](DeliveryRecord) describes one moment, and this module adds since when.
+//!
+//! Say a stream has settled on publication 4, and its record for 5 has the delayed route configuration `r` and the rejected cluster `c`.
+//! Then the client has answered 5, except that it has `r` only as of 4. It began to reject `c` after 4, through 5.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use portolan_core::{Generation, Name, Snapshot, TurnEnd, TypeUrl};
+use portolan_core::{
+    Blame, DeliveryRecord, Generation, Name, RejectedResource, Snapshot, TurnEnd, TypeUrl,
+};
 use portolan_references::pieces::Piece;
 
 use super::Rejection;
-use super::nacks::{Nacks, Subject};
-use crate::tracked::Key;
+use super::nacks::Subject;
+use crate::tracked::{Key, Types};
 
 /// A piece that the value of a part can be in.
 #[derive(Debug)]
@@ -50,6 +55,13 @@ pub(crate) trait Evidence {
     fn culprit(&self, resource: &Key, window: Window) -> Culprit;
 }
 
+/// A NACK keeps a result from a client.
+pub(super) enum Concern<'a> {
+    Caused(&'a Rejection),
+    /// Another result can be the cause. The message is `None` if it is unknown.
+    Suspected(Option<&'a Rejection>),
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     /// The newest publication that the client has answered, except for `behind`.
@@ -58,78 +70,77 @@ pub(super) struct Answers {
     behind: BTreeMap<(TypeUrl, Option<Name>), Option<Generation>>,
     /// The snapshot that the client has ACKed, if steering withholds the model.
     pub(super) steered: Option<Snapshot>,
-    rejected: BTreeMap<Key, RejectedResource>,
+    rejected: BTreeMap<Key, Rejected>,
 }
 
+/// The history of a rejected resource.
 #[derive(Debug)]
-struct RejectedResource {
+struct Rejected {
     window: Window,
+    /// The last publication of which the client has the resource. `None` if it has NACKed the first version that it got.
+    acked: Option<Generation>,
+    /// The last publication that is known to have a NACKed version.
+    newest: Option<Generation>,
     /// `None` if its message is unknown.
     rejection: Option<Rejection>,
     /// Otherwise the message can belong to another resource of the response.
-    is_own: bool,
+    is_cause: bool,
     /// Kept, because the log of the changes has a limit.
     culprit: OnceLock<Culprit>,
 }
 
-/// The resources that a transition delays. Delayed removals concern no part.
-pub(super) fn delayed(turn: &TurnEnd<'_>) -> Vec<Key> {
-    let mut delayed = Vec::new();
-    for (url, set) in turn.loaded.sets().filter(|_| !turn.is_steady) {
-        if let Some(permitted) = turn.permitted.set(url).filter(|it| !it.same_content(set)) {
-            let diff = set.diff_from(permitted);
-            delayed.extend(
-                diff.upserts()
-                    .iter()
-                    .map(|it| (url.clone(), it.name().clone())),
-            );
-        }
-    }
-    delayed
+/// One record of a stream, with its circumstances.
+pub(super) struct Report<'a> {
+    pub(super) generation: Generation,
+    pub(super) turn: &'a TurnEnd<'a>,
+    pub(super) record: &'a DeliveryRecord,
+    /// The types of which the client has ACKed any response.
+    pub(super) acked_types: Types,
 }
 
 impl Answers {
     /// The client has settled on this publication.
     pub(super) fn settled(&mut self, generation: Option<Generation>) {
-        (self.generation, self.steered) = (generation, None);
+        self.generation = generation;
+        self.steered = None;
         self.behind.clear();
     }
 
     /// Returns whether the client may have lost a result that it had.
-    pub(super) fn answered(
-        &mut self,
-        generation: Generation,
-        turn: &TurnEnd<'_>,
-        delayed: Vec<Key>,
-        nacks: &Nacks,
-    ) -> bool {
-        let unanswered = turn.unanswered.unwrap_or_default();
-        // A rollout sends a model before the publication with it exists.
-        let through = match turn.lacks_model {
-            true => generation.next(),
-            false => generation,
-        };
-        let rejects_more = self.note_rejected(turn, through, nacks);
+    pub(super) fn answered(&mut self, report: &Report<'_>) -> bool {
+        let Report { turn, record, .. } = report;
+        let rejects_more = self.note_rejected(report);
         if turn.lacks_model {
-            if let Some(nacked) = turn.nacked {
-                self.steered = nacked.is_empty().then(|| turn.permitted.clone());
+            match turn.nacked {
+                Some([]) => self.steered = Some(turn.permitted.clone()),
+                Some(_) => self.steered = None,
+                None => {}
             }
             return true;
         }
-        let types = unanswered.iter().map(|url| (url.clone(), None));
-        let resources = delayed.into_iter().map(|(url, name)| (url, Some(name)));
-        // The client has not answered a resource that was delayed until now.
-        let known = self
-            .behind
-            .keys()
-            .filter(|(url, _)| unanswered.contains(url));
-        let with_last = |(url, name): (TypeUrl, Option<Name>)| {
+
+        let mut lacking = Vec::new();
+        for url in &record.unanswered {
+            lacking.push((url.clone(), None));
+        }
+        for (url, name) in &record.delayed_updates {
+            lacking.push((url.clone(), Some(name.clone())));
+        }
+        for (url, name) in self.behind.keys() {
+            // The client has not answered a resource that was delayed until now.
+            if record.unanswered.contains(url) {
+                lacking.push((url.clone(), name.clone()));
+            }
+        }
+        let mut behind = BTreeMap::new();
+        for (url, name) in lacking {
             let last = self.has_through(&url, name.as_ref());
-            ((url, name), last)
-        };
-        let behind = types.chain(resources).chain(known.cloned());
-        self.behind = behind.map(with_last).collect();
-        (self.generation, self.steered) = (Some(generation), None);
+            behind.insert((url, name), last);
+        }
+
+        self.behind = behind;
+        self.generation = Some(report.generation);
+        self.steered = None;
         rejects_more
     }
 
@@ -137,45 +148,68 @@ impl Answers {
         !self.rejected.is_empty()
     }
 
-    fn note_rejected(&mut self, turn: &TurnEnd<'_>, through: Generation, nacks: &Nacks) -> bool {
-        let unanswered = turn.unanswered.unwrap_or_default();
-        let (mut known, mut rejects_more) = (std::mem::take(&mut self.rejected), false);
-        let mut of_types = BTreeMap::<_, (usize, bool)>::new();
-        for (url, _, message) in turn.rejected {
-            let (count, has_messages) = of_types.entry(url).or_default();
-            *count += 1;
-            *has_messages |= message.is_some();
-        }
-        for (url, name, message) in turn.rejected {
-            let (key, (count, has_messages)) = (&(url.clone(), name.clone()), of_types[url]);
-            let rejection = match message {
-                Some(message) => Some(Rejection::new(url.clone(), message)),
-                None => nacks.newest(url).filter(|_| !has_messages).cloned(),
-            };
-            let is_own = message.is_some() || count == 1;
-            let after = match known.remove(key) {
-                // Another message has another cause. That of a response with several resources could belong to any of them.
-                Some(old) if old.rejection != rejection && is_own => old.window.after,
-                Some(mut old) => {
-                    old.is_own |= message.is_some();
-                    self.rejected.insert(key.clone(), old);
-                    continue;
+    /// Returns whether a resource is rejected anew, or for another reason.
+    fn note_rejected(&mut self, report: &Report<'_>) -> bool {
+        let Report { turn, record, .. } = report;
+        let mut earlier = std::mem::take(&mut self.rejected);
+        let mut rejects_more = false;
+        for resource in &record.rejected {
+            let key = (resource.type_url.clone(), resource.name.clone());
+            if resource.blame == Blame::Applied {
+                if !turn.lacks_model {
+                    earlier.remove(&key);
                 }
-                None => self.has_through(&key.0, Some(&key.1)),
+                continue;
+            }
+            let mut new = self.newly_rejected(resource, report);
+            let rejected = match earlier.remove(&key) {
+                None => {
+                    rejects_more = true;
+                    new
+                }
+                // Another message has another cause. That of a response with several resources could belong to any of them.
+                Some(old) if new.is_cause && old.rejection != new.rejection => {
+                    rejects_more = true;
+                    new.window.after = old.window.after;
+                    new.acked = old.acked;
+                    new
+                }
+                Some(mut old) => {
+                    old.is_cause |= new.is_cause;
+                    // A change of an unanswered type may not have been sent yet.
+                    if !record.unanswered.contains(&resource.type_url) {
+                        old.newest = old.newest.max(new.newest);
+                    }
+                    old
+                }
             };
-            let new = RejectedResource {
-                window: Window { after, through },
-                rejection,
-                is_own,
-                culprit: OnceLock::new(),
-            };
-            self.rejected.insert(key.clone(), new);
-            rejects_more = true;
+            self.rejected.insert(key, rejected);
         }
         // A NACK lasts until the client has answered the next version, or while a failed rollout keeps that from it.
-        known.retain(|(url, _), _| turn.lacks_model || unanswered.contains(url));
-        self.rejected.append(&mut known);
+        earlier.retain(|(url, _), _| turn.lacks_model || record.unanswered.contains(url));
+        self.rejected.append(&mut earlier);
         rejects_more
+    }
+
+    fn newly_rejected(&self, resource: &RejectedResource, report: &Report<'_>) -> Rejected {
+        let url = &resource.type_url;
+        let after = self.has_through(url, Some(&resource.name));
+        let mut through = report.generation;
+        if report.turn.lacks_model {
+            // A rollout sends a model before the publication with it exists.
+            through = through.next();
+        }
+        // A client settles before it has requested all types, or the routes of a new listener.
+        let had_resource = after < Some(through) && report.acked_types.contains(url);
+        let message = resource.message.as_deref();
+        Rejected {
+            window: Window { after, through },
+            acked: after.filter(|_| had_resource),
+            newest: Some(report.generation).filter(|_| resource.is_published),
+            rejection: message.map(|message| Rejection::new(url.clone(), message)),
+            is_cause: resource.blame == Blame::Invalid,
+            culprit: OnceLock::new(),
+        }
     }
 
     /// The last publication in which the client has answered a resource, or a type.
@@ -185,65 +219,112 @@ impl Answers {
         behind.min().unwrap_or(self.generation)
     }
 
-    /// Whether the client has answered the resources of a result. `has_acked` is whether it has ACKed any response of a type.
-    pub(super) fn cover(
-        &self,
-        subject: &Subject<'_>,
-        has_acked: impl Fn(&TypeUrl) -> bool,
-    ) -> bool {
-        // A client that has just started requests its routes only after it has answered its clusters.
-        let is_starting =
-            |url: &TypeUrl| !has_acked(url) && self.behind.keys().any(|(_, name)| name.is_none());
+    /// Whether the client has answered the resources of a result. It has ACKed a response of each of the `acked_types`.
+    pub(super) fn cover(&self, subject: &Subject<'_>, acked_types: Types) -> bool {
+        if self.generation < Some(subject.since) {
+            return false;
+        }
+        let has_unanswered_type = self.behind.keys().any(|(_, name)| name.is_none());
         let has = |url: &TypeUrl, name: &Name, since: Generation| {
-            self.has_through(url, Some(name)) >= Some(since) && !is_starting(url)
+            // A client that has just started requests its routes only after it has answered its clusters.
+            let is_starting = has_unanswered_type && !acked_types.contains(url);
+            !is_starting && self.has_through(url, Some(name)) >= Some(since)
         };
-        let has_consumers = match &subject.places {
-            Some(places) => {
-                (places.iter()).all(|it| has(&it.piece.type_url, &it.piece.name, it.since))
+        for own in subject.resources {
+            if !has(own.type_url(), own.name(), subject.since) {
+                return false;
             }
-            None => self.behind.iter().all(|((url, name), last)| {
-                name.is_some() && (*last >= Some(subject.since) || !subject.consumers.contains(url))
-            }),
+        }
+        if let Some(places) = &subject.places {
+            let mut places = places.iter();
+            return places.all(|place| has(&place.piece.type_url, &place.piece.name, place.since));
+        }
+        // Without places, the value can be in each resource of its consumers.
+        let may_lack_value = |((url, _), last): (&(TypeUrl, _), &Option<Generation>)| {
+            subject.consumers.contains(url) && *last < Some(subject.since)
         };
-        let mut own = subject.resources.iter();
-        self.generation >= Some(subject.since)
-            && has_consumers
-            && own.all(|own| has(own.type_url(), own.name(), subject.since))
+        !has_unanswered_type && !self.behind.iter().any(may_lack_value)
     }
 
-    /// Whether a NACK of its type can concern a resource. Also true if the stream has not reported the names.
-    pub(super) fn may_reject(&self, url: &TypeUrl, name: &Name) -> bool {
-        let key = (url.clone(), name.clone());
-        let mut of_type = self.rejected.range((url.clone(), Name::from(""))..);
-        self.rejected.contains_key(&key) || of_type.next().is_none_or(|(key, _)| key.0 != *url)
+    /// The NACK of a resource of the subject, or of one that has its value outside of named pieces. `has_settled` is whether the
+    /// stream has settled on the result.
+    pub(super) fn concern(&self, subject: &Subject<'_>, has_settled: bool) -> Option<Concern<'_>> {
+        if self.rejected.is_empty() {
+            return None;
+        }
+        let mut affected = Vec::new();
+        for own in subject.resources {
+            let Some(rejected) = self.rejected.get(&Piece::of(own).key()) else {
+                continue;
+            };
+            // The stream is not woken if a part changes only resources to which it does not subscribe.
+            let is_this_version = has_settled || rejected.newest >= Some(subject.since);
+            let has_changed = Some(subject.since) > rejected.acked;
+            if is_this_version && (rejected.is_cause || has_changed) {
+                affected.push(rejected);
+            }
+        }
+        for place in subject.places.iter().flatten() {
+            if place.piece.member.is_none()
+                && let Some(rejected) = self.rejected.get(&place.piece.key())
+                && rejected.has_change_of(place.since)
+            {
+                affected.push(rejected);
+            }
+        }
+        for rejected in &affected {
+            if let Some(rejection) = rejected.own_rejection() {
+                return Some(Concern::Caused(rejection));
+            }
+        }
+
+        // Without places, the value can be in each resource of its consumers, but is not known to be in any.
+        if subject.places.is_none() {
+            for ((url, _), rejected) in &self.rejected {
+                if subject.consumers.contains(url) && rejected.has_change_of(subject.since) {
+                    affected.push(rejected);
+                }
+            }
+        }
+        Some(Concern::Suspected(affected.first()?.rejection.as_ref()))
     }
 
-    /// The NACK of a resource, if no other resource can have caused it.
-    pub(super) fn own_rejection(&self, resource: &Key) -> Option<&Rejection> {
-        let rejected = self.rejected.get(resource).filter(|it| it.is_own)?;
-        rejected.rejection.as_ref()
-    }
-
-    /// `Some` if a NACK keeps the value in a named piece from the client, with this NACK if the piece has caused it.
-    pub(super) fn cause_for(
+    /// The NACK that keeps the value in a named piece from the client.
+    pub(super) fn concern_of_member(
         &self,
         place: &Place,
         evidence: &dyn Evidence,
-    ) -> Option<Option<&Rejection>> {
+    ) -> Option<Concern<'_>> {
         let key = place.piece.key();
-        let is_named =
-            |it: &&RejectedResource| (it.rejection.as_ref()).is_none_or(|it| it.may_name(&key.1));
-        let rejected = self.rejected.get(&key).filter(is_named)?;
-        let culprit = rejected.culprit.get().cloned();
-        let culprit = culprit.unwrap_or_else(|| evidence.culprit(&key, rejected.window));
+        let rejected = self.rejected.get(&key)?;
+        let culprit = match rejected.culprit.get() {
+            Some(known) => known.clone(),
+            None => evidence.culprit(&key, rejected.window),
+        };
         if culprit.is_final {
             rejected.culprit.get_or_init(|| culprit.clone());
         }
-        let own = rejected
-            .rejection
-            .as_ref()
-            .filter(|it| rejected.is_own || it.lists(&key.1))
-            .filter(|_| culprit.member == place.piece.member);
-        (Some(place.since) > culprit.after).then_some(own)
+        if Some(place.since) <= culprit.after {
+            // The client has this value in the version that it keeps.
+            return None;
+        }
+        match rejected.own_rejection() {
+            Some(rejection) if culprit.member == place.piece.member => {
+                Some(Concern::Caused(rejection))
+            }
+            _ => Some(Concern::Suspected(None)),
+        }
+    }
+}
+
+impl Rejected {
+    /// Whether a change of this publication is in the NACKed version, and not in the one that the client keeps.
+    fn has_change_of(&self, publication: Generation) -> bool {
+        self.acked < Some(publication) && Some(publication) <= self.newest
+    }
+
+    /// The NACK, if no other resource can have caused it.
+    fn own_rejection(&self) -> Option<&Rejection> {
+        self.rejection.as_ref().filter(|_| self.is_cause)
     }
 }

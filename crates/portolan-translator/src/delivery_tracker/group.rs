@@ -3,23 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::{Generation, Settlement, Standing, TurnEnd, TypeUrl, ViewId};
+use portolan_core::{DeliveryRecord, Generation, Settlement, Standing, TurnEnd, TypeUrl, ViewId};
 
-use super::answers::{Answers, Evidence};
-use super::nacks::{Nacks, Subject};
+use super::answers::{Answers, Evidence, Report};
+use super::nacks::Subject;
+use super::reply::{Reply, StreamState};
 use super::wait::PendingGroups;
 use super::{NodeOutcome, Rejection};
-use crate::tracked::{Key, PartStatus};
+use crate::tracked::PartStatus;
 
 /// The maximum number of types for which the NACKs of a stream are kept.
 const MAX_NACKS: usize = 8;
-
-/// The message of that NACK may concern another tenant.
-const BLOCKED: &str =
-    "a node NACKed its route configuration or listener, in which other parts have changed too";
-
-/// A new node gets the secrets of all tenants in one response, and its NACK names none of them.
-const NACKED_WITH_OTHERS: &str = "a node NACKed a response with the resources of several parts, and did not name the invalid one";
 
 /// The streams of a group, and the waits for its nodes.
 #[derive(Debug, Default)]
@@ -34,15 +28,9 @@ pub(super) struct Group {
 
 #[derive(Debug)]
 struct View {
-    node: Arc<str>,
-    settled: Option<Settlement>,
-    /// Covers the publications for which the cache did not wake the stream.
-    standing: Option<Arc<dyn Standing>>,
-    /// The newest NACK of each type, oldest first.
+    state: StreamState,
+    /// The newest NACK of each type, oldest first. A wait reports them.
     rejections: Vec<Rejected>,
-    nacks: Nacks,
-    /// `None` while the settlement contains everything.
-    answers: Option<Box<Answers>>,
 }
 
 #[derive(Debug)]
@@ -51,15 +39,6 @@ struct Rejected {
     /// Whether the client ACKed a later response of the type. In SotW such an ACK replaces the NACK. In delta the
     /// rejected resource may still be rejected.
     accepted_since: bool,
-}
-
-/// The answer of a stream to the results of a status.
-enum Reply<'a> {
-    Acked,
-    Pending,
-    /// A result is in a rejected resource or response, and is not known to be the cause.
-    Blocked(&'static str),
-    Nacked(&'a Rejection),
 }
 
 /// The part of a wait that concerns the nodes of this group.
@@ -90,26 +69,22 @@ impl Group {
         };
         self.nodes.entry(Arc::clone(&node)).or_default().push(view);
         let view_of = View {
-            node,
-            settled: None,
-            standing: None,
+            state: StreamState::new(node),
             rejections: Vec::new(),
-            nacks: Nacks::default(),
-            answers: None,
         };
         self.views.insert(view, view_of);
     }
 
     pub(super) fn set_standing(&mut self, view: ViewId, standing: Arc<dyn Standing>) {
         if let Some(view) = self.views.get_mut(&view) {
-            view.standing = Some(standing);
+            view.state.standing = Some(standing);
         }
     }
 
-    pub(super) fn closed(&mut self, view: ViewId) {
-        let Some(View { node, .. }) = self.views.remove(&view) else {
-            return;
-        };
+    /// Returns the state of the stream if it was the last one of its node.
+    pub(super) fn closed(&mut self, view: ViewId) -> Option<StreamState> {
+        let mut state = self.views.remove(&view)?.state;
+        let node = Arc::clone(&state.node);
         if let Some(views) = self.nodes.get_mut(&node) {
             views.retain(|open| *open != view);
             if views.is_empty() {
@@ -122,14 +97,21 @@ impl Group {
             }
         }
         self.conclude(&node);
+        if self.nodes.contains_key(&node) {
+            return None;
+        }
+        state.close();
+        Some(state)
     }
 
     pub(super) fn rejected(&mut self, view: ViewId, rejection: Rejection, generation: Generation) {
         let Some(view) = self.views.get_mut(&view) else {
             return;
         };
-        let settled = view.settled.map(Settlement::generation);
-        view.nacks.nacked(rejection.clone(), generation, settled);
+        let settled = view.state.settled.map(Settlement::generation);
+        view.state
+            .nacks
+            .nacked(rejection.clone(), generation, settled);
         let rejections = &mut view.rejections;
         rejections.retain(|known| known.rejection.type_url() != rejection.type_url());
         if rejections.len() == MAX_NACKS {
@@ -145,7 +127,7 @@ impl Group {
         let Some(view) = self.views.get_mut(&view) else {
             return;
         };
-        view.nacks.acked(type_url);
+        view.state.nacks.acked(type_url);
         let rejections = view.rejections.iter_mut();
         for known in rejections.filter(|known| known.rejection.type_url() == type_url) {
             known.accepted_since = true;
@@ -158,20 +140,25 @@ impl Group {
         id: ViewId,
         generation: Generation,
         turn: &TurnEnd<'_>,
-        delayed: Vec<Key>,
+        record: &DeliveryRecord,
     ) -> bool {
-        let Some(view) = self.views.get_mut(&id) else {
+        let Some(View { state, .. }) = self.views.get_mut(&id) else {
             return false;
         };
-        let reached = view.settled.map(Settlement::generation);
-        let answers = view.answers.get_or_insert_with(|| {
+        let reached = state.settled.map(Settlement::generation);
+        let answers = state.answers.get_or_insert_with(|| {
             let mut answers = Box::<Answers>::default();
             answers.settled(reached);
             answers
         });
-        let is_new = answers.answered(generation, turn, delayed, &view.nacks);
+        let is_new = answers.answered(&Report {
+            generation,
+            turn,
+            record,
+            acked_types: state.nacks.acked_types(),
+        });
         if !turn.lacks_model && turn.nacked.is_some_and(<[_]>::is_empty) {
-            view.nacks.clear();
+            state.nacks.clear();
         }
         is_new
     }
@@ -181,19 +168,18 @@ impl Group {
         let Some(view) = self.views.get_mut(&id) else {
             return false;
         };
-        let was_rejecting = view
-            .settled
-            .replace(settlement)
-            .is_some_and(Settlement::is_rejecting);
+        let state = &mut view.state;
+        let previous = state.settled.replace(settlement);
+        let was_rejecting = previous.is_some_and(Settlement::is_rejecting);
         if !settlement.is_rejecting() {
             view.rejections.clear();
-            view.answers = None;
+            state.answers = None;
         }
-        if let Some(answers) = &mut view.answers {
+        if let Some(answers) = &mut state.answers {
             answers.settled(Some(settlement.generation()));
         }
-        view.nacks.settled(settlement);
-        let node = Arc::clone(&view.node);
+        state.nacks.settled(settlement);
+        let node = Arc::clone(&state.node);
         for wait in self.waits.values_mut() {
             wait.note(id, view);
         }
@@ -213,10 +199,12 @@ impl Group {
         };
         for (node, views) in &self.nodes {
             let views = views.iter().filter_map(|view| self.views.get(view));
-            let replies = views.map(|view| view.reply(subjects, evidence));
+            let replies = views.map(|view| view.state.reply(subjects, evidence));
             match replies.max_by_key(Reply::rank) {
                 Some(Reply::Acked) => status.acked += usize::from(!evidence.is_withheld_from(node)),
-                Some(Reply::Blocked(why)) => _ = status.withheld.get_or_insert_with(|| why.into()),
+                Some(Reply::Blocked(why)) => {
+                    status.withheld.get_or_insert_with(|| why.into());
+                }
                 Some(Reply::Nacked(rejection)) => {
                     status.nacked += 1;
                     status.rejection.get_or_insert_with(|| rejection.clone());
@@ -224,6 +212,10 @@ impl Group {
                 Some(Reply::Pending) | None => {}
             }
         }
+    }
+
+    pub(super) fn has_node(&self, node: &str) -> bool {
+        self.nodes.contains_key(node)
     }
 
     /// Starts a wait for the connected nodes, or for those with the given ids. Returns whether there are any.
@@ -352,8 +344,8 @@ impl GroupWait {
     /// Records the outcome of a stream the first time that it settles on the publication or a newer one.
     fn note(&mut self, id: ViewId, view: &View) {
         if let Some(target) = self.target
-            && let Some(NodeWait::Open(outcomes)) = self.nodes.get_mut(&view.node)
-            && let Some(settled) = view.settled_on(target)
+            && let Some(NodeWait::Open(outcomes)) = self.nodes.get_mut(&view.state.node)
+            && let Some(settled) = view.state.settled_on(target)
         {
             outcomes
                 .entry(id)
@@ -362,97 +354,12 @@ impl GroupWait {
     }
 }
 
-impl Reply<'_> {
-    /// The stream with the highest rank decides for its node.
-    fn rank(&self) -> u8 {
-        match self {
-            Self::Acked => 0,
-            Self::Pending => 1,
-            Self::Blocked(_) => 2,
-            Self::Nacked(_) => 3,
-        }
-    }
-}
-
 impl View {
-    fn reply(&self, subjects: &[Subject<'_>], evidence: &dyn Evidence) -> Reply<'_> {
-        let answers = self.answers.as_deref();
-        if answers
-            .and_then(|it| it.steered.as_ref())
-            .is_some_and(|it| evidence.is_in(it))
-        {
-            return Reply::Acked;
-        }
-        let may_reject = |url: &_, name: &_| answers.is_none_or(|it| it.may_reject(url, name));
-        let mut is_suspect = false;
-        for subject in subjects {
-            let Some(newest) = self.nacks.of(subject, may_reject) else {
-                continue;
-            };
-            let own = match evidence.has_names() {
-                true => self.own_rejection(subject, newest),
-                false => Some(newest),
-            };
-            if let Some(rejection) = own {
-                return Reply::Nacked(rejection);
-            }
-            is_suspect = true;
-        }
-        let places = subjects.iter().flat_map(|it| it.places.iter().flatten());
-        let members = places.filter(|place| place.piece.member.is_some());
-        let causes = members.filter_map(|place| answers?.cause_for(place, evidence));
-        match causes.max_by_key(Option::is_some) {
-            Some(Some(rejection)) => Reply::Nacked(rejection),
-            Some(None) => Reply::Blocked(BLOCKED),
-            None if is_suspect => Reply::Blocked(NACKED_WITH_OTHERS),
-            None if subjects.iter().all(|it| self.has_answered(it)) => Reply::Acked,
-            None => Reply::Pending,
-        }
-    }
-
-    /// A NACK that a resource of the subject is known to have caused. `newest` is the last one that it may have caused.
-    fn own_rejection<'a>(
-        &'a self,
-        subject: &Subject<'_>,
-        newest: &'a Rejection,
-    ) -> Option<&'a Rejection> {
-        let resources = subject.whole_resources();
-        let mut of_type = resources.filter(|(url, _)| url == newest.type_url());
-        of_type.find_map(|key| match newest.lists(&key.1) {
-            true => Some(newest),
-            false => self.answers.as_ref()?.own_rejection(&key),
-        })
-    }
-
-    fn has_answered(&self, subject: &Subject<'_>) -> bool {
-        let answers = self.answers.as_deref();
-        // After a reconnect, a stream can reject a resource without a known NACK. It could be any one.
-        let is_rejecting = answers.map_or_else(
-            || self.settled.is_some_and(Settlement::is_rejecting),
-            Answers::is_rejecting,
-        );
-        !(is_rejecting && self.nacks.is_empty())
-            && (self.settled_on(subject.since).is_some()
-                || answers.is_some_and(|it| it.cover(subject, |url| self.nacks.has_acked(url))))
-    }
-
-    /// The settlement on `target` or a newer publication. An older one counts if nothing has affected the stream since.
-    fn settled_on(&self, target: Generation) -> Option<Settlement> {
-        let own = self.settled?;
-        if own.generation() >= target {
-            return Some(own);
-        }
-        // Steering withholds a settlement while the stream lacks the model, so the tracker must have seen this one.
-        let (since, reaching) = self.standing.as_ref()?.settled()?;
-        (since == own.generation() && reaching.generation() >= target)
-            .then(|| Settlement::new(target, own.is_rejecting()))
-    }
-
     fn outcome(&self, target: Generation, settled: Settlement) -> NodeOutcome {
-        let rejections = match settled.is_rejecting() {
-            true => self.standing_rejections(),
-            false => Vec::new(),
-        };
+        let mut rejections = Vec::new();
+        if settled.is_rejecting() {
+            rejections = self.standing_rejections();
+        }
         match settled.generation() {
             by if by > target => NodeOutcome::Superseded { by, rejections },
             _ if settled.is_rejecting() => NodeOutcome::Nacked { rejections },

@@ -1,9 +1,11 @@
 //! Tracks the publication that each stream has settled on, and the waits for it.
 
 mod answers;
+mod departures;
 mod group;
 mod nacks;
 mod outcome;
+mod reply;
 mod scope;
 #[cfg(test)]
 mod tests;
@@ -12,22 +14,25 @@ mod wait;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dashmap::DashMap;
+use portolan_core::internal::lock;
 use portolan_core::{
     Delivery, DeliveryOutcome, DeliverySink, Generation, GroupKey, Node, Settlement, Standing,
     TurnEnd, ViewId,
 };
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 pub(crate) use self::answers::{Culprit, Evidence, Place, Window};
+use self::departures::Departures;
 use self::group::Group;
 pub(crate) use self::nacks::Subject;
 pub use self::outcome::{NodeOutcome, Rejection};
+use self::reply::Reply;
 pub use self::scope::WaitScope;
 use self::wait::PendingGroups;
 pub(crate) use self::wait::Wait;
@@ -38,8 +43,8 @@ use crate::tracked::PartStatus;
 /// [delivery sink](DeliverySink) of the cache.
 ///
 /// For each open stream the tracker keeps the node id, the last settled publication and the client's newest NACKs. It
-/// deletes them when the stream closes. A wait keeps the ids of its nodes. Locks are held only for map operations on
-/// the streams of one group.
+/// deletes them ten minutes after the node has disconnected, and keeps at most 10,000 such nodes. A wait keeps the ids of
+/// its nodes. Locks are held only for map operations.
 ///
 /// ```
 /// use std::time::Duration;
@@ -62,6 +67,7 @@ use crate::tracked::PartStatus;
 /// ```
 pub struct DeliveryTracker<G> {
     groups: DashMap<G, Group>,
+    departures: Mutex<Departures<G>>,
     waits: AtomicU64,
     /// Notifies the watches of parts. The value counts the events that can change a status that all nodes had ACKed.
     changes: AssertUnwindSafe<watch::Sender<u64>>,
@@ -73,6 +79,7 @@ impl<G: GroupKey> DeliveryTracker<G> {
     pub fn new() -> Self {
         Self {
             groups: DashMap::new(),
+            departures: Mutex::new(Departures::new()),
             waits: AtomicU64::new(0),
             changes: AssertUnwindSafe(watch::Sender::new(0)),
         }
@@ -130,8 +137,23 @@ impl<G: GroupKey> DeliveryTracker<G> {
         evidence: &dyn Evidence,
         status: &mut PartStatus,
     ) {
-        if let Some(group) = self.groups.get(group) {
-            group.count(subjects, evidence, status);
+        let departed = lock(&self.departures).of_group(group, Instant::now());
+        let connected = self.groups.get(group);
+        if let Some(connected) = &connected {
+            connected.count(subjects, evidence, status);
+        }
+        for stream in departed {
+            // The end of a stream can be noted after the start of its successor.
+            if connected
+                .as_ref()
+                .is_some_and(|group| group.has_node(&stream.node))
+            {
+                continue;
+            }
+            let reply = subjects.map(|subjects| stream.reply(subjects, evidence));
+            if !matches!(reply, Some(Reply::Acked)) {
+                status.disconnected += 1;
+            }
         }
     }
 
@@ -166,6 +188,7 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
         let mut group = self.groups.entry(group.clone()).or_default();
         group.opened(view, node.id());
         drop(group);
+        lock(&self.departures).returned(node.id());
         self.notify_watches(true);
     }
 
@@ -186,12 +209,19 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
     }
 
     fn answered(&self, group: &G, view: ViewId, generation: Generation, turn: &TurnEnd<'_>) {
-        let delayed = answers::delayed(turn);
-        self.notify_watches(self.edit(group, |g| g.answered(view, generation, turn, delayed)));
+        let Some(record) = turn.record else {
+            return;
+        };
+        let affects_all_parts = self.edit(group, |group| {
+            group.answered(view, generation, turn, record)
+        });
+        self.notify_watches(affects_all_parts);
     }
 
     fn closed(&self, group: &G, view: ViewId) {
-        self.edit(group, |g| g.closed(view));
+        if let Some(last_stream) = self.edit(group, |group| group.closed(view)) {
+            lock(&self.departures).left(group, last_stream, Instant::now());
+        }
         self.notify_watches(true);
     }
 

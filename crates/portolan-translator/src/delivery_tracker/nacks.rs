@@ -1,22 +1,17 @@
-//! Decides whether the NACKs of a stream concern the result of one part.
+//! The fallback for a source that reports only responses and settlements, and passes no [record](super::answers) on.
+//!
+//! Say a stream has settled on publication 4, and then NACKs routes of 6. That concerns each part whose value in a route configuration
+//! has changed in 5 or 6. If the message lists resources, it concerns only the parts in these.
 
-use portolan_core::{Generation, Name, Resource, Settlement, TypeUrl};
-use portolan_references::pieces::Piece;
+use portolan_core::internal::nack_text::NackText;
+use portolan_core::{Generation, Resource, Settlement, TypeUrl};
 
+use super::answers::Concern;
 use super::{Place, Rejection};
-use crate::tracked::{Key, Types};
+use crate::tracked::Types;
 
 /// The number of different NACKs that are kept for a stream.
 const MAX_KEPT: usize = 16;
-
-/// The starts of the messages in which Envoy and gRPC's C core list the rejected resources. They apply the others.
-const LISTS_NAMES: [&str; 2] = [
-    "Error adding/updating ",
-    "xDS response validation errors: [",
-];
-
-/// Envoy cuts its messages at this length.
-const CUT_AT: usize = 4096;
 
 /// The published result of a part.
 #[derive(Debug)]
@@ -107,89 +102,53 @@ impl Nacks {
         self.standing = Vec::new();
     }
 
-    pub(super) fn has_acked(&self, type_url: &TypeUrl) -> bool {
-        self.acked_types.contains(type_url)
-    }
-
-    pub(super) fn newest(&self, type_url: &TypeUrl) -> Option<&Rejection> {
-        let mut all = self.standing.iter().map(|nack| &nack.rejection);
-        all.rfind(|rejection| rejection.type_url() == type_url)
+    /// The types of which the client has ACKed any response.
+    pub(super) fn acked_types(&self) -> Types {
+        self.acked_types
     }
 
     /// The newest NACK that concerns the subject, apart from its named pieces.
-    pub(super) fn of(
-        &self,
-        subject: &Subject<'_>,
-        may_reject: impl Fn(&TypeUrl, &Name) -> bool,
-    ) -> Option<&Rejection> {
-        // A later ACK has probably replaced a rejected resource, unless no other NACK explains why the stream still rejects one.
-        let has_other = self.standing.iter().any(|nack| !nack.is_followed_by_ack);
-        let concerns = |nack: &&Nack| {
-            let url = nack.rejection.type_url();
-            let is_new = |since| Some(since) > nack.acked && since <= nack.generation;
-            let may_be = |name: &Name| nack.rejection.may_name(name) && may_reject(url, name);
-            let is_rejected = |own: &Resource| {
-                (nack.rejection.lists(own.name()) && subject.since <= nack.generation)
-                    || (is_new(subject.since) && may_be(own.name()))
-            };
-            let is_in = |Place { piece, since }: &Place| {
-                piece.member.is_none()
-                    && piece.type_url == *url
-                    && is_new(*since)
-                    && may_be(&piece.name)
-            };
-            let is_consumed = match &subject.places {
-                Some(places) => places.iter().any(is_in),
-                None => is_new(subject.since) && subject.consumers.contains(url),
-            };
-            let mut own = subject.resources.iter().filter(|own| own.type_url() == url);
-            let is_replaced = nack.is_followed_by_ack && has_other;
-            own.any(is_rejected) || (is_consumed && !is_replaced)
-        };
-        self.standing
-            .iter()
-            .rfind(concerns)
-            .map(|nack| &nack.rejection)
+    pub(super) fn concern(&self, subject: &Subject<'_>) -> Option<Concern<'_>> {
+        let has_unanswered = self.standing.iter().any(|nack| !nack.is_followed_by_ack);
+        self.standing.iter().rev().find_map(|nack| {
+            // A later ACK has probably replaced a rejected resource, unless no other NACK explains why the stream still rejects one.
+            let is_replaced = nack.is_followed_by_ack && has_unanswered;
+            nack.concern(subject, is_replaced)
+        })
     }
 }
 
-impl Subject<'_> {
-    /// Its resources, and those that its value can be in outside of named pieces.
-    pub(super) fn whole_resources(&self) -> impl Iterator<Item = Key> {
-        let own = self.resources.iter().map(|it| Piece::of(it).key());
-        let pieces = self.places.iter().flatten().map(|place| &place.piece);
-        own.chain(pieces.filter(|it| it.member.is_none()).map(Piece::key))
+impl Nack {
+    fn concern(&self, subject: &Subject<'_>, is_replaced: bool) -> Option<Concern<'_>> {
+        let url = self.rejection.type_url();
+        let text = NackText::read(self.rejection.message());
+        let is_new = |since| Some(since) > self.acked && since <= self.generation;
+        let mut is_suspected = false;
+        for own in subject.resources.iter().filter(|own| own.type_url() == url) {
+            if text.lists(own.name()) && subject.since <= self.generation {
+                return Some(Concern::Caused(&self.rejection));
+            }
+            is_suspected |= is_new(subject.since) && !text.is_complete();
+        }
+        if !is_replaced {
+            for Place { piece, since } in subject.places.iter().flatten() {
+                if piece.member.is_some() || piece.type_url != *url || !is_new(*since) {
+                    continue;
+                }
+                if text.lists(&piece.name) {
+                    return Some(Concern::Caused(&self.rejection));
+                }
+                is_suspected |= !text.is_complete();
+            }
+            is_suspected |= subject.places.is_none()
+                && is_new(subject.since)
+                && subject.consumers.contains(url);
+        }
+        if !is_suspected {
+            return None;
+        }
+        Some(Concern::Suspected(Some(&self.rejection)))
     }
-}
-
-impl Rejection {
-    /// Whether the message lists the rejected resources, and this is one of them.
-    pub(super) fn lists(&self, name: &str) -> bool {
-        has_list(self.message()) && lists(self.message(), name)
-    }
-
-    /// False if the message lists the rejected resources, and this is not one of them.
-    pub(super) fn may_name(&self, name: &str) -> bool {
-        let message = self.message();
-        !has_list(message) || message.len() >= CUT_AT || lists(message, name)
-    }
-}
-
-fn has_list(message: &str) -> bool {
-    LISTS_NAMES.iter().any(|start| message.starts_with(start))
-}
-
-/// Whether a message has the entry `<name>: <error>`.
-fn lists(message: &str, name: &str) -> bool {
-    message.match_indices(name).any(|(at, _)| {
-        let (before, after) = (&message[..at], &message[at + name.len()..]);
-        let index = before
-            .strip_suffix(": ")
-            .map(|text| text.trim_end_matches(|c: char| c.is_ascii_digit()));
-        let starts_entry = ["(s) ", ", ", "\n"].iter().any(|end| before.ends_with(end))
-            || index.is_some_and(|text| text.ends_with("resource index "));
-        starts_entry && after.starts_with(": ")
-    })
 }
 
 #[cfg(test)]
@@ -209,7 +168,7 @@ mod tests {
             consumers: Types::of(&ROUTE),
             places: None,
         };
-        nacks.of(&subject, |_, _| true).is_some()
+        nacks.concern(&subject).is_some()
     }
 
     #[test]
@@ -252,22 +211,10 @@ mod tests {
                 consumers: Types::default(),
                 places: None,
             };
-            nacks.of(&subject, |_, _| true).is_some()
+            nacks.concern(&subject).is_some()
         };
         let nacked = ["a-b", "a", "b", "c", "d"].map(is_nacked);
         assert_eq!(nacked, [true, false, false, true, true]);
-    }
-
-    /// The message is that of grpcio 1.85.
-    #[test]
-    fn a_nack_of_grpc_lists_its_resources() {
-        let message = "xDS response validation errors: [resource index 0: s2: INVALID_ARGUMENT: errors validating Cluster resource: \
-            [field:lb_policy error:LB policy is not supported]]";
-        assert!(LISTS_NAMES.iter().any(|start| message.starts_with(start)));
-        assert_eq!(
-            ["s2", "s1", "2", "INVALID_ARGUMENT"].map(|name| lists(message, name)),
-            [true, false, false, false]
-        );
     }
 
     #[test]

@@ -36,7 +36,11 @@ pub struct PartStatus {
     /// it counts only if no other piece of the resource changed at the same time. Otherwise all changed ones are `withheld`.
     /// So are the parts of several resources that a node NACKs together without their names, if any part of the group names a piece.
     pub nacked: usize,
-    /// One of these NACKs. Outside of named pieces, its message can concern another object, and so another tenant.
+    /// The nodes that disconnected in the last ten minutes, and lack the result. They are not among `nodes`, but may still serve: wait for
+    /// 0 before you use a new root certificate. A node stops counting earlier if the loop has dropped its group, by default
+    /// [60 s](crate::PublishLoopBuilder::with_linger) after its last node. A node that has moved to another replica counts too.
+    pub disconnected: usize,
+    /// One of the NACKs. Outside of named pieces, its message can concern another object, and so another tenant.
     pub rejection: Option<Rejection>,
     /// The part failed, a check denied one of its resources or named pieces, or another part adds a different resource with the same name.
     pub error: Option<PartError>,
@@ -56,6 +60,9 @@ impl fmt::Display for PartStatus {
             return f.write_str("not used by any group");
         }
         write!(f, "ACKed by {} of {} nodes", self.acked, self.nodes)?;
+        if self.disconnected > 0 {
+            write!(f, "; {} more disconnected without it", self.disconnected)?;
+        }
         if let Some(rejection) = &self.rejection {
             write!(f, "; NACKed by {}: {}", self.nacked, rejection.message())?;
         }

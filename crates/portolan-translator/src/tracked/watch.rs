@@ -24,6 +24,9 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// A pause is at least this many times as long as the work of the round before it.
 const PAUSE_FACTOR: u32 = 4;
 
+/// No event marks the time at which a disconnected node stops counting, so a watch examines such parts this often.
+const RECOUNT_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Yields the [status](PartStatus) of the parts of one function when it changes, so that a controller can write it to its objects.
 /// Create it with [`Publisher::watch_parts`].
 ///
@@ -44,6 +47,8 @@ pub struct PartWatch<G: GroupKey> {
     epochs: Option<[u64; 2]>,
     busy: Duration,
     resumes_at: Option<Instant>,
+    /// Set while a known status counts disconnected nodes.
+    recounts_at: Option<Instant>,
 }
 
 struct Sources<G: GroupKey> {
@@ -98,6 +103,7 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
             epochs: None,
             busy: Duration::ZERO,
             resumes_at: None,
+            recounts_at: None,
         }
     }
 }
@@ -135,7 +141,8 @@ impl<G: GroupKey> PartWatch<G> {
 
     /// Returns the status if it has changed, and `None` if the loop has ended.
     fn examine(&mut self, key: Arc<str>) -> Option<Option<(Arc<str>, PartStatus)>> {
-        let (sources, began) = (self.sources.as_ref()?, Instant::now());
+        let sources = self.sources.as_ref()?;
+        let began = Instant::now();
         let groups = sources.groups.upgrade()?;
         let sources = StatusSources {
             groups: &groups,
@@ -145,15 +152,22 @@ impl<G: GroupKey> PartWatch<G> {
         let cover = lock(&self.interest.state).0;
         let status = sources.status(self.function, &key, cover);
         self.busy += began.elapsed();
-        match status.acked < status.nodes {
-            true => self.open.insert(Arc::clone(&key)),
-            false => self.open.remove(&key),
-        };
+        if status.acked < status.nodes {
+            self.open.insert(Arc::clone(&key));
+        } else {
+            self.open.remove(&key);
+        }
+        if status.disconnected > 0 {
+            self.recounts_at.get_or_insert(began + RECOUNT_INTERVAL);
+        }
         let before = match status.groups {
             0 => self.known.remove(&key),
             _ => self.known.insert(Arc::clone(&key), status.clone()),
         };
-        Some((before.unwrap_or_default() != status).then_some((key, status)))
+        if before.unwrap_or_default() == status {
+            return Some(None);
+        }
+        Some(Some((key, status)))
     }
 
     /// Waits for an event, and selects the parts that it can have changed. Returns `None` if the loop has ended.
@@ -168,9 +182,11 @@ impl<G: GroupKey> PartWatch<G> {
                     .get_or_insert_with(|| Instant::now() + pause),
             )
             .await;
+            let recounts_at = self.recounts_at.unwrap_or_else(Instant::now);
             let changed = tokio::select! {
                 changed = groups.changed() => changed,
                 changed = answers.changed() => changed,
+                () = sleep_until(recounts_at), if self.recounts_at.is_some() => Ok(()),
             };
             changed.ok()?;
         }
@@ -183,6 +199,17 @@ impl<G: GroupKey> PartWatch<G> {
             self.due.extend(self.known.keys().cloned());
         }
         self.due.extend(self.open.iter().cloned());
+        if self
+            .recounts_at
+            .take_if(|at| *at <= Instant::now())
+            .is_some()
+        {
+            for (key, status) in &self.known {
+                if status.disconnected > 0 {
+                    self.due.insert(Arc::clone(key));
+                }
+            }
+        }
         Some(())
     }
 }

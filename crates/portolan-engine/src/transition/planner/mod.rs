@@ -179,6 +179,16 @@ impl Planner {
         self.updates.waits.contains(&(url.clone(), name.clone()))
     }
 
+    /// The resources of the delayed units, subscribed or not.
+    pub(crate) fn delayed_updates(&self) -> impl Iterator<Item = &(TypeUrl, Name)> {
+        self.updates.waits.keys()
+    }
+
+    /// Whether the client subscribes to a delayed update.
+    pub(crate) fn delays_subscribed_update(&self) -> bool {
+        self.updates.any_subscribed()
+    }
+
     /// Whether subscribed parts of the publication are delayed.
     pub(crate) fn is_delaying(&self) -> bool {
         self.updates.any_subscribed() || !self.removals.is_empty() || self.drains.keeps_routes()

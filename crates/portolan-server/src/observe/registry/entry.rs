@@ -9,7 +9,7 @@ use portolan_engine::{Event, Reason};
 use super::commands::Commands;
 use super::ended::{EndedStream, EndedStreams};
 use super::progress::FullState;
-use super::{Index, ResponseStatus, Slot, StreamProgress};
+use super::{Answers, Index, ResponseStatus, Slot, StreamProgress};
 use crate::{Callbacks, CloseReason, Method, ResponseInfo, StreamInfo, TurnInfo};
 
 /// The entry of a stream in the registry. It exists until it is dropped.
@@ -66,6 +66,16 @@ impl Entry {
 
     pub(crate) fn noticed(&self) {
         self.update(|progress, _| progress.noticed());
+    }
+
+    /// Returns whether the rejected resources have changed.
+    pub(crate) fn answered(&self, answers: Answers) -> bool {
+        let mut rejects_others = false;
+        self.update(|progress, _| {
+            rejects_others = progress.answers.rejected() != answers.rejected();
+            progress.answers = answers;
+        });
+        rejects_others
     }
 
     fn update(&self, update: impl FnOnce(&mut StreamProgress, &FullState<'_>)) {

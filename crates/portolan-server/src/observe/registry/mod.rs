@@ -3,6 +3,7 @@
 //! Each stream has its own record, which its task writes and readers copy. The index is only locked when a stream opens
 //! or closes, and while a reader copies pointers.
 
+mod answers;
 mod commands;
 mod ended;
 mod entry;
@@ -23,6 +24,7 @@ use portolan_core::{Node, ResourceTypes};
 use portolan_engine::Holdings;
 use tokio::sync::oneshot;
 
+pub(crate) use self::answers::Answers;
 pub(crate) use self::commands::Commands;
 pub use self::ended::EndedStream;
 use self::ended::EndedStreams;

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::{Generation, Node, Settlement, TypeUrl};
+use portolan_core::{Generation, MissingSecret, Node, Settlement, TypeUrl};
 
 use super::{Slot, StreamProgress, TypeStatus};
 use crate::StreamInfo;
@@ -130,6 +130,58 @@ impl StreamStatus {
     #[must_use]
     pub fn group_settlement(&self) -> Option<Settlement> {
         self.group_settlement
+    }
+
+    /// Whether the client has ACKed or NACKed all changes up to this publication of its [group](StreamInfo::group). Unlike a
+    /// settlement, this does not wait for delayed removals. Returns the answer, which can be one to a later publication.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn answer_to(&self, publication: Generation) -> Option<Settlement> {
+        let answer = self.group_answer();
+        if let Some(answer) = answer.filter(|answer| answer.generation() >= publication) {
+            return Some(answer);
+        }
+        // With several sources, a record has the stream's own numbers. The newest of these has the group's newest publication.
+        if self.has_own_numbers() {
+            return self.progress.awaits_only_removals();
+        }
+        None
+    }
+
+    /// Like [`group_settlement`](Self::group_settlement), but does not wait for delayed removals if the server has one source.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn group_answer(&self) -> Option<Settlement> {
+        let Some(answered) = self.progress.answers.before_removals else {
+            return self.group_settlement;
+        };
+        let settled = self.group_settlement.map(Settlement::generation);
+        if self.has_own_numbers() || settled >= Some(answered.generation()) {
+            return self.group_settlement;
+        }
+        Some(answered)
+    }
+
+    /// Whether the generations of the stream are not those of its group, because the server has several sources.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_own_numbers(&self) -> bool {
+        let standing = self.info.standing();
+        standing.is_some_and(|standing| standing.is_of_part())
+    }
+
+    /// The secrets that the client requests in vain although a published resource needs them, and since when there are any.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn missing_secrets(&self) -> Option<(&[MissingSecret], SystemTime)> {
+        self.progress.answers.missing_secrets()
+    }
+
+    /// Whether the client rejects resources of this type, and only draining listeners use them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rejects_only_draining(&self, type_url: &TypeUrl) -> bool {
+        self.progress.answers.rejects_only_draining(type_url)
     }
 
     /// The newest publication on which the stream settled, or up to which nothing has affected it since.

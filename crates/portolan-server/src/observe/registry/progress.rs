@@ -4,10 +4,10 @@ use std::time::SystemTime;
 use portolan_core::{Generation, Settlement, TypeUrl};
 use portolan_engine::Event;
 
-use super::{RejectionStatus, ResponseStatus, TypeStatus};
+use super::{Answers, RejectionStatus, ResponseStatus, TypeStatus};
 
-/// The progress of a stream. Its size depends on the number of types, which the session limits, but not on the number
-/// of names.
+/// The progress of a stream. Its size depends on the number of types, which the session limits, and on the rejected
+/// resources, but not on the number of subscribed names.
 #[derive(Clone, Debug)]
 pub(super) struct StreamProgress {
     /// Shared with copies until the next change.
@@ -16,6 +16,7 @@ pub(super) struct StreamProgress {
     pub(super) generation: Option<Generation>,
     pub(super) settlement: Option<Settlement>,
     pub(super) unsettled_since: Option<SystemTime>,
+    pub(super) answers: Answers,
     /// The source has notified the stream, which has not loaded yet.
     noticed: bool,
 }
@@ -27,6 +28,7 @@ impl StreamProgress {
             generation: None,
             settlement: None,
             unsettled_since: Some(connected),
+            answers: Answers::default(),
             noticed: false,
         }
     }
@@ -47,6 +49,16 @@ impl StreamProgress {
             && settled.is_some()
             && settled == self.generation
             && !self.types.iter().any(TypeStatus::is_pending)
+    }
+
+    /// The client's answer to the stream's newest publication, if only delayed removals keep the stream from settling on it.
+    pub(super) fn awaits_only_removals(&self) -> Option<Settlement> {
+        let answered = self.answers.before_removals?;
+        let is_newest = !self.noticed && Some(answered.generation()) == self.generation;
+        if is_newest && !self.is_settled() {
+            return Some(answered);
+        }
+        None
     }
 
     pub(super) fn noticed(&mut self) {

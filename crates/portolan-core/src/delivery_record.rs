@@ -1,0 +1,86 @@
+//! The one record of what a client has.
+//!
+//! Only the session knows what it has delayed, and what the client has answered. It writes this record at the end of a turn.
+//! The status of the server, the delivery tracker and steering read it, and derive nothing of the kind from snapshots or messages.
+
+use std::sync::Arc;
+
+use crate::{Generation, Name, TypeUrl};
+
+/// The differences between a client and the publication that its stream has loaded. The default has none, and allocates nothing.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeliveryRecord {
+    /// The publication, in the numbers of the stream. Those of a part of its source differ.
+    pub generation: Generation,
+    /// The types of which the client lacks a permitted change, or has not answered it.
+    pub unanswered: Vec<TypeUrl>,
+    /// The new and changed resources that a transition delays, also if the client has not subscribed to them yet.
+    pub delayed_updates: Vec<(TypeUrl, Name)>,
+    /// The permitted resources of NACKed responses, ordered by type in the order of their ranks, and then by name.
+    pub rejected: Vec<RejectedResource>,
+    /// The secrets that the client requests and a published resource needs, but that are not published.
+    pub missing_secrets: Vec<MissingSecret>,
+    /// Whether the client has answered all changes that it subscribes to. The stream has then settled, unless a removal is delayed.
+    pub is_answered: bool,
+}
+
+/// A resource in a response that the client NACKed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RejectedResource {
+    /// The type.
+    pub type_url: TypeUrl,
+    /// The name.
+    pub name: Name,
+    /// The client's error, as in the event of the NACK. `None` if it is unknown, because a client need not repeat it after a
+    /// reconnect.
+    pub message: Option<Arc<str>>,
+    /// Whether this resource has caused the NACK.
+    #[doc(hidden)]
+    pub blame: Blame,
+    /// Whether the publication has the NACKed version. Otherwise a transition delays its replacement or removal.
+    #[doc(hidden)]
+    pub is_published: bool,
+    /// Whether this is a secret that only earlier listeners use, whose connections drain.
+    #[doc(hidden)]
+    pub is_draining: bool,
+}
+
+impl RejectedResource {
+    /// Creates the entry of a published resource that is in use.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(type_url: TypeUrl, name: Name, blame: Blame, message: Option<Arc<str>>) -> Self {
+        Self {
+            type_url,
+            name,
+            message,
+            blame,
+            is_published: true,
+            is_draining: false,
+        }
+    }
+}
+
+/// The share of one resource in the NACK of its response.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blame {
+    /// The message lists the resource, or no other resource can have caused the NACK.
+    Invalid,
+    /// The message does not show which of several resources is invalid.
+    Suspect,
+    /// The message lists only other resources, so the client has applied this one.
+    Applied,
+}
+
+/// A secret that a client waits for in vain.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MissingSecret {
+    /// The name of the secret.
+    pub name: Name,
+    /// One of the published resources that need it.
+    pub needed_by: (TypeUrl, Name),
+}

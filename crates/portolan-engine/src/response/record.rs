@@ -1,0 +1,156 @@
+//! Writes the [record](DeliveryRecord) of a client at the end of a turn.
+//!
+//! Say a publication moves the TCP listener `db` from the cluster `blue` to `green`, and removes `blue`:
+//!
+//! | after | `unanswered` | `delayed_updates` | `is_answered` |
+//! |---|---|---|---|
+//! | `green` was sent | clusters | `db` | no |
+//! | its ACK, so that `db` was sent | listeners | | no |
+//! | the ACK of `db` | | | yes |
+//!
+//! The stream settles only after the drain time, when the client has ACKed the removal of `blue`.
+
+use alloc::vec::Vec;
+
+use portolan_core::well_known::{LISTENER, SECRET};
+use portolan_core::{
+    Blame, DeliveryRecord, Generation, MissingSecret, Name, RejectedResource, ResourceSet,
+    Snapshot, TypeUrl, View,
+};
+
+use crate::client::{Client, TypeState};
+use crate::transition::Planner;
+
+/// The inputs of a record.
+pub(super) struct EndedTurn<'a> {
+    pub(super) client: &'a Client,
+    pub(super) planner: &'a Planner,
+    pub(super) view: &'a dyn View,
+    pub(super) generation: Generation,
+    pub(super) published: &'a Snapshot,
+    /// The published snapshot without delayed updates and removals.
+    pub(super) permitted: &'a Snapshot,
+    /// The types of which the turn has not sent all permitted changes.
+    pub(super) incomplete: &'a [TypeUrl],
+    /// Whether the client has answered all permitted changes.
+    pub(super) has_answered_permitted: bool,
+}
+
+impl EndedTurn<'_> {
+    /// Each stream calls this for each publication, so a client without delays and NACKs must cost only a few comparisons.
+    pub(super) fn record(&self) -> DeliveryRecord {
+        let mut record = DeliveryRecord {
+            generation: self.generation,
+            ..DeliveryRecord::default()
+        };
+        for state in &self.client.types {
+            if !self.has_answered_permitted && self.is_unanswered(state) {
+                record.unanswered.push(state.url().clone());
+            }
+            if !state.nacked.is_empty() || state.nacked.doubted().next().is_some() {
+                record.rejected.extend(self.rejected(state));
+            }
+        }
+        for (url, name) in self.planner.delayed_updates() {
+            // The unit of an update also contains the resources that it removes.
+            if self.published.lookup(url, name).present().is_some() {
+                record.delayed_updates.push((url.clone(), name.clone()));
+            }
+        }
+        for name in &self.client.absent_secrets {
+            record.missing_secrets.extend(self.missing_secret(name));
+        }
+        record.is_answered = self.has_answered_permitted
+            && !self.planner.delays_subscribed_update()
+            && !self.planner.awaits_clusters();
+        record
+    }
+
+    fn is_unanswered(&self, state: &TypeState) -> bool {
+        state.has_suspects_to_send()
+            || !state.in_flight.is_settled()
+            || self.incomplete.contains(state.url())
+    }
+
+    /// The permitted resources of a type that count as NACKed.
+    fn rejected(&self, state: &TypeState) -> Vec<RejectedResource> {
+        let url = state.url();
+        let Some(permitted) = self.permitted.set(url) else {
+            return Vec::new();
+        };
+        let mut names = state.nacked.names();
+        names.extend(state.nacked.doubted().cloned());
+
+        let mut all = Vec::new();
+        for name in names {
+            let Some(nacked) = permitted.entry(&name) else {
+                continue;
+            };
+            let (mut blame, message) = state.nacked.causes.of(&name);
+            if blame == Blame::Applied && state.nacked.doubts.is_some() {
+                // A doubt can come from an earlier stream, whose NACK no message of this one explains.
+                blame = Blame::Suspect;
+            }
+            let published = self.published.lookup(url, &name).present();
+            let mut rejected = RejectedResource::new(url.clone(), name, blame, message);
+            rejected.is_published = published.is_some_and(|newest| newest.same_content(nacked));
+            all.push(rejected);
+        }
+
+        // A search has cleared all other resources of the response.
+        if let [only] = &mut all[..]
+            && only.blame == Blame::Suspect
+        {
+            only.blame = Blame::Invalid;
+        }
+        if *url == SECRET {
+            self.mark_draining(&mut all);
+        }
+        all
+    }
+
+    /// Envoy stays subscribed to the secrets of a replaced listener until its connections have drained.
+    fn mark_draining(&self, secrets: &mut [RejectedResource]) {
+        let references = self.client.stream.config.references();
+        let mut earlier_listeners = None;
+        for secret in secrets {
+            let name = secret.name.clone();
+            let mut users = self.published.referrers(references, &SECRET, &name);
+            if users.next().is_some() {
+                continue;
+            }
+            // A secret of the bootstrap, or one that Envoy requests on demand, has no referrer either. But it never had one.
+            let earlier = earlier_listeners.get_or_insert_with(|| self.view.history(&LISTENER));
+            secret.is_draining = earlier
+                .iter()
+                .any(|listeners| listeners.refers_to(references, &SECRET, &name));
+        }
+    }
+
+    /// An absent secret is only missing if a published resource needs it. That excludes the names that Envoy requests on demand,
+    /// which any downstream client can choose, and those of draining listeners.
+    fn missing_secret(&self, name: &Name) -> Option<MissingSecret> {
+        let subscription = &self.client.state(&SECRET)?.subscription;
+        if !subscription.names().contains(name) {
+            return None;
+        }
+        let references = self.client.stream.config.references();
+        let mut users = self.published.referrers(references, &SECRET, name);
+        let user = users.find(|user| user.reference().is_needed())?;
+        Some(MissingSecret {
+            name: name.clone(),
+            needed_by: (user.type_url().clone(), user.name().clone()),
+        })
+    }
+}
+
+impl Client {
+    /// Finds the subscribed secrets that do not exist. A turn calls this only if the secrets or the subscription have changed.
+    pub(super) fn review_absent_secrets(&mut self, at: usize, secrets: &ResourceSet) {
+        let subscription = &self.types[at].subscription;
+        let mut absent = subscription.names().missing_in(secrets);
+        absent.retain(|name| subscription.resolve(secrets, name).next().is_none());
+        absent.sort_unstable();
+        self.absent_secrets = absent.into();
+    }
+}

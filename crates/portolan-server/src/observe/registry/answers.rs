@@ -1,0 +1,107 @@
+//! The parts of the session's [record](DeliveryRecord) that the status and the callbacks need.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use portolan_core::{
+    Blame, DeliveryRecord, MissingSecret, RejectedResource, Settlement, TurnEnd, TypeUrl,
+};
+
+/// The newest record of a stream, without the parts that change with each response.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Answers {
+    /// The newest publication of which the client has answered all changes, while a delayed removal kept the stream from settling.
+    pub(super) before_removals: Option<Settlement>,
+    /// Behind a pointer, because most streams have no faults.
+    faults: Option<Arc<Faults>>,
+}
+
+#[derive(Debug)]
+struct Faults {
+    /// The published resources that have caused a NACK, or may have.
+    rejected: Vec<RejectedResource>,
+    missing_secrets: Vec<MissingSecret>,
+    /// Since when any secret is missing.
+    missing_since: SystemTime,
+}
+
+impl Answers {
+    /// Takes the record at the end of a turn. Returns whether anything has changed.
+    pub(crate) fn update(&mut self, turn: &TurnEnd<'_>) -> bool {
+        let Some(record) = turn.record else {
+            return false;
+        };
+        let mut has_changed = self.update_faults(record);
+        // The settlement that follows a steady turn has the same information.
+        if record.is_answered && !turn.is_steady {
+            let is_rejecting = turn.nacked.is_some_and(|types| !types.is_empty());
+            let answered = Some(Settlement::new(record.generation, is_rejecting));
+            has_changed |= self.before_removals != answered;
+            self.before_removals = answered;
+        }
+        has_changed
+    }
+
+    fn update_faults(&mut self, record: &DeliveryRecord) -> bool {
+        if self.faults.is_none() && record.rejected.is_empty() && record.missing_secrets.is_empty()
+        {
+            return false;
+        }
+        // A NACKed resource is re-sent with each change of its neighbours. Only the client's answer shows whether it is still rejected.
+        let mut by_key = BTreeMap::new();
+        for resource in self.rejected() {
+            if record.unanswered.contains(&resource.type_url) {
+                by_key.insert((&resource.type_url, &resource.name), resource);
+            }
+        }
+        for resource in &record.rejected {
+            let key = (&resource.type_url, &resource.name);
+            if resource.is_published && resource.blame != Blame::Applied {
+                by_key.insert(key, resource);
+            } else {
+                by_key.remove(&key);
+            }
+        }
+        let rejected = Vec::from_iter(by_key.into_values().cloned());
+
+        let (missing_secrets, missing_since) = match self.missing_secrets() {
+            Some((secrets, since)) => (secrets, since),
+            None => (&[][..], SystemTime::now()),
+        };
+        if rejected == self.rejected() && missing_secrets == record.missing_secrets {
+            return false;
+        }
+        if rejected.is_empty() && record.missing_secrets.is_empty() {
+            self.faults = None;
+        } else {
+            self.faults = Some(Arc::new(Faults {
+                rejected,
+                missing_secrets: record.missing_secrets.clone(),
+                missing_since,
+            }));
+        }
+        true
+    }
+
+    pub(crate) fn rejected(&self) -> &[RejectedResource] {
+        self.faults.as_ref().map_or(&[], |faults| &faults.rejected)
+    }
+
+    pub(super) fn missing_secrets(&self) -> Option<(&[MissingSecret], SystemTime)> {
+        let faults = self.faults.as_ref()?;
+        if faults.missing_secrets.is_empty() {
+            return None;
+        }
+        Some((&faults.missing_secrets, faults.missing_since))
+    }
+
+    /// Whether the client rejects resources of this type, and only draining listeners use them.
+    pub(super) fn rejects_only_draining(&self, type_url: &TypeUrl) -> bool {
+        let rejected = self.rejected().iter();
+        let mut of_type = rejected
+            .filter(|resource| resource.type_url == *type_url)
+            .peekable();
+        of_type.peek().is_some() && of_type.all(|resource| resource.is_draining)
+    }
+}

@@ -1,0 +1,134 @@
+//! The nodes that have disconnected lately. A proxy without a stream keeps serving, so a rotation of roots must know what it lacks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portolan_core::GroupKey;
+use tokio::time::Instant;
+
+use super::reply::StreamState;
+
+/// After this time, a node was probably stopped. The fleet page lists it as long.
+const MEMORY: Duration = Duration::from_secs(600);
+/// Clients choose their ids, so their number has a limit.
+const MAX_NODES: usize = 10_000;
+
+#[derive(Debug)]
+pub(super) struct Departures<G> {
+    /// By a rising number, so oldest first.
+    all: BTreeMap<u64, Departure<G>>,
+    by_node: BTreeMap<Arc<str>, u64>,
+    /// The last stream of each node, as it was at its end.
+    by_group: BTreeMap<G, BTreeMap<u64, Arc<StreamState>>>,
+    next_number: u64,
+}
+
+#[derive(Debug)]
+struct Departure<G> {
+    node: Arc<str>,
+    group: G,
+    at: Instant,
+}
+
+impl<G: GroupKey> Departures<G> {
+    pub(super) fn new() -> Self {
+        Self {
+            all: BTreeMap::new(),
+            by_node: BTreeMap::new(),
+            by_group: BTreeMap::new(),
+            next_number: 0,
+        }
+    }
+
+    /// The last stream of a node in this group has ended.
+    pub(super) fn left(&mut self, group: &G, stream: StreamState, now: Instant) {
+        let node = Arc::clone(&stream.node);
+        self.returned(&node);
+        let number = self.next_number;
+        self.next_number += 1;
+        self.by_node.insert(Arc::clone(&node), number);
+        let of_group = self.by_group.entry(group.clone()).or_default();
+        of_group.insert(number, Arc::new(stream));
+        let departure = Departure {
+            node,
+            group: group.clone(),
+            at: now,
+        };
+        self.all.insert(number, departure);
+        self.expire(now);
+    }
+
+    /// A node has opened a stream, in any group.
+    pub(super) fn returned(&mut self, node: &str) {
+        if let Some(&number) = self.by_node.get(node) {
+            self.remove(number);
+        }
+    }
+
+    pub(super) fn of_group(&mut self, group: &G, now: Instant) -> Vec<Arc<StreamState>> {
+        self.expire(now);
+        let Some(streams) = self.by_group.get(group) else {
+            return Vec::new();
+        };
+        streams.values().cloned().collect()
+    }
+
+    fn expire(&mut self, now: Instant) {
+        while let Some((&number, oldest)) = self.all.first_key_value() {
+            let is_recent = now.saturating_duration_since(oldest.at) < MEMORY;
+            if is_recent && self.all.len() <= MAX_NODES {
+                return;
+            }
+            self.remove(number);
+        }
+    }
+
+    fn remove(&mut self, number: u64) {
+        let Some(departure) = self.all.remove(&number) else {
+            return;
+        };
+        self.by_node.remove(&departure.node);
+        if let Some(streams) = self.by_group.get_mut(&departure.group) {
+            streams.remove(&number);
+            if streams.is_empty() {
+                self.by_group.remove(&departure.group);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn leave(departures: &mut Departures<u8>, group: u8, node: &str, now: Instant) {
+        departures.left(&group, StreamState::new(node.into()), now);
+    }
+
+    #[test]
+    fn a_node_is_forgotten_when_it_returns_or_after_ten_minutes() {
+        let start = Instant::now();
+        let mut departures = Departures::new();
+        leave(&mut departures, 1, "a", start);
+        leave(&mut departures, 1, "b", start);
+        leave(&mut departures, 2, "b", start);
+        assert_eq!(departures.of_group(&1, start).len(), 1);
+        departures.returned("a");
+        assert_eq!(departures.of_group(&1, start).len(), 0);
+        assert_eq!(departures.of_group(&2, start + MEMORY / 2).len(), 1);
+        assert_eq!(departures.of_group(&2, start + MEMORY).len(), 0);
+        assert!(departures.by_group.is_empty() && departures.by_node.is_empty());
+    }
+
+    #[test]
+    fn the_oldest_node_is_forgotten_above_the_limit() {
+        let now = Instant::now();
+        let mut departures = Departures::new();
+        for number in 0..=MAX_NODES {
+            leave(&mut departures, 1, &number.to_string(), now);
+        }
+        let streams = departures.of_group(&1, now);
+        assert_eq!((streams.len(), &*streams[0].node), (MAX_NODES, "1"));
+    }
+}
