@@ -208,3 +208,38 @@ async fn the_commands_and_the_routes_around_them_have_the_released_names() {
     }
     names.assert_released(|line| line.starts_with("incident:"));
 }
+
+/// The lines with the prefix `rare:` have the names of a drained listener, of an update that stopped waiting, and of an explanation.
+#[cfg(feature = "explain")]
+#[tokio::test(start_paused = true)]
+async fn drains_ended_waits_and_explanations_have_the_released_names() {
+    let with_listener = |cluster, port| {
+        let mut all = resources(cluster, Duration::from_secs(1));
+        let listener = build::http_listener("ingress", ([0, 0, 0, 0], port).into(), "r");
+        all.push(listener.to_resource());
+        all
+    };
+    let bed = Bed::new();
+    let node = "/api/v1/nodes/n";
+    bed.publish("edge", with_listener("a", 80));
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    for type_url in [CLUSTER, LISTENER, ROUTE] {
+        client.subscribe(&type_url, &["*"]);
+        client.accept().await.unwrap();
+    }
+    bed.json_when(node, |node| node["state"] == "latest").await;
+
+    // The client does not ACK the new cluster, so the wait of the route reaches its time limit.
+    bed.publish("edge", with_listener("b", 81));
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let mut names = Names::default();
+    for route in [
+        node,
+        "/api/v1/groups/edge/diff?from=1&to=2",
+        "/api/v1/groups/edge/explain?url=http://a:81/",
+    ] {
+        let value = bed.json(route).await;
+        names.add(&format!("rare:{route}"), String::new(), &value);
+    }
+    names.assert_released(|line| line.starts_with("rare:"));
+}

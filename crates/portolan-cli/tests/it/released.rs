@@ -107,6 +107,7 @@ const DEFAULTS: &[(&str, &str, &str)] = &[
     ("export", "--grace-period", "5s"),
     ("rollback", "--until", "released"),
     ("rollback", "--wait", "2m"),
+    ("plan", "--fail-on", "settings"),
 ];
 
 /// Parses the line without running it. With `--help` at the end, the command still fails for an unknown flag before it.
