@@ -1,59 +1,115 @@
-//! An embeddable xDS control plane for Envoy and gRPC.
+//! An embeddable xDS control plane for Envoy and gRPC: go-control-plane for Rust.
 //!
-//! Envoy proxies and gRPC clients request their configuration from a management server. With this crate, your own
-//! program is this server: write a function that builds xDS resources from your data, and publish your data whenever it
-//! changes.
+//! Implement [`Translator`] to build Envoy's resources from your data, add [ADS](XdsServer::ads) to your tonic server, and
+//! [publish](ControlPlane::publish) your data whenever it changes.
 //!
 //! ```no_run
 //! use std::net::SocketAddr;
+//! use std::time::Duration;
 //!
-//! use portolan::prelude::*;
+//! use portolan::tonic::transport::Server;
+//! use portolan::{Checks, prelude::*};
 //!
-//! /// The model: the addresses of one service.
+//! /// Your data: the addresses of one service.
 //! struct Web(Vec<SocketAddr>);
 //!
-//! /// Builds the resources of a node group from the model.
-//! fn translate(web: &Web, _: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
-//!     let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
-//!     let address = SocketAddr::from(([0, 0, 0, 0], 10000));
-//!     out.add(&build::http_listener("ingress", address, "routes"))?
-//!         .add(&build::route_configuration("routes", [all]))?
-//!         .add(&build::eds_cluster("web"))?
-//!         .add(&build::assignment("web", web.0.iter().copied()))?;
-//!     Ok(())
+//! struct Gateway(SocketAddr);
+//!
+//! impl Translator<Web, String> for Gateway {
+//!     type Error = BoxError;
+//!
+//!     fn translate(&self, web: &Web, _group: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+//!         let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
+//!         out.add(&build::http_listener("ingress", self.0, "routes"))?
+//!             .add(&build::route_configuration("routes", [all]))?
+//!             .add(&build::eds_cluster("web"))?
+//!             .add(&build::assignment("web", web.0.iter().copied()))?;
+//!         Ok(())
+//!     }
 //! }
 //!
 //! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let plane = ControlPlane::builder(NodeCluster::default(), translate).start();
+//! async fn main() -> Result<(), BoxError> {
+//!     let plane = ControlPlane::builder(NodeCluster::default(), Gateway("0.0.0.0:10000".parse()?))
+//!         .with_checks(Checks::strict())
+//!         .start();
 //!     plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
-//!     let incoming = Incoming::bind("127.0.0.1:18000")?;
-//!     plane.serve(incoming).until(shutdown_signal()).await?;
+//!
+//!     let xds = plane.xds();
+//!     Server::builder()
+//!         .http2_keepalive_interval(Some(Duration::from_secs(30)))
+//!         .add_service(xds.ads()) // and your own services
+//!         .serve_with_shutdown("127.0.0.1:18000".parse()?, xds.drain_after(shutdown_signal()))
+//!         .await?;
 //!     Ok(())
 //! }
 //! ```
 //!
 //! Nodes with the same `cluster` form a group, and the translator runs for a group when its first node connects. So this first
 //! `publish` returns `Ok` without a translation, even if the translator would fail. To find such errors at the start, call
-//! [`ControlPlane::validate`] before it.
+//! [`ControlPlane::validate`] before it. Later errors are logged with `tracing`, and the group keeps its last configuration.
 //!
-//! # Why Portolan
+//! # Items by task
 //!
-//! - **Moving a route loses no requests.** The server changes a route to a new cluster when Envoy can use the cluster, and
-//!   removes the old cluster when Envoy no longer uses it. The page `docs/operate/transitions.md` has the limits.
-//! - **A failed translation does not reach your proxies.** If building the resources fails, panics or takes too long, the
-//!   proxies keep their last known good configuration. The same applies to an update that would delete most of their
-//!   resources, but their endpoints and secrets then [still follow](translator::PastDenial) the model.
-//! - **The cost of delivery depends on the change**, not on the number of resources. All streams share the encoded resources. A
-//!   translator like the one above still builds all resources for each change; a [tracked] one reruns only the affected functions.
-//! - **You see the state of each proxy**: which version it uses, which resources it NACKed, and why. See
-//!   [`XdsServer::status`](server::XdsServer::status).
+//! | to | use |
+//! |---|---|
+//! | run a control plane | [`ControlPlane`], [`ControlPlaneBuilder`] |
+//! | translate your data | [`Translator`], [`SnapshotBuilder`] with [`AddTyped`], [`ResourceError`], [`BoxError`] |
+//! | build resources | [`build`], [`TypedResource`], [`Resource`], [`Snapshot`], the type URLs in [`well_known`] |
+//! | group nodes | [`NodeHash`], [`NodeId`], [`NodeCluster`], [`Node`], [`Peer`] |
+//! | publish, and wait for ACKs | [`Publisher`], [`PublishError`], [`WaitScope`] |
+//! | deny bad snapshots | [`Checks`], [`Gate`] |
+//! | serve | [`XdsServer`], [`XdsServerBuilder`], [`Incoming`], [`shutdown_signal`] |
+//! | observe ACKs and NACKs | [`Callbacks`], [`Event`], [`StreamInfo`], [`NodeStatus`] |
+//! | deny clients | [`Admission`], [`AdmissionRequest`], [`StreamError`] |
+//! | choose a cache | [`SnapshotCache`], [`LinearCache`], [`OnDemandCache`], [`MuxCache`] |
 //!
-//! The page `docs/benchmarks.md` in the repository has the measurements.
+//! The [`prelude`] imports the most common ones, and the setters of the builders.
+//!
+//! # Choosing a cache
+//!
+//! A [`ControlPlane`] fills a [`SnapshotCache`], with a snapshot for each node group. If a large set of one type changes one by one,
+//! for example endpoints, write each change to a [`LinearCache`]. Serve it [beside the translator](ControlPlaneBuilder::with_source),
+//! or by itself:
+//!
+//! ```
+//! use std::sync::Arc;
+//!
+//! use portolan::{LinearCache, TypedResource, XdsServer, build, well_known};
+//!
+//! let (writer, reader) = LinearCache::new(well_known::ENDPOINT).split();
+//! let xds = XdsServer::builder(Arc::new(reader)).build();
+//!
+//! writer.replace_all([build::assignment("web", ["10.0.0.1:80".parse()?]).to_resource()])?;
+//! writer.upsert(build::assignment("web", ["10.0.0.2:80".parse()?]).to_resource())?;
+//! # drop(xds);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # Observing NACKs
+//!
+//! The server logs NACKs as warnings, and [`XdsServer::status`] lists the nodes that NACK a resource now. To react to each one,
+//! pass [`Callbacks`] to [`with_callbacks`](ControlPlaneBuilder::with_callbacks):
+//!
+//! ```
+//! use portolan::{Callbacks, Event, StreamInfo};
+//!
+//! #[derive(Debug)]
+//! struct PrintNacks;
+//!
+//! impl Callbacks for PrintNacks {
+//!     fn event(&self, stream: &StreamInfo, event: &Event) {
+//!         if let Event::Nacked { type_url, message, .. } = event {
+//!             let node = stream.node().map_or("?", |node| node.id());
+//!             eprintln!("{node} NACKed {type_url}: {message}");
+//!         }
+//!     }
+//! }
+//! ```
 //!
 //! # Connecting Envoy
 //!
-//! Save this bootstrap as `envoy.yaml`, and run `envoy -c envoy.yaml`. [`bootstrap`](resources::build::bootstrap) creates
+//! Save this bootstrap as `envoy.yaml`, and run `envoy -c envoy.yaml`. [`build::bootstrap`] creates
 //! others, with TLS, SotW, or a stream for each type.
 //!
 //! ```yaml
@@ -105,60 +161,39 @@
 //! # drop(listener);
 //! ```
 //!
-//! # Modules
+//! # All modules
+//!
+//! The items above come from these modules, which also have the less common ones.
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`core`] | resources, snapshots and nodes, and the traits between the other modules |
+//! | [`core`] | resources, snapshots, nodes and further node hashes |
 //! | [`resources`] | builders for common messages of Envoy, and their conversion to resources |
-//! | [`translator`] | the publish loop, which turns your model into snapshots and tracks which nodes ACKed them |
-//! | [`tracked`] | a translator for large models, which runs only the functions whose inputs changed |
-//! | [`cache`] | caches for snapshots of node groups, for large sets of one type, for on-demand resources, and for a combination of several sources |
-//! | [`server`] | the gRPC services with callbacks, admission and graceful shutdown |
-//! | `admin` | a page and JSON with the status of each node, with the feature `admin` |
-//! | [`engine`] | the xDS protocol without I/O |
 //! | [`types`] | generated messages and gRPC stubs |
+//! | [`translator`] | the publish loop: its settings, gates, reports and model sources |
+//! | [`tracked`] | a translator for large models, which runs only the functions whose inputs changed |
+//! | [`consistency`] | checks of the references between resources, and of their fields |
+//! | [`cache`] | the four caches, with their writers and readers |
+//! | [`server`] | the gRPC services, TLS, and the status of the nodes |
+//! | [`tonic`], [`http`] | these libraries, in the versions that the API uses |
+//! | [`engine`] | **for implementers** of a transport: the xDS protocol without I/O |
 //!
-//! The [`prelude`] contains the items that every control plane uses.
+//! Each optional module needs the feature with its name:
 //!
-//! If a large set of resources changes one by one, for example endpoints, you need no translator. Write each change to
-//! a [`LinearCache`](cache::LinearCache), and serve the cache:
+//! | module | contents |
+//! |---|---|
+//! | `admin` | a page and JSON with the status of each node, and the commands of operators |
+//! | `steering` | rollbacks, rollouts in steps, and a quarantine for NACKed resources; with the feature `store`, a file for restarts |
+//! | `files` | resources from JSON and YAML files, and the bootstraps of gRPC clients |
+//! | `directory` | a model source that follows the files in a directory |
+//! | `explain` | where a request goes, and which requests a change affects |
+//! | `envoy_gate` | a gate that validates snapshots with a real Envoy; the feature is `envoy-gate` |
+//! | `rest` | the REST variant of the protocol |
+//! | `replicas` | owners of node groups, bootstraps with failover, and the balancer |
+//! | `testing` | tests of a translator without a server |
 //!
-//! ```
-//! use std::sync::Arc;
-//!
-//! use portolan::cache::LinearCache;
-//! use portolan::core::well_known::ENDPOINT;
-//! use portolan::resources::{TypedResource, build};
-//! use portolan::server::XdsServer;
-//!
-//! let (writer, reader) = LinearCache::new(ENDPOINT).split();
-//! let xds = XdsServer::builder(Arc::new(reader)).build();
-//!
-//! writer.replace_all([build::assignment("web", ["10.0.0.1:80".parse()?]).to_resource()])?;
-//! writer.upsert(build::assignment("web", ["10.0.0.2:80".parse()?]).to_resource())?;
-//! # drop(xds);
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
-//!
-//! # Examples
-//!
-//! The directory `examples` of the repository has programs for the following tasks:
-//!
-//! - A control plane that reads a file: `quickstart`
-//! - A typical configuration, with TLS, JWTs, rate limits and a canary: `edge_gateway`
-//! - A gateway for many tenants: `multi_tenant_gateway`
-//! - A store, the fleet page, commands and metrics: `production`
-//! - Groups of nodes and authentication: `custom_node_hash`, `callbacks_and_admission`, `mtls_identity`
-//! - Large or partial updates: `sidecar_mesh`, `incremental_translator`, `linear_endpoints`, `mux`, `on_demand_virtual_hosts`
-//! - Checks before an update, and its result: `publish_gate`, `wait_for_acks`, `metrics_prometheus`
-//! - Bad changes and outages: `rollback`, `canary`, `restart_without_source`
-//! - Resources and servers of your own: `custom_resource_type`, `ttl_runtime`, `embed_in_axum`
-//!
-//! # Features
-//!
-//! Only `consistency` is on by default. A feature with a crate of its own adds a module, such as `admin`, `steering` or `files`. The page
-//! `docs/reference/features.md` in the repository lists all features, and the supported parts of the protocol.
+//! Only the feature `consistency` is on by default. The repository has the list of all features in `docs/reference/features.md`, the
+//! manual in `docs/README.md`, and a program for each task in `examples/`.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -214,24 +249,57 @@ pub use portolan_translator as translator;
 pub use portolan_types as types;
 pub use tokio_clock::TokioClock;
 
+// The items of the table "Items by task".
+#[doc(inline)]
+pub use portolan_cache::{LinearCache, MuxCache, OnDemandCache, SnapshotCache};
+#[cfg(feature = "consistency")]
+#[doc(inline)]
+pub use portolan_consistency::Checks;
+#[doc(inline)]
+pub use portolan_core::node_hash::{NodeCluster, NodeHash, NodeId};
+#[doc(inline)]
+pub use portolan_core::{
+    Node, Peer, Resource, ResourceError, Snapshot, SnapshotBuilder, StreamError, well_known,
+};
+#[doc(inline)]
+pub use portolan_resources::{AddTyped, TypedResource, build};
+#[doc(inline)]
+pub use portolan_server::transport::{Incoming, shutdown_signal};
+#[doc(inline)]
+pub use portolan_server::{
+    Admission, AdmissionRequest, Callbacks, Event, NodeStatus, StreamInfo, XdsServer,
+    XdsServerBuilder,
+};
+#[doc(inline)]
+pub use portolan_translator::{BoxError, Gate, PublishError, Publisher, Translator, WaitScope};
+
 /// The items that every control plane uses.
 pub mod prelude {
+    #[doc(no_inline)]
     pub use portolan_cache::SnapshotCache;
     #[doc(hidden)]
     #[expect(deprecated, reason = "only exported")]
     pub use portolan_core::Refusal;
+    #[doc(no_inline)]
     pub use portolan_core::node_hash::NodeCluster;
+    #[doc(no_inline)]
     pub use portolan_core::{
         Node, NodeHash, NodeId, Peer, Resource, ResourceError, Snapshot, SnapshotBuilder,
         well_known,
     };
+    #[doc(no_inline)]
     pub use portolan_resources::build::setters::*;
+    #[doc(no_inline)]
     pub use portolan_resources::{AddTyped, TypedResource, build};
+    #[doc(no_inline)]
     pub use portolan_server::transport::{Incoming, shutdown_signal};
+    #[doc(no_inline)]
     pub use portolan_server::{Admission, Callbacks, XdsServer};
+    #[doc(no_inline)]
     pub use portolan_translator::{
         BoxError, Change, IncrementalTranslator, Publisher, Translator, WaitScope,
     };
 
+    #[doc(no_inline)]
     pub use crate::ControlPlane;
 }
