@@ -258,8 +258,18 @@ impl<C: Client> Pair<C> {
 
     /// Reconnects to a server with another source: a replica, or a restarted server.
     pub fn connect_to<S: Source + Clone + 'static>(&mut self, source: &S) {
+        self.connect_remembering(source, Vec::new());
+    }
+
+    /// Reconnects to a server that remembers `unacked` for the client's node id, from any earlier stream.
+    #[doc(hidden)]
+    pub fn connect_remembering<S: Source + Clone + 'static>(
+        &mut self,
+        source: &S,
+        unacked: Vec<UnackedResources>,
+    ) {
         self.disconnect();
-        self.unsettled.clear();
+        self.unsettled = unacked;
         self.source = Arc::new(source.clone());
         self.connect();
     }

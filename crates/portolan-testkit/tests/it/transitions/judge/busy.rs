@@ -11,7 +11,7 @@ use super::config::Front::Routes;
 use super::config::Pick::{New, Old};
 use super::config::Quality::{Eds, Invalid, Late, Static};
 use super::config::{INNER, OWN};
-use super::history::{History, How, Run, Step};
+use super::history::{Clusters, History, How, Run, Step};
 use super::known::check;
 use crate::transitions::harness::times;
 
@@ -25,6 +25,7 @@ fn expect(steps_aside: &[StepAsideReason], first: &[Edit], publications: &[(&[Ed
         let history = History {
             kind,
             latency: Duration::from_millis(10),
+            clusters: Clusters::OnAds,
             first: first.to_vec(),
             steps: publications.iter().map(step).collect(),
         };

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::well_known::ROUTE;
+use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_core::{Resource, Snapshot};
-use portolan_engine::{Event, SessionConfig, StepAsideReason, Transitions, Variant};
+use portolan_engine::{
+    Event, SessionConfig, StepAsideReason, Transitions, UnackedResources, Variant,
+};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, Setup, TestSource};
 
 use super::config::{Config, Edit, OWN};
@@ -24,9 +26,18 @@ const RESEND: Duration = secs(3);
 pub(super) struct History {
     pub(super) kind: EnvoyMux,
     pub(super) latency: Duration,
+    pub(super) clusters: Clusters,
     /// The edits before Envoy starts.
     pub(super) first: Vec<Edit>,
     pub(super) steps: Vec<Step>,
+}
+
+/// Where Envoy gets its clusters and endpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Clusters {
+    OnAds,
+    /// From streams of their own or from the bootstrap. The ADS stream sees no difference between these.
+    Elsewhere,
 }
 
 /// One publication, and the milliseconds that pass after it.
@@ -43,6 +54,37 @@ pub(super) enum How {
     Reconnect,
     /// The same with a new process of the server.
     Restart,
+    /// A new process of Envoy connects with the same node id.
+    NewProxy,
+    /// Envoy reconnects, and the server remembers the stream of another Envoy with the same node id.
+    SharedId,
+    /// The stream goes silent, and Envoy reconnects. The server ends the dead stream only before the next reconnect, and then
+    /// remembers this one in place of its successor.
+    DeadStream,
+    /// Envoy reconnects to the other of two replicas. That one remembers the last stream that it had.
+    OtherReplica,
+}
+
+impl How {
+    fn opens_stream(self) -> bool {
+        !matches!(self, Self::Connected | Self::Urgent | Self::Overridden)
+    }
+
+    /// Whether the server lacks the memory of Envoy's previous stream.
+    pub(super) fn hides_previous_stream(self) -> bool {
+        matches!(
+            self,
+            Self::Restart | Self::SharedId | Self::DeadStream | Self::OtherReplica
+        )
+    }
+}
+
+/// A process of the server.
+#[derive(Default)]
+struct Replica {
+    source: TestSource,
+    /// The memory that the next stream gets in place of that of the current stream.
+    memory: Option<Vec<UnackedResources>>,
 }
 
 /// A publication.
@@ -66,7 +108,11 @@ pub(super) struct Run {
     /// Whether the client has ACKed everything of the last publication.
     pub(super) is_settled: bool,
     pub(super) steps_aside: Vec<StepAsideReason>,
-    source: TestSource,
+    pub(super) clusters: Clusters,
+    kind: EnvoyMux,
+    setup: Setup,
+    /// The first one has Envoy's stream.
+    replicas: [Replica; 2],
     resend_at: Option<Duration>,
     delayed_updates: BTreeSet<Key>,
     delayed_removals: BTreeSet<Key>,
@@ -77,17 +123,20 @@ pub(super) struct Run {
 impl Run {
     /// Plays the history, repairs the configuration, and lets all time limits pass.
     pub(super) fn play(history: &History, transitions: Transitions) -> Self {
-        let envoy = EnvoyClient::new(history.kind).with_drain_time(DRAIN);
-        let (envoy, source) = (envoy.with_named_errors(true), TestSource::new());
         let config = SessionConfig::default().with_references(Arc::new(JudgeReferences::default()));
         let setup = Setup::default().with_config(config.with_transitions(transitions));
         let setup = setup.with_latency(history.latency);
+        let replicas: [Replica; 2] = Default::default();
+        let envoy = ProbedEnvoy::new(new_envoy(history.kind), history.clusters);
         let mut run = Self {
-            pair: Pair::open(ProbedEnvoy::new(envoy), &source, setup),
+            pair: Pair::open(envoy, &replicas[0].source, setup.clone()),
             published: Vec::new(),
             is_settled: false,
             steps_aside: Vec::new(),
-            source,
+            clusters: history.clusters,
+            kind: history.kind,
+            setup,
+            replicas,
             resend_at: None,
             delayed_updates: BTreeSet::new(),
             delayed_removals: BTreeSet::new(),
@@ -96,7 +145,12 @@ impl Run {
         };
         let mut config = Config::new();
         let first = history.first.iter().copied().chain([Edit::Repair]);
-        let first = Step(How::Connected, first.collect(), 1_000);
+        let start = match history.clusters {
+            Clusters::OnAds => 1_000,
+            // The simulated Envoy requests listeners when its wait for clusters has timed out.
+            Clusters::Elsewhere => 16_000,
+        };
+        let first = Step(How::Connected, first.collect(), start);
         let settle = (DRAIN * 2 + secs(120)).as_secs() * 1_000;
         let last = Step(How::Connected, vec![Edit::Repair], settle);
         for Step(how, edits, millis) in [&first].into_iter().chain(&history.steps).chain([&last]) {
@@ -124,41 +178,24 @@ impl Run {
             how => how,
         };
         if how == How::Restart {
-            self.source = TestSource::new();
+            self.replicas[0] = Replica::default();
         }
-        let before = self.source.snapshot().unwrap_or_else(Snapshot::empty);
-        let mut builder = Snapshot::builder_from(&before);
-        let now = self.pair.now();
-        self.pair.client.record(now);
-        for (key @ (url, name), words) in &bodies.0 {
-            let body = encode(key, words);
-            self.pair.client.words.insert(body.clone(), words.clone());
-            if *url == ROUTE && name.as_str() == format!("r{OWN}") {
-                self.pair.client.own_routes = Some((key.clone(), words.clone()));
-            }
-            let resource = Resource::builder(url, name.clone(), body);
-            builder.insert(resource).expect("names differ");
-        }
+        self.pair.client.record(self.pair.now());
         self.pair
             .note(format_args!("publication {}", self.published.len()));
-        let snapshot = builder.build();
-        self.source.publish(if how == How::Urgent {
-            snapshot.urgent()
-        } else {
-            snapshot
-        });
-        match how {
-            How::Connected | How::Urgent => {}
-            How::Overridden => self.pair.end_delays(),
-            How::Reconnect => self.pair.connect(),
-            How::Restart => self.pair.connect_to(&self.source),
+        let twin = (how == How::SharedId).then(|| self.start_twin());
+        self.publish(&bodies, how);
+        if let Some(mut twin) = twin {
+            twin.client.words.clone_from(&self.pair.client.words);
+            twin.drive();
+            self.replicas[0].memory = Some(memory_of(&twin));
+        }
+        if how == How::Overridden {
+            self.pair.end_delays();
         }
         let at = self.pair.now();
-        if matches!(how, How::Reconnect | How::Restart) {
-            (self.delayed_updates, self.delayed_removals) = Default::default();
-            self.connected = at;
-            let is_unknown = how == How::Restart || self.resend_at.is_some();
-            self.resend_at = is_unknown.then_some(at + RESEND);
+        if how.opens_stream() {
+            self.reconnect(how);
         }
         self.is_settled = false;
         let round_trip = (self.latency * 2).min(time - MOMENT);
@@ -173,6 +210,78 @@ impl Run {
             showed_delay,
             is_on_new_stream: !self.connected.is_zero() && at <= self.connected + self.latency,
         });
+    }
+
+    fn publish(&mut self, bodies: &Bodies, how: How) {
+        let envoy = &mut self.pair.client;
+        let mut resources = Vec::new();
+        envoy.own_clusters.0.clear();
+        for (key @ (url, name), words) in &bodies.0 {
+            let body = encode(key, words);
+            envoy.words.insert(body.clone(), words.clone());
+            if *url == ROUTE && name.as_str() == format!("r{OWN}") {
+                envoy.own_routes = Some((key.clone(), words.clone()));
+            }
+            if self.clusters == Clusters::Elsewhere && [CLUSTER, ENDPOINT].contains(url) {
+                envoy.own_clusters.0.insert(key.clone(), words.clone());
+            }
+            resources.push((key, body));
+        }
+        for Replica { source, .. } in &self.replicas {
+            let before = source.snapshot().unwrap_or_else(Snapshot::empty);
+            let mut builder = Snapshot::builder_from(&before);
+            for ((url, name), body) in &resources {
+                let resource = Resource::builder(url, name.clone(), body.clone());
+                builder.insert(resource).expect("names differ");
+            }
+            let mut snapshot = builder.build();
+            if how == How::Urgent {
+                snapshot = snapshot.urgent();
+            }
+            source.publish(snapshot);
+        }
+    }
+
+    /// Another Envoy with the same node id. It has started with the current publication.
+    fn start_twin(&self) -> Pair<ProbedEnvoy> {
+        let mut envoy = ProbedEnvoy::new(new_envoy(self.kind), self.clusters);
+        envoy.words.clone_from(&self.pair.client.words);
+        let mut twin = Pair::open(envoy, &self.replicas[0].source, self.setup.clone());
+        twin.advance(self.pair.now());
+        twin
+    }
+
+    /// Opens the next stream, with the memory that the server has of the node id.
+    fn reconnect(&mut self, how: How) {
+        let mut is_unknown = how.hides_previous_stream() || self.resend_at.is_some();
+        let mut memory = memory_of(&self.pair);
+        match how {
+            How::Restart => memory.clear(),
+            How::NewProxy => self.pair.client.restart(new_envoy(self.kind)),
+            How::OtherReplica => {
+                self.replicas[0].memory = Some(std::mem::take(&mut memory));
+                self.replicas.swap(0, 1);
+            }
+            _ => {}
+        }
+        if how == How::DeadStream {
+            // The server sends the publication, and Envoy never gets it.
+            self.pair.set_reading(false);
+            self.pair.advance(Duration::ZERO);
+            self.replicas[0].memory = Some(memory_of(&self.pair));
+            self.pair.take_events();
+            memory.clear();
+        } else if let Some(outdated) = self.replicas[0].memory.take() {
+            memory = outdated;
+            is_unknown = true;
+        }
+        self.pair
+            .connect_remembering(&self.replicas[0].source, memory);
+        self.pair.set_reading(true);
+        self.delayed_updates.clear();
+        self.delayed_removals.clear();
+        self.connected = self.pair.now();
+        self.resend_at = is_unknown.then_some(self.connected + RESEND);
     }
 
     /// Returns whether the events then show a delay.
@@ -214,4 +323,15 @@ impl Run {
             _ => {}
         }
     }
+}
+
+fn new_envoy(kind: EnvoyMux) -> EnvoyClient {
+    EnvoyClient::new(kind)
+        .with_drain_time(DRAIN)
+        .with_named_errors(true)
+}
+
+/// The memory that the server keeps if the stream ends now.
+fn memory_of(pair: &Pair<ProbedEnvoy>) -> Vec<UnackedResources> {
+    pair.session().expect("an open stream").unacked()
 }

@@ -8,7 +8,7 @@ use super::config::Edit::{self, *};
 use super::config::Front;
 use super::config::Pick::{New, Old};
 use super::config::Quality::{Eds, Invalid, Late, Static};
-use super::history::{History, How, Step};
+use super::history::{Clusters, History, How, Step};
 use super::verdict::judge;
 
 /// Judges the publications with each mux, and also with a reconnect or a restart after each of them.
@@ -29,6 +29,7 @@ pub(super) fn check(first: &[Edit], publications: &[(&[Edit], u64)]) {
                 let history = History {
                     kind,
                     latency: Duration::from_millis(10),
+                    clusters: Clusters::OnAds,
                     first: first.to_vec(),
                     steps: steps.clone(),
                 };
@@ -152,6 +153,7 @@ fn a_reconnect_does_not_delete_the_valid_listener_of_a_nacked_response() {
         let history = History {
             kind,
             latency: Duration::ZERO,
+            clusters: Clusters::OnAds,
             first: Vec::new(),
             steps,
         };

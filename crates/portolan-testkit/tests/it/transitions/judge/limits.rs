@@ -12,7 +12,7 @@ use super::config::Front::{Routes, Tcp};
 use super::config::Pick::{New, Old};
 use super::config::Quality::{Eds, Invalid, Late};
 use super::history::How::{self, Connected, Reconnect, Restart, Urgent};
-use super::history::{History, Step};
+use super::history::{Clusters, History, Step};
 use super::verdict::judge;
 
 #[track_caller]
@@ -21,6 +21,7 @@ fn expect(finding: &str, kind: EnvoyMux, first: &[Edit], steps: &[(How, &[Edit],
     let history = History {
         kind,
         latency: Duration::from_millis(10),
+        clusters: Clusters::OnAds,
         first: first.to_vec(),
         steps: steps.iter().map(step).collect(),
     };

@@ -6,6 +6,7 @@
 //!
 //! | finding | meaning |
 //! |---|---|
+//! | `starved` | Envoy stays without a listener or route configuration that it has with ordered transitions |
 //! | `invented` | an outcome that neither a publication nor ordered transitions have, for longer than some round trips |
 //! | `late` | an outcome that follows ordered transitions later than the time limits permit |
 //! | `invisible` | a delay without an event |
@@ -20,9 +21,11 @@ mod known;
 mod limits;
 mod probe;
 mod reconnects;
+mod restarts;
 mod sockets;
 mod verdict;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use portolan_testkit::EnvoyMux;
@@ -30,9 +33,11 @@ use proptest::collection::vec;
 use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::select;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
 
 use self::config::{Edit, Front, INNER, LISTENERS, OWN, Pick, Quality, ROUTES};
-use self::history::{History, How, Step};
+use self::history::{Clusters, History, How, Step};
 use self::probe::PATHS;
 use self::verdict::judge;
 use crate::transitions::harness::histories;
@@ -101,6 +106,27 @@ fn random_histories(reconnects: bool) -> impl Strategy<Value = History> {
         How::Reconnect | How::Restart if !reconnects => How::Connected,
         how => how,
     });
+    histories_of(how)
+}
+
+/// Histories in which the server's memory of a node id can be outdated, or belong to another process.
+fn histories_with_restarts() -> impl Strategy<Value = History> {
+    let how = prop_oneof![
+        10 => Just(How::Connected),
+        3 => Just(How::Reconnect),
+        2 => Just(How::NewProxy),
+        2 => Just(How::OtherReplica),
+        3 => select(vec![How::Restart, How::SharedId, How::DeadStream]),
+        1 => select(vec![How::Urgent, How::Overridden]),
+    ];
+    let clusters = prop_oneof![7 => Just(Clusters::OnAds), 1 => Just(Clusters::Elsewhere)];
+    (histories_of(how), clusters).prop_map(|(history, clusters)| History {
+        clusters,
+        ..history
+    })
+}
+
+fn histories_of(how: impl Strategy<Value = How>) -> impl Strategy<Value = History> {
     let millis = select(vec![5, 25, 300, 3_000, 10_000, 30_000]);
     let step = (how, vec(edits(), 0..5), millis);
     let steps = vec(
@@ -111,6 +137,7 @@ fn random_histories(reconnects: bool) -> impl Strategy<Value = History> {
     (link, vec(referrer_edits(), 0..6), steps).prop_map(|((kind, latency), first, steps)| History {
         kind,
         latency: Duration::from_millis(latency),
+        clusters: Clusters::OnAds,
         first,
         steps,
     })
@@ -129,4 +156,33 @@ proptest! {
     fn safe_transitions_are_no_worse_than_ordered_ones_with_reconnects(history in random_histories(true)) {
         judge(&history).map_err(TestCaseError::fail)?;
     }
+
+    #[test]
+    fn safe_transitions_are_no_worse_than_ordered_ones_with_restarts_of_proxies(history in histories_with_restarts()) {
+        judge(&history).map_err(TestCaseError::fail)?;
+    }
+}
+
+/// Continues after a finding, and prints each one with its history. Only a starved Envoy fails the run, because the other kinds
+/// have known causes in long runs.
+#[test]
+#[ignore = "takes minutes"]
+fn no_envoy_starves_in_a_long_run() {
+    let config = histories(20_000);
+    let cases = config.cases;
+    let mut runner = TestRunner::new(config);
+    let strategy = histories_with_restarts();
+    let mut kinds = BTreeMap::<String, u32>::new();
+    for _ in 0..cases {
+        let history = strategy.new_tree(&mut runner).expect("no filter").current();
+        let Err(finding) = judge(&history) else {
+            continue;
+        };
+        let headline = finding.lines().next().expect("a text");
+        let (kind, _) = headline.split_once(':').expect("a kind");
+        println!("{headline}\n    {history:?}");
+        *kinds.entry(kind.to_owned()).or_default() += 1;
+    }
+    println!("findings in {cases} histories: {kinds:?}");
+    assert_eq!(kinds.get("starved"), None);
 }

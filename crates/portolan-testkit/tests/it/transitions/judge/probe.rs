@@ -11,6 +11,8 @@ use portolan_core::{Name, Resource, Selection, TypeUrl};
 use portolan_engine::{Request, Response, Variant};
 use portolan_testkit::{Client, EnvoyClient};
 
+use super::history::Clusters;
+
 pub(super) const PORTS: usize = 4;
 pub(super) const PATHS: usize = 2;
 /// One request for each path on each port.
@@ -56,7 +58,7 @@ impl Bodies {
     /// The active resources of an Envoy.
     pub(super) fn of(probed: &ProbedEnvoy) -> Self {
         let envoy = &probed.envoy;
-        let mut all = Self::default();
+        let mut all = probed.own_clusters.clone();
         for (name, body) in envoy.clusters() {
             if let Some(endpoints) = envoy.endpoints(&name) {
                 all.put(ENDPOINT, &name, endpoints.to_owned());
@@ -190,21 +192,32 @@ pub(super) struct ProbedEnvoy {
     pub(super) words: BTreeMap<Bytes, String>,
     /// The route configuration on a stream of its own. That stream delivers each publication at once, and Envoy ignores a removal.
     pub(super) own_routes: Option<(Key, String)>,
+    /// The clusters and endpoints that do not come over ADS. They follow each publication at once.
+    pub(super) own_clusters: Bodies,
+    clusters: Clusters,
     rejected: BTreeSet<Key>,
     /// When the state may have changed that is not recorded yet.
     changed: Option<Duration>,
 }
 
 impl ProbedEnvoy {
-    pub(super) fn new(envoy: EnvoyClient) -> Self {
+    pub(super) fn new(envoy: EnvoyClient, clusters: Clusters) -> Self {
         Self {
             envoy,
             moments: Vec::new(),
             words: BTreeMap::new(),
             own_routes: None,
+            own_clusters: Bodies::default(),
+            clusters,
             rejected: BTreeSet::new(),
             changed: Some(Duration::ZERO),
         }
+    }
+
+    /// Replaces the process.
+    pub(super) fn restart(&mut self, envoy: EnvoyClient) {
+        self.envoy = envoy;
+        self.rejected.clear();
     }
 
     /// Records the state before `now`.
@@ -266,7 +279,17 @@ impl Client for ProbedEnvoy {
     }
 
     fn poll_request(&mut self) -> Option<Request> {
-        self.envoy.poll_request()
+        loop {
+            let request = self.envoy.poll_request()?;
+            let is_for_clusters = match &request {
+                Request::Sotw(request) => request.type_url == CLUSTER.as_str(),
+                Request::Delta(request) => request.type_url == CLUSTER.as_str(),
+                _ => false,
+            };
+            if !is_for_clusters || self.clusters == Clusters::OnAds {
+                return Some(request);
+            }
+        }
     }
 
     fn poll_timeout(&self) -> Option<Duration> {

@@ -9,7 +9,7 @@ use super::config::Front::{Chain as ByChain, Routes, Scopes, Tcp};
 use super::config::Pick::{New, Old};
 use super::config::Quality::{Eds, Invalid, Late, Static};
 use super::history::How::{self, Connected, Reconnect, Restart, Urgent};
-use super::history::{History, Step};
+use super::history::{Clusters, History, Step};
 use super::verdict::judge;
 
 /// Judges the steps with each mux, with and without latency.
@@ -21,6 +21,7 @@ fn check(first: &[Edit], steps: &[(How, &[Edit], u64)]) {
             let history = History {
                 kind,
                 latency,
+                clusters: Clusters::OnAds,
                 first: first.to_vec(),
                 steps: steps.iter().map(step).collect(),
             };

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_engine::Transitions;
 
-use super::history::{History, How, Published, Run};
+use super::history::{Clusters, History, How, Published, Run};
 use super::probe::{Bodies, Key, Moment, Outcome, PROBES, is_bad, values};
 use crate::transitions::harness::{secs, times};
 
@@ -32,7 +32,9 @@ pub(super) fn judge(history: &History) -> Result<(), String> {
         safe: &safe,
         ordered: &ordered,
     };
-    let finding = court.follow().and_then(|()| court.check_end());
+    let finding = court.check_starvation();
+    let finding = finding.and_then(|()| court.follow());
+    let finding = finding.and_then(|()| court.check_end());
     finding.map_err(|finding| {
         let published = safe.published.iter().enumerate();
         let published = published.map(|(at, of)| {
@@ -98,6 +100,67 @@ impl<'a> Court<'a> {
             ordered: at(ordered, pair[0]),
         };
         changes.windows(2).map(period).collect()
+    }
+
+    /// Envoy must not stay without a listener or a route configuration that serves requests under ordered transitions. No NACK
+    /// of a cluster excuses that, because Envoy has no old version that a delay could protect.
+    fn check_starvation(&self) -> Result<(), String> {
+        let mut lacking = [Duration::ZERO; PROBES];
+        for period in self.periods() {
+            let published = &self.safe.published[period.newest];
+            if period.from == published.at && published.is_on_new_stream {
+                lacking = Default::default();
+            }
+            let limit = match published.how {
+                How::NewProxy => Duration::ZERO,
+                _ => times().max_update_delay() * 2,
+            };
+            for (probe, lacking) in lacking.iter_mut().enumerate() {
+                let Some((_, name)) = self.lacking_resource(&period, probe) else {
+                    *lacking = Duration::ZERO;
+                    continue;
+                };
+                *lacking += period.to - period.from;
+                if *lacking > limit + PACING + self.round_trips {
+                    let until = period.to;
+                    return Err(format!(
+                        "starved: probe {probe} lacks {name} for {lacking:?}, until {until:?}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The listener or route configuration for lack of which a probe fails, although it succeeds under ordered transitions.
+    fn lacking_resource(&self, period: &Period<'_>, probe: usize) -> Option<Key> {
+        if !period.safe.outcomes[probe].is_failure() || self.is_as_ordered(period, probe) {
+            return None;
+        }
+        let bodies = &period.safe.bodies;
+        let needed = match bodies.probe(probe).1.pop() {
+            Some(last) if last.0 == ROUTE => last,
+            Some(_) => return None,
+            None => period.ordered.bodies.listener(probe)?.clone(),
+        };
+        (!bodies.0.contains_key(&needed)).then_some(needed)
+    }
+
+    /// Whether the server can know at a publication that Envoy gets its clusters elsewhere: it had all streams so far, or the
+    /// newest stream is older than any wait for the request of clusters.
+    fn knows_clusters_are_elsewhere(&self, at: usize) -> bool {
+        if self.safe.clusters == Clusters::OnAds {
+            return false;
+        }
+        let earlier = &self.safe.published[..=at];
+        let had_all_streams = !earlier
+            .iter()
+            .any(|published| published.how.hides_previous_stream());
+        let is_recent = |published: &Published| {
+            published.is_on_new_stream
+                && earlier[at].at < published.at + times().max_update_delay() * 2
+        };
+        had_all_streams || !earlier.iter().any(is_recent)
     }
 
     fn follow(&self) -> Result<(), String> {
@@ -230,7 +293,9 @@ impl<'a> Court<'a> {
             || published_path
                 .iter()
                 .any(|key| is_dropped(key) && used.contains(key));
-        if published.is_overridden() {
+        let has_no_old_version = published.how == How::NewProxy;
+        if published.is_overridden() || has_no_old_version || self.knows_clusters_are_elsewhere(at)
+        {
             Duration::ZERO
         } else if changes_outcome && !needs_cluster && !published.is_on_new_stream {
             // A later change does not inherit a wait.
