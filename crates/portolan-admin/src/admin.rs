@@ -1,5 +1,5 @@
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -22,6 +22,7 @@ use crate::fleet::{self, Fleet};
 use crate::gaps::Origins;
 use crate::groups::{self, GroupStore, Groups};
 use crate::history::Histories;
+use crate::http_server::serve_http;
 use crate::read_access::Operators;
 use crate::replica::{Replica, Replicas};
 use crate::reply::Problem;
@@ -273,6 +274,9 @@ impl Admin {
     /// [`serve_locally`](Self::serve_locally). On another address, it admits all clients unless you set
     /// [`with_token`](Self::with_token) or [`with_operators`](Self::with_operators).
     ///
+    /// The server closes a connection that has had no request for 75 s. It keeps at most one connection for every 32 file
+    /// descriptors of the process, and between 8 and 1,024. At this limit, a new connection replaces the one that was idle longest.
+    ///
     /// # Errors
     /// Returns the error of the operating system if the listener has no address.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
@@ -283,8 +287,7 @@ impl Admin {
         if listener.local_addr()?.ip().is_loopback() && self.token.is_none() {
             routes = routes.layer(from_fn(only_local));
         }
-        let service = routes.into_make_service_with_connect_info::<SocketAddr>();
-        axum::serve(listener, service).await
+        match serve_http(listener, routes).await {}
     }
 }
 

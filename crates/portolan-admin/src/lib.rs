@@ -29,6 +29,7 @@ mod fleet;
 mod gaps;
 mod groups;
 mod history;
+mod http_server;
 mod nack;
 mod node;
 mod page;
@@ -51,5 +52,7 @@ pub use crate::admin::Admin;
 pub use crate::commands::{Caller, Commands};
 #[doc(hidden)]
 pub use crate::history::drains_between;
+#[doc(hidden)]
+pub use crate::http_server::serve_http;
 pub use crate::replica::Replica;
 pub use crate::token::{Token, TokenError};

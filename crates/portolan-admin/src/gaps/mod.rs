@@ -174,6 +174,15 @@ impl Origins {
         }
         gaps.extend(self.certificates.gaps(self, SystemTime::now()));
         gaps.extend(self.extensions.gaps(self));
+        if let Some(refused) = self.xds.refused_connections() {
+            let cause = "connections_refused";
+            gaps.push(Gap::new(
+                GapKind::Unknown,
+                cause,
+                &refused.reason,
+                refused.since,
+            ));
+        }
         gaps.sort_by_key(|gap| (gap.kind, gap.since));
         gaps
     }
