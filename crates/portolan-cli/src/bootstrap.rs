@@ -15,7 +15,7 @@ use portolan_files::{GrpcBootstrap, GrpcServer, SubscriptionFiles, to_yaml};
 use portolan_replicas::{Replica, bootstrap_cluster, rank};
 
 use crate::export::file_format;
-use crate::print::say;
+use crate::print::{complain, say};
 use crate::proxies::SERVER;
 use crate::static_config::StaticConfig;
 
@@ -99,7 +99,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            eprintln!("error: {error}");
+            complain(format_args!("error: {error}"));
             ExitCode::FAILURE
         }
     }
@@ -198,8 +198,8 @@ fn verify_each_replica(
 
 fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
     if args.host.is_some() && !args.replica.is_empty() {
-        eprintln!(
-            "warning: --host has no effect beside --replica, because a gRPC client verifies each replica by its own host"
+        complain(
+            "warning: --host has no effect beside --replica, because a gRPC client verifies each replica by its own host",
         );
     }
     let server = |replica: &Replica| {

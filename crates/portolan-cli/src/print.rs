@@ -1,10 +1,14 @@
-//! Prints lines.
+//! Prints lines. A server hands them to a [queue], and the other subcommands write them at once.
+
+pub(crate) mod queue;
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use portolan::core::TypeUrl;
+
+use self::queue::Stream;
 
 static IS_LOGGED: AtomicBool = AtomicBool::new(false);
 
@@ -18,21 +22,32 @@ pub(crate) fn say(line: impl Display) {
     if IS_LOGGED.load(Ordering::Relaxed) {
         return tracing::info!(target: "portolan", "{line}");
     }
-    match writeln!(io::stdout(), "{line}") {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
-            eprintln!("cannot print: {error}");
-            std::process::exit(2);
-        }
-        _ => {}
+    if queue::is_started() {
+        return queue::push(Stream::Stdout, format!("{line}\n"));
+    }
+    if let Err(error) = writeln!(io::stdout(), "{line}")
+        && error.kind() != ErrorKind::BrokenPipe
+    {
+        to_stderr(format_args!("cannot print: {error}"));
+        std::process::exit(2);
     }
 }
 
-/// Prints a line to standard error.
+/// Prints a line to standard error, or to the log.
 pub(crate) fn complain(line: impl Display) {
-    match IS_LOGGED.load(Ordering::Relaxed) {
-        true => tracing::warn!(target: "portolan", "{line}"),
-        false => eprintln!("{line}"),
+    if IS_LOGGED.load(Ordering::Relaxed) {
+        return tracing::warn!(target: "portolan", "{line}");
     }
+    to_stderr(line);
+}
+
+/// Prints a line to standard error as it is. Unlike `eprintln!`, it does not panic if the line cannot be written.
+pub(crate) fn to_stderr(line: impl Display) {
+    if queue::is_started() {
+        return queue::push(Stream::Stderr, format!("{line}\n"));
+    }
+    // There is no other place to report this error.
+    let _ = writeln!(io::stderr(), "{line}");
 }
 
 /// The message name without its package.

@@ -36,6 +36,8 @@ pub(crate) struct Folders {
     proxies: Proxies,
     checks: Arc<Checks>,
     common_checker: Checker,
+    /// Whether the next update checks all groups, also those whose files have not changed.
+    must_check_all: bool,
     /// The nodes without a folder. Their files are the shared ones.
     shared: Group,
     folders: BTreeMap<String, Group>,
@@ -77,6 +79,7 @@ impl Folders {
             reader: options.reader()?,
             proxies,
             common_checker: Checker::new(Arc::clone(&checks)),
+            must_check_all: false,
             checks,
             shared: Group::new(),
             folders: BTreeMap::new(),
@@ -131,6 +134,9 @@ impl Folders {
     /// Takes the files that were [read](Self::read), and checks the groups that they concern. Returns these groups.
     pub(crate) fn update(&mut self, listing: &Listing, mut reads: Reads) -> BTreeSet<Scope> {
         let mut changed = BTreeSet::new();
+        if std::mem::take(&mut self.must_check_all) {
+            changed.insert(None);
+        }
         self.folders
             .retain(|name, _| listing.contains_key(&Some(name.clone())));
         // The directory itself is first.
@@ -168,6 +174,15 @@ impl Folders {
         }
         self.decide_without_folder(is_readable);
         changed
+    }
+
+    /// Discards the state of the checks after an [update](Self::update) that did not end.
+    pub(crate) fn restart_checks(&mut self) {
+        self.common_checker = Checker::new(Arc::clone(&self.checks));
+        for group in self.folders.values_mut() {
+            group.checker = None;
+        }
+        self.must_check_all = true;
     }
 
     /// The verdict for nodes without a folder. It depends on all folders.

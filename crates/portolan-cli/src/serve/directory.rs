@@ -125,6 +125,7 @@ pub(super) async fn follow(
         protected,
         flags: Arc::clone(&flags),
         settling: Settling::default(),
+        is_interrupted: false,
         result: None,
         first_error: None,
         printed: Vec::new(),
@@ -262,6 +263,9 @@ struct Poller {
     protected: watch::Sender<Arc<Protected>>,
     flags: Arc<Flags>,
     settling: Settling,
+    /// Whether a panic or an error has ended a read before its publication. `folders` may then count files as current that
+    /// no group has received. The follower reports the panic, and polls again with a back-off.
+    is_interrupted: bool,
     /// The result that the status of the model source has. `None` before the first read.
     result: Option<Result<(), PartlyInvalid>>,
     /// The first error of the files, with its place.
@@ -287,8 +291,16 @@ impl Poller {
         let Some(listing) = self.settling.observe(self.folders.path(), listing) else {
             return Ok(Polled::Changing);
         };
+        if self.is_interrupted {
+            // All files have to be read again, and a busy folder could have half-written ones.
+            if !self.settling.is_quiet() {
+                return Ok(Polled::Changing);
+            }
+            self.folders.restart_checks();
+        }
         let had_published = self.published.is_some();
-        let must_reload = self.flags.must_reload.swap(false, Ordering::Relaxed);
+        let is_signalled = self.flags.must_reload.swap(false, Ordering::Relaxed);
+        let must_reload = is_signalled || self.is_interrupted;
         if must_reload || self.result.is_none() || !self.folders.is_current(&listing) {
             let all = must_reload && self.settling.is_quiet();
             let reads = self.folders.read(&listing, all);
@@ -298,10 +310,12 @@ impl Poller {
                 flag.fetch_or(must_reload, Ordering::Relaxed);
                 return Ok(Polled::Changing);
             }
+            self.is_interrupted = true;
             let changed = self.folders.update(&listing, reads);
             self.print(&changed, must_reload);
             self.protect();
             self.publish(must_reload).map_err(io::Error::other)?;
+            self.is_interrupted = false;
         }
         let result = self.withheld().map_or(Ok(()), Err);
         let is_first = !had_published && self.published.is_some();

@@ -1,7 +1,9 @@
 //! The log: its filter, and one line of text or JSON for each event.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt::{Debug, Write as _};
-use std::io::Write as _;
+use std::panic::{self, PanicHookInfo};
+use std::thread;
 use std::time::SystemTime;
 
 use serde_json::{Map, Value};
@@ -15,6 +17,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use crate::print::to_stderr;
 use crate::remote::variable;
 use crate::terminal::escape;
 
@@ -53,9 +56,25 @@ pub(super) fn start(format: Format) {
     if format == Format::Json {
         crate::print::send_to_log();
     }
+    // The default hook writes to standard error by itself, so it can block the thread.
+    panic::set_hook(Box::new(move |panic| report_panic(panic, format)));
     // A typo in a variable must not keep a control plane from starting.
     if let Some(Err(error)) = filter {
         tracing::warn!("RUST_LOG is ignored: {error}; an example is info,portolan_server=debug");
+    }
+}
+
+fn report_panic(panic: &PanicHookInfo<'_>, format: Format) {
+    let thread = thread::current();
+    let mut text = format!("thread '{}' {panic}", thread.name().unwrap_or("<unnamed>"));
+    let backtrace = Backtrace::capture();
+    if backtrace.status() == BacktraceStatus::Captured {
+        let _ = write!(text, "\nstack backtrace:\n{backtrace}");
+    }
+    match format {
+        Format::Text => to_stderr(text),
+        // Without a parent, because the thread may hold the lock of its span.
+        Format::Json => tracing::error!(target: "portolan", parent: None, "{text}"),
     }
 }
 
@@ -136,7 +155,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Printer {
                 line
             }
         };
-        let _ = std::io::stderr().write_all((escape(&line) + "\n").as_bytes());
+        to_stderr(escape(&line));
     }
 }
 

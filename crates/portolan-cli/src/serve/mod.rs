@@ -1,9 +1,14 @@
 //! `portolan serve`: a control plane for the resources in a directory.
 
+// These macros can block or panic. All output of the server goes through `crate::print`.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod binding;
 mod directory;
 mod log;
 mod monitoring;
+#[cfg(unix)]
+mod open_files;
 mod page;
 mod protection;
 mod remembered;
@@ -29,7 +34,7 @@ use self::page::PageArgs;
 use self::protection::Translated;
 use self::steering::SteeringArgs;
 use crate::explain::ExpectationFileGate;
-use crate::print::say;
+use crate::print::{queue, say, to_stderr};
 
 /// The deadline of a translation with `--envoy`. The gate has 30 s of it.
 const DEADLINE_WITH_ENVOY: Duration = Duration::from_secs(60);
@@ -112,14 +117,24 @@ impl TlsArgs {
 
 pub(crate) fn run(args: Args) -> ExitCode {
     let format = args.log_format;
+    let _output = match queue::start() {
+        Ok(output) => output,
+        Err(error) => {
+            to_stderr(format_args!("error: cannot start: {error}"));
+            return ExitCode::FAILURE;
+        }
+    };
     log::start(format);
+    // The listeners derive their limits from it.
+    #[cfg(unix)]
+    open_files::raise_limit();
     let runtime =
         tokio::runtime::Runtime::new().map_err(|error| format!("cannot start: {error}").into());
     match runtime.and_then(|runtime| runtime.block_on(serve(args))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             match format {
-                log::Format::Text => eprintln!("error: {error}"),
+                log::Format::Text => to_stderr(format_args!("error: {error}")),
                 log::Format::Json => tracing::error!("{error}"),
             }
             ExitCode::FAILURE

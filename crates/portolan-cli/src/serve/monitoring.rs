@@ -9,10 +9,11 @@ use axum::Router;
 use axum::routing::get;
 use http::{StatusCode, header};
 use metrics_exporter_prometheus::PrometheusBuilder;
+use portolan::admin::serve_http;
 use portolan::server::XdsServer;
 
 use super::page::bind;
-use crate::print::say;
+use crate::print::{queue, say};
 
 /// In seconds. The alerts in `docs/operate/monitoring` need buckets.
 const BUCKETS: [f64; 10] = [0.001, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 60.0];
@@ -72,11 +73,20 @@ pub(super) async fn spawn(address: SocketAddr, readiness: Readiness) -> Result<(
     let routes = Router::new()
         .route(
             "/metrics",
-            get(move || async move { (content_type, recorder.render()) }),
+            get(move || async move { (content_type, recorder.render() + &dropped_lines()) }),
         )
         .route("/livez", get(|| async { "alive\n" }))
         .route("/readyz", get(move || async move { readiness.answer() }));
     say(format_args!("metrics and probes are at http://{address}"));
-    tokio::spawn(axum::serve(listener, routes).into_future());
+    tokio::spawn(serve_http(listener, routes));
     Ok(())
+}
+
+/// The only metric of the command itself. The queue starts before the recorder, so it has its own counter.
+fn dropped_lines() -> String {
+    const NAME: &str = "portolan_dropped_log_lines_total";
+    let lines = queue::dropped_lines();
+    format!(
+        "# HELP {NAME} Lines of output that could not be written\n# TYPE {NAME} counter\n{NAME} {lines}\n"
+    )
 }
