@@ -149,7 +149,8 @@ class StatusTest(unittest.TestCase):
     def test_prometheus_has_data_for_each_query_of_the_dashboard(self) -> None:
         for panel in json.loads((MONITORING / "dashboard.json").read_text())["panels"]:
             for target in panel["targets"]:
-                eventually(lambda: self.query(target["expr"].replace("$__rate_interval", "5m")))
+                query = target["expr"].replace("$__rate_interval", "5m").replace("$job", "portolan").replace("$namespace", "")
+                eventually(lambda: self.query(query))
 
     def test_prometheus_has_data_for_each_alert_and_notices_both_problems(self) -> None:
         subprocess.check_output(["promtool", "check", "rules", MONITORING / "alerts.yaml"])

@@ -4,6 +4,57 @@
 # alert, and none after the repair. The histogram has the buckets that docs/reference/metrics.md recommends.
 rule_files: [alerts.yaml]
 tests:
+- name: one of three control planes is down, and another has lost only a replica
+  interval: 1m
+  input_series:
+  - { series: 'portolan_build_info{job="xds",namespace="shop",instance="a"}', values: 1x9 stale _x19 1x40 }
+  - { series: 'portolan_build_info{job="xds",namespace="bank",instance="b"}', values: 1x9 stale _x19 1x40 }
+  - { series: 'portolan_build_info{job="xds",namespace="bank",instance="c"}', values: 1x70 }
+  - { series: 'portolan_build_info{job="staging",namespace="shop",instance="d"}', values: 1x70 }
+  alert_rule_test:
+  - { alertname: PortolanDown, eval_time: 11m }
+  - alertname: PortolanDown
+    eval_time: 12m
+    exp_alerts:
+    - exp_labels: { severity: critical, job: xds, namespace: shop }
+      exp_annotations: { summary: "Prometheus reaches no replica of the control plane, so probably no change reaches a proxy" }
+  - { alertname: PortolanDown, eval_time: 60m }
+- name: the control plane has never started
+  interval: 1m
+  input_series:
+  - { series: 'up{job="portolan"}', values: 0x70 }
+  alert_rule_test:
+  - alertname: PortolanDown
+    eval_time: 60m
+    exp_alerts:
+    - exp_labels: { severity: critical, job: portolan }
+      exp_annotations: { summary: "Prometheus reaches no replica of the control plane, so probably no change reaches a proxy" }
+- name: no node returns to one of two control planes after its restart
+  interval: 1m
+  input_series:
+  - { series: 'portolan_build_info{job="portolan"}', values: 1x70 }
+  - { series: 'portolan_streams{job="portolan"}', values: 400x9 stale _x19 400x40 }
+  - { series: 'portolan_streams{job="staging"}', values: 2x70 }
+  alert_rule_test:
+  - { alertname: PortolanNoNodes, eval_time: 11m }
+  - alertname: PortolanNoNodes
+    eval_time: 12m
+    exp_alerts:
+    - exp_labels: { severity: critical, job: portolan }
+      exp_annotations: { summary: "All nodes have disconnected, so no change reaches a proxy" }
+  - { alertname: PortolanNoNodes, eval_time: 60m }
+- name: the server has too many connections
+  interval: 1m
+  input_series:
+  - { series: 'portolan_connections_refused_total{reason="too_many_connections"}', values: 0x9 1+1x19 20x40 }
+  alert_rule_test:
+  - { alertname: PortolanConnectionsRefused, eval_time: 9m }
+  - alertname: PortolanConnectionsRefused
+    eval_time: 10m
+    exp_alerts:
+    - exp_labels: { severity: critical, reason: too_many_connections }
+      exp_annotations: { summary: "The control plane refuses connections, so some proxies get no configuration: too_many_connections" }
+  - { alertname: PortolanConnectionsRefused, eval_time: 60m }
 - name: a client keeps NACKing
   interval: 1m
   input_series:

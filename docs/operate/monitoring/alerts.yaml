@@ -1,34 +1,55 @@
 # Alerts for the metrics of Portolan and of Envoy. docs/operate/debugging.md explains what to do about them.
 # Test them with `promtool test rules alerts.test.yaml`.
+#
+# The labels `job` and `namespace` identify a control plane, so that a healthy one cannot hide the fault of another.
 groups:
 - name: portolan
   rules:
+  # A deleted pod has no series `up`, so the rule compares the present series with those of the last day. It fires for longer
+  # only if the job has the name `portolan`.
+  - alert: PortolanDown
+    expr: >-
+      (
+        group by (job, namespace) (portolan_build_info or portolan_streams)
+        or 0 * group by (job, namespace) (
+          last_over_time(portolan_build_info[1d]) or last_over_time(portolan_streams[1d]) or up{job="portolan"}
+        )
+      ) == 0
+    for: 2m
+    labels: { severity: critical }
+    annotations:
+      summary: "Prometheus reaches no replica of the control plane, so probably no change reaches a proxy"
+  - alert: PortolanConnectionsRefused
+    expr: sum by (job, namespace, reason) (increase(portolan_connections_refused_total[5m])) > 0
+    labels: { severity: critical }
+    annotations:
+      summary: "The control plane refuses connections, so some proxies get no configuration: {{ $labels.reason }}"
   - alert: PortolanNodesNack
-    expr: sum(portolan_rejecting_streams) > 0
+    expr: sum by (job, namespace) (portolan_rejecting_streams) > 0
     for: 5m
     labels: { severity: warning }
     annotations:
       summary: "{{ $value }} streams run an earlier configuration, because their clients NACKed a resource"
   - alert: PortolanNodesBehind
-    expr: sum(portolan_unsettled_streams) > 0
+    expr: sum by (job, namespace) (portolan_unsettled_streams) > 0
     # Longer than the drain time of a listener, for which a removed cluster stays.
     for: 15m
     labels: { severity: warning }
     annotations:
       summary: "{{ $value }} streams have not received and answered the newest configuration for 15 minutes"
   - alert: PortolanSlowChanges
-    expr: histogram_quantile(0.99, sum by (le) (rate(portolan_change_to_settled_seconds_bucket[10m]))) > 30
+    expr: histogram_quantile(0.99, sum by (job, namespace, le) (rate(portolan_change_to_settled_seconds_bucket[10m]))) > 30
     for: 10m
     labels: { severity: warning }
     annotations:
       summary: "A change takes {{ $value | humanizeDuration }} until 99 % of the streams have answered it"
   - alert: PortolanUpdatesBeforeClusters
-    expr: sum(increase(portolan_delayed_updates_expired_total[10m])) > 0
+    expr: sum by (job, namespace) (increase(portolan_delayed_updates_expired_total[10m])) > 0
     labels: { severity: warning }
     annotations:
       summary: "{{ $value }} routes were sent before their cluster was active, so requests can fail"
   - alert: PortolanReconnects
-    expr: sum(rate(portolan_streams_opened_total{method!="fetch"}[10m])) * 600 > 2 * sum(portolan_streams) + 10
+    expr: sum by (job, namespace) (rate(portolan_streams_opened_total{method!="fetch"}[10m])) * 600 > 2 * sum by (job, namespace) (portolan_streams) + 10
     for: 10m
     labels: { severity: warning }
     annotations:
@@ -39,71 +60,74 @@ groups:
     annotations:
       summary: "The model from {{ $labels.source }} was last confirmed {{ $value | humanizeDuration }} ago"
   - alert: PortolanSourceFails
-    expr: max by (source, cause) (portolan_source_problem{cause=~"source_unavailable|source_invalid"}) > 0
+    expr: max by (job, namespace, source, cause) (portolan_source_problem{cause=~"source_unavailable|source_invalid"}) > 0
     for: 2m
     labels: { severity: critical }
     annotations:
       summary: "No change from {{ $labels.source }} arrives, not even endpoints: {{ $labels.cause }}"
   - alert: PortolanTranslationFails
-    expr: max by (cause) (portolan_stuck_groups{cause=~"translator_failed|panicked|timed_out"}) > 0
+    expr: max by (job, namespace, cause) (portolan_stuck_groups{cause=~"translator_failed|panicked|timed_out|gate_unavailable"}) > 0
     for: 2m
     labels: { severity: critical }
     annotations:
       summary: "{{ $value }} groups get no change, not even endpoints: {{ $labels.cause }}"
   - alert: PortolanModelDenied
-    expr: max by (cause) (portolan_stuck_groups{cause=~"malformed|mass_deletion|endpoint_loss|inconsistent|gate_denied"}) > 0
+    expr: max by (job, namespace, cause) (portolan_stuck_groups{cause=~"malformed|mass_deletion|endpoint_loss|inconsistent|gate_denied"}) > 0
     for: 2m
     labels: { severity: critical }
     annotations:
       summary: "{{ $value }} groups keep their last good configuration: {{ $labels.cause }}"
   - alert: PortolanResourcesRepaired
-    expr: max(portolan_stuck_groups{cause="repaired"}) > 0
+    expr: max by (job, namespace) (portolan_stuck_groups{cause="repaired"}) > 0
     for: 10m
     labels: { severity: warning }
     annotations:
       summary: "A gate holds resources of {{ $value }} groups back"
   - alert: PortolanPartFails
-    expr: max by (cause) (portolan_stuck_groups{cause=~"part_failed|part_omitted"}) > 0
+    expr: max by (job, namespace, cause) (portolan_stuck_groups{cause=~"part_failed|part_omitted"}) > 0
     for: 10m
     labels: { severity: warning }
     annotations:
       summary: "{{ $value }} groups have an object that cannot be translated: {{ $labels.cause }}"
   # Also fires if the translations are too slow for the changes, or if the cause keeps changing.
   - alert: PortolanChangeUnpublished
-    expr: max(portolan_unpublished_change_age_seconds) > 600
+    expr: max by (job, namespace) (portolan_unpublished_change_age_seconds) > 600
     labels: { severity: warning }
     annotations:
       summary: "A change of the model has been unpublished for {{ $value | humanizeDuration }}"
   - alert: PortolanStoreFails
-    expr: max by (cause) (portolan_steering_holds{cause=~"store_failed|store_slow|store_damaged"}) > 0
+    expr: max by (job, namespace, cause) (portolan_steering_holds{cause=~"store_failed|store_slow|store_damaged"}) > 0
     for: 2m
     labels: { severity: warning }
     annotations:
       summary: "A restart can lose rollbacks or snapshots: {{ $labels.cause }}"
   - alert: PortolanSteeringWithholds
-    expr: max by (cause) (portolan_steering_holds{cause=~"rollback|quarantine|restored|replicas_differ|missing_secret|no_earlier_config"}) > 0
+    expr: max by (job, namespace, cause) (portolan_steering_holds{cause=~"rollback|quarantine|restored|replicas_differ|missing_secret|no_earlier_config"}) > 0
     for: 10m
     labels: { severity: warning }
     annotations:
       summary: "{{ $value }} groups do not get their model: {{ $labels.cause }}"
   - alert: PortolanClustersWithoutEndpoints
-    expr: sum(increase(portolan_empty_clusters_total[10m])) > 0
+    expr: sum by (job, namespace) (increase(portolan_empty_clusters_total[10m])) > 0
     labels: { severity: warning }
     annotations:
       summary: "Clients were sent a cluster without endpoints, so its requests fail"
   - alert: PortolanCertificateExpired
-    expr: max(portolan_certificates{state="expired"}) > 0
+    expr: max by (job, namespace) (portolan_certificates{state="expired"}) > 0
     labels: { severity: critical }
     annotations:
       summary: "{{ $value }} certificates have expired, so handshakes with them fail"
   - alert: PortolanCertificateExpiring
-    expr: max(portolan_certificates{state="expiring"}) > 0
+    expr: max by (job, namespace) (portolan_certificates{state="expiring"}) > 0
     for: 5m
     labels: { severity: warning }
     annotations:
       summary: "{{ $value }} certificates are in the last tenth of their life"
   - alert: PortolanNoNodes
-    expr: sum(portolan_streams) == 0 and sum(max_over_time(portolan_streams[1d])) > 0
+    # After a restart, the server has no series of streams until the first one opens.
+    expr: >-
+      (sum by (job, namespace) (portolan_streams) or 0 * group by (job, namespace) (portolan_build_info)) == 0
+      and sum by (job, namespace) (max_over_time(portolan_streams[1d])) > 0
     for: 2m
     labels: { severity: critical }
     annotations:
@@ -120,7 +144,7 @@ groups:
   # Envoy has one counter for each type. A rate drops the name of a series, so the label `stat` keeps them apart.
   - alert: EnvoyRejectsUpdates
     expr: >-
-      sum by (instance) (increase(
+      sum by (job, namespace, instance) (increase(
         label_replace({__name__=~"envoy_.*update_rejected"}, "stat", "$1", "__name__", "(.*)")[10m:]
       )) > 0
     labels: { severity: warning }
