@@ -24,6 +24,8 @@ spec:
         app.kubernetes.io/name: edge
     spec:
       automountServiceAccountToken: false
+      # The hook `preStop` takes 25 s of it.
+      terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -39,12 +41,61 @@ spec:
             # Each node needs an id of its own.
             - --service-node
             - $(POD_NAME)
+            # Envoy adds this to the bootstrap. The admin interface has no authentication, so it stays on the loopback address, and
+            # a listener passes on only the requests for the statistics.
+            - --config-yaml
+            - |
+              admin:
+                address: { socket_address: { address: 127.0.0.1, port_value: 9901 } }
+              static_resources:
+                listeners:
+                - name: envoy_metrics
+                  address: { socket_address: { address: 0.0.0.0, port_value: 9902 } }
+                  filter_chains:
+                  - filters:
+                    - name: envoy.filters.network.http_connection_manager
+                      typed_config:
+                        "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+                        stat_prefix: envoy_metrics
+                        route_config:
+                          virtual_hosts:
+                          - name: envoy_metrics
+                            domains: ["*"]
+                            routes:
+                            - match: { path: /stats/prometheus, headers: [{ name: ":method", string_match: { exact: GET } }] }
+                              route: { cluster: envoy_admin }
+                        http_filters:
+                        - name: envoy.filters.http.router
+                          typed_config: { "@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router }
+                clusters:
+                - name: envoy_admin
+                  load_assignment:
+                    cluster_name: envoy_admin
+                    endpoints:
+                    - lb_endpoints:
+                      - endpoint: { address: { socket_address: { address: 127.0.0.1, port_value: 9901 } } }
           env:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
           ports:
             - { name: http, containerPort: 10000 }
+            - { name: metrics, containerPort: 9902 }
+          # SIGTERM ends Envoy at once, with its open requests. After this call, Envoy asks each client to close its connection,
+          # and keeps accepting new ones until the Service has dropped the pod. The image has bash, but no HTTP client.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - |
+                    (
+                      exec 3<>/dev/tcp/127.0.0.1/9901
+                      printf 'POST /healthcheck/fail HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: 0\r\n\r\n' >&3
+                      cat <&3
+                    )
+                    sleep 25
           # Envoy opens this port only when it has the listener from the control plane.
           readinessProbe:
             tcpSocket: { port: http }
