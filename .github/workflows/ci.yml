@@ -13,9 +13,21 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The gates `api` and `scripts` read released commits.
           fetch-depth: 0
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/toolchain
+      - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchain
+      # Linux answers on all of 127.0.0.0/8, and macOS only on the first address.
+      - run: for host in {2..9}; do sudo ifconfig lo0 alias "127.0.0.$host"; done
+      # The default of macOS is 256 open files.
+      - run: ulimit -S -n 10240 && cargo test --workspace --locked --no-fail-fast

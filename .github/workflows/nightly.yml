@@ -13,8 +13,9 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchain
+      - uses: mamba-org/setup-micromamba@v3
       - run: .ci/install nightly
       - run: cargo xtask nightly
       # No tier checks advisories, because they need the internet.
@@ -23,3 +24,14 @@ jobs:
         run: |
           target/tools/bin/cargo-deny check --config deny.toml advisories
           target/tools/bin/cargo-deny --manifest-path adapters/Cargo.toml check --config deny.toml advisories
+
+  # Shows what to mend before the version in .github/actions/toolchain rises. No release depends on it.
+  newest-rust:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchain
+        with:
+          version: stable
+      - run: cargo xtask lint

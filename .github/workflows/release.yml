@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - name: the tag is the version of both workspaces
@@ -24,7 +24,8 @@ jobs:
           for manifest in Cargo.toml adapters/Cargo.toml; do
             grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" "$manifest"
           done
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/toolchain
+      - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run
       - run: cargo xtask package
 
@@ -32,20 +33,32 @@ jobs:
     strategy:
       matrix:
         include:
-          - { runner: ubuntu-24.04, platform: linux-amd64 }
-          - { runner: ubuntu-24.04-arm, platform: linux-arm64 }
-          - { runner: macos-15, platform: macos-arm64 }
+          - { runner: ubuntu-24.04, name: portolan-linux-amd64, linking: glibc }
+          - { runner: ubuntu-24.04-arm, name: portolan-linux-arm64, linking: glibc }
+          - { runner: macos-15, name: portolan-macos-arm64, linking: macos }
+          # These two are only for the image.
+          - { runner: ubuntu-24.04, name: image-amd64, linking: static }
+          - { runner: ubuntu-24.04-arm, name: image-arm64, linking: static }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
-      - run: .ci/build-command out
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchain
+      # A program needs the glibc of its build or a newer one. This container has 2.34, like RHEL 9 and Amazon Linux 2023.
+      - if: matrix.linking == 'glibc'
+        run: |
+          docker run --rm --volume "$PWD:/source" --volume "$(rustc --print sysroot):/rust:ro" --workdir /source almalinux:9 \
+            bash -c 'dnf install --assumeyes --quiet findutils gcc && PATH=/rust/bin:$PATH .ci/build-command out'
+      - if: matrix.linking == 'macos'
+        run: .ci/build-command out
+      - if: matrix.linking == 'static'
+        run: .ci/build-command --static out
       - run: out/portolan check deploy/compose/resources --deny-warnings
-      - run: cp LICENSE out && tar -czf portolan-${{ matrix.platform }}.tar.gz -C out portolan LICENSE
-      - uses: actions/upload-artifact@v4
+      - run: tar -czf ${{ matrix.name }}.tar.gz -C out portolan LICENSE THIRD-PARTY-LICENSES.txt
+      - uses: actions/upload-artifact@v7
         with:
-          name: ${{ matrix.platform }}
-          path: portolan-${{ matrix.platform }}.tar.gz
+          name: ${{ matrix.name }}
+          path: ${{ matrix.name }}.tar.gz
           overwrite: true
 
   archives:
@@ -57,7 +70,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - run: |
@@ -76,14 +89,14 @@ jobs:
       REGISTRY: ${{ vars.IMAGE_REGISTRY }}
       TOKEN: ${{ secrets.IMAGE_TOKEN || github.token }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - run: |
           image=${REGISTRY:?set the variable IMAGE_REGISTRY}/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}
           for arch in amd64 arm64; do
-            mkdir "$arch" && tar -xzf "portolan-linux-$arch.tar.gz" -C "$arch"
+            mkdir "$arch" && tar -xzf "image-$arch.tar.gz" -C "$arch"
             buildah build --file deploy/Containerfile --build-context "binary=$arch" --platform "linux/$arch" \
               --label "org.opencontainers.image.source=$PORTOLAN_REPOSITORY" --manifest "$image" .
           done
@@ -96,8 +109,8 @@ jobs:
     # The first release waits ten minutes for each crate after the fifth.
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v4
-      - run: sed -i "/^\[package\]$/a repository = \"$PORTOLAN_REPOSITORY\"" crates/*/Cargo.toml adapters/portolan-*/Cargo.toml
-      - run: cargo xtask publish --allow-dirty
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchain
+      - run: cargo xtask publish
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}

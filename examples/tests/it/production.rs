@@ -11,6 +11,7 @@ use portolan_harness::{Program, exchange};
 use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(unix), ignore = "sends a Unix signal")]
 async fn production() {
     let state = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {

@@ -283,6 +283,7 @@ fn load_reports() {
 
 /// The gate `grpc` tests the resources with real clients.
 #[test]
+#[cfg_attr(not(unix), ignore = "sends a Unix signal")]
 fn proxyless_grpc() {
     let mut program = Program::start::<&str>(env!("CARGO_BIN_EXE_proxyless_grpc"), []);
     program.expect("client.py xds:///greeter");
@@ -308,6 +309,7 @@ fn certificate_renewal() {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "sends a Unix signal")]
 fn embed_in_axum() {
     let mut program = Program::start(env!("CARGO_BIN_EXE_embed_in_axum"), ["127.0.0.1:0"]);
     let serving = program.expect("serving on ");
@@ -325,6 +327,7 @@ fn embed_in_axum() {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "sends a Unix signal")]
 fn metrics_prometheus() {
     let mut program = Program::start(env!("CARGO_BIN_EXE_metrics_prometheus"), ["127.0.0.1:0"]);
     let serving = program.expect("serving on ");

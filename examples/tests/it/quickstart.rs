@@ -25,6 +25,7 @@ routes:
 ";
 
 #[test]
+#[cfg_attr(not(unix), ignore = "sends a Unix signal")]
 fn the_quickstart_publishes_valid_changes_of_its_file_and_reports_invalid_ones() {
     let directory = TempDir::new().unwrap();
     let path = config(&directory, SERVICES);
