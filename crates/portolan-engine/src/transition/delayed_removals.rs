@@ -259,7 +259,8 @@ impl Removal {
         };
         let unanswered = clock.since.map(|since| since.saturating_add(limit));
         let due = clock.due.max(unanswered).unwrap_or_default();
-        self.deadline = Some(due).filter(|_| !is_held && !resumes && !usage.is_nacked);
+        let has_deadline = !is_held && !resumes && !usage.is_nacked;
+        self.deadline = has_deadline.then_some(due);
         self.deadline
             .filter(|due| *due <= cx.now)
             .map(|_| match is_late {

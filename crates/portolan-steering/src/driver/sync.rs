@@ -173,7 +173,7 @@ impl StoredKey for GroupKey<'_> {
         }
         record.key = record.key.or(key);
         let proposal = driver.change(|group| {
-            let stored = Some(&record.decisions).filter(|_| revision > 0);
+            let stored = (revision > 0).then_some(&record.decisions);
             let copies = downloaded.unwrap_or_default();
             self.is_lost = group.read(revision, stored, record.written, copies);
             // The ACKs of these nodes can outvote a new suspect, but only before they get its replacement.

@@ -107,7 +107,8 @@ impl Fleet {
             own == ReplicaReport::default(),
         );
         if expected.map_or(!is_empty, |_| is_empty || own != known.own) {
-            let (records, value) = (&self.stores.records, Some(&own).filter(|_| !is_empty));
+            let records = &self.stores.records;
+            let value = (!is_empty).then_some(&own);
             match records
                 .set_value(&key, expected.unwrap_or_default(), value)
                 .await?

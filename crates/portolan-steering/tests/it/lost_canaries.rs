@@ -79,7 +79,7 @@ async fn a_replaced_canary_delays_the_step_until_its_successor_has_soaked() {
         first.publish(&model("b"));
         second.publish(&model("b"));
         run(&mut envoys, 6).await;
-        let predecessor = Some(envoys.remove(0)).filter(|_| overlaps);
+        let predecessor = overlaps.then_some(envoys.remove(0));
         envoys.push(pod(if moves { &second } else { &first }, id, true));
         run(&mut envoys, 2).await;
         drop(predecessor);

@@ -205,7 +205,7 @@ impl Answers {
         Rejected {
             window: Window { after, through },
             acked: after.filter(|_| had_resource),
-            newest: Some(report.generation).filter(|_| resource.is_published),
+            newest: resource.is_published.then_some(report.generation),
             rejection: message.map(|message| Rejection::new(url.clone(), message)),
             is_cause: resource.blame == Blame::Invalid,
             culprit: OnceLock::new(),

@@ -98,7 +98,7 @@ impl Client {
         let kept = self.kept.take();
         match timeout(TIMEOUT, exchange(&self.server, kept, request)).await {
             Ok(Ok((status, body, connection))) => {
-                self.kept = Some(connection).filter(|_| self.kind != Kind::New);
+                self.kept = (self.kind != Kind::New).then_some(connection);
                 Answer::Response(status, body)
             }
             Ok(Err(what)) => Answer::Transport(what),

@@ -82,7 +82,7 @@ pub(crate) async fn run(envoy: &Path, seeds: Range<u64>) -> Result<(), TestError
         let clusters = clusters(&second).await?;
         let is_complete =
             clusters.len() == merged.snapshot().set(&CLUSTER).map_or(0, |it| it.len());
-        let clusters = Some(clusters).filter(|_| is_complete);
+        let clusters = is_complete.then_some(clusters);
         clusters.ok_or_else(|| TestError::from(second.log()))
     });
     let served = served.await?;
