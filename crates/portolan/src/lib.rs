@@ -18,7 +18,12 @@
 //! impl Translator<Web, String> for Gateway {
 //!     type Error = BoxError;
 //!
-//!     fn translate(&self, web: &Web, _group: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+//!     fn translate(
+//!         &self,
+//!         web: &Web,
+//!         _group: &String,
+//!         out: &mut SnapshotBuilder,
+//!     ) -> Result<(), BoxError> {
 //!         let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
 //!         out.add(&build::http_listener("ingress", self.0, "routes"))?
 //!             .add(&build::route_configuration("routes", [all]))?
@@ -30,16 +35,18 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), BoxError> {
-//!     let plane = ControlPlane::builder(NodeCluster::default(), Gateway("0.0.0.0:10000".parse()?))
+//!     let gateway = Gateway("0.0.0.0:10000".parse()?);
+//!     let plane = ControlPlane::builder(NodeCluster::default(), gateway)
 //!         .with_checks(Checks::strict())
 //!         .start();
 //!     plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
 //!
 //!     let xds = plane.xds();
+//!     let shutdown = xds.drain_after(shutdown_signal());
 //!     Server::builder()
 //!         .http2_keepalive_interval(Some(Duration::from_secs(30)))
 //!         .add_service(xds.ads()) // and your own services
-//!         .serve_with_shutdown("127.0.0.1:18000".parse()?, xds.drain_after(shutdown_signal()))
+//!         .serve_with_shutdown("127.0.0.1:18000".parse()?, shutdown)
 //!         .await?;
 //!     Ok(())
 //! }
