@@ -1,4 +1,4 @@
-//! Gates: scripts follow the first steps of README.md and the first chapter of the guide, with a real Envoy.
+//! Gates: the command, the program of README.md and the first chapter of the guide serve a request through a real Envoy.
 
 use std::ffi::OsStr;
 
@@ -18,8 +18,11 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         )
         .env("ENVOY_BIN", interop::envoy(workspace)?);
     succeed(&mut script)?;
-    let minimal = program::binary(workspace, "minimal", Profile::Test)?;
-    first_chapter(workspace, "built", minimal.as_ref())?;
+    // The README's program uses the ports of the chapter's, so the steps of the chapter fit both.
+    for example in ["minimal", "embed_in_tonic"] {
+        let program = program::binary(workspace, example, Profile::Test)?;
+        first_chapter(workspace, "built", program.as_ref())?;
+    }
     Ok(String::new())
 }
 

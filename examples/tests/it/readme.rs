@@ -48,17 +48,28 @@ fn the_code_in_all_pages_is_compiled() {
 }
 
 #[test]
-fn the_readme_has_the_source_of_the_minimal_example() {
-    let minimal = include_str!("../../src/bin/minimal.rs");
+fn the_readme_has_the_source_of_the_example_for_tonic() {
+    let example = include_str!("../../src/bin/embed_in_tonic.rs");
     let shown = README
-        .split_once("<!-- minimal.rs -->\n```rust,no_run\n")
-        .and_then(|(_, rest)| rest.split_once("```\n<!-- /minimal.rs -->"))
+        .split_once("<!-- embed_in_tonic.rs -->\n```rust,no_run\n")
+        .and_then(|(_, rest)| rest.split_once("```\n<!-- /embed_in_tonic.rs -->"))
         .map(|(shown, _)| shown);
     assert!(
-        shown == Some(minimal),
-        "copy examples/src/bin/minimal.rs into README.md between its markers"
+        shown == Some(example),
+        "copy examples/src/bin/embed_in_tonic.rs into README.md between its markers"
     );
-    assert!(minimal.lines().count() <= 60);
+    assert!(example.lines().count() <= 60);
+}
+
+#[test]
+fn the_readme_has_at_most_1100_words() {
+    let words = README.split_whitespace().count();
+    assert!(words <= 1100, "{words} words; move details to the manual");
+}
+
+#[test]
+fn the_first_chapter_has_the_source_of_the_minimal_example() {
+    let minimal = include_str!("../../src/bin/minimal.rs");
     let chapter = include_str!("../../../docs/guide/first-control-plane.md");
     assert!(chapter.contains(minimal), "copy it into the first chapter");
 }

@@ -1,0 +1,46 @@
+//! ADS on your own tonic server.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use portolan::tonic::transport::Server;
+use portolan::{Checks, prelude::*};
+
+/// Your data: the addresses of one service.
+struct Web(Vec<SocketAddr>);
+
+struct Gateway(SocketAddr);
+
+impl Translator<Web, String> for Gateway {
+    type Error = BoxError;
+
+    // Runs for each group of proxies. The third argument is the group.
+    fn translate(&self, web: &Web, _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+        let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
+        out.add(&build::http_listener("ingress", self.0, "routes"))?
+            .add(&build::route_configuration("routes", [all]))?
+            .add(&build::eds_cluster("web"))?
+            .add(&build::assignment("web", web.0.iter().copied()))?;
+        Ok(())
+    }
+}
+
+#[tokio::main]
+async fn main() -> Result<(), BoxError> {
+    tracing_subscriber::fmt::init();
+    let plane = ControlPlane::builder(NodeCluster::default(), Gateway("0.0.0.0:10000".parse()?))
+        .with_checks(Checks::strict())
+        .start();
+    // Publish again whenever your data changes.
+    plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
+
+    let xds = plane.xds();
+    let shutdown = xds.drain_after(shutdown_signal());
+    Server::builder()
+        .http2_keepalive_interval(Some(Duration::from_secs(30)))
+        .add_service(xds.ads())
+        .add_service(xds.health()) // and your own services
+        .serve_with_shutdown("127.0.0.1:18000".parse()?, shutdown)
+        .await?;
+    Ok(())
+}
