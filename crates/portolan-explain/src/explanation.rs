@@ -5,6 +5,7 @@ use serde::{Serialize, Serializer};
 
 use crate::model::FieldPlace;
 use crate::model::filters::ActiveFilter;
+use crate::model::unmodelled::UnmodelledFields;
 
 /// The way of a request through Envoy.
 ///
@@ -50,9 +51,12 @@ pub struct Explanation {
     /// The HTTP filters that run with each of the weighted clusters.
     #[serde(skip)]
     pub(crate) certain_filters: Vec<ActiveFilter>,
-    /// The digest of the route's other settings, such as timeouts. Only `plan` computes it.
+    /// The percentage of the requests whose weighted cluster is missing, while another one exists.
     #[serde(skip)]
-    pub(crate) settings: u64,
+    pub(crate) missing_share: f64,
+    /// The route's other settings, such as timeouts. Only `plan` computes them.
+    #[serde(skip)]
+    pub(crate) settings: UnmodelledFields,
 }
 
 /// The end of a request's way. Its `Display` output is the name in JSON, such as `no_route`.
@@ -105,7 +109,8 @@ impl Explanation {
             otherwise: None,
             steps: Vec::new(),
             certain_filters: Vec::new(),
-            settings: 0,
+            missing_share: 0.0,
+            settings: UnmodelledFields::default(),
         }
     }
 
@@ -145,7 +150,8 @@ impl Explanation {
         self.route.as_deref()
     }
 
-    /// The names of the active HTTP filters in their order, without the router.
+    /// The names of the active HTTP filters in their order, without the router. A filter that has nothing to do for the
+    /// request is not active, such as JWT or RBAC without a rule for it.
     #[must_use]
     pub fn filters(&self) -> Option<&[String]> {
         self.filters.as_deref()

@@ -30,7 +30,7 @@
 //! # The model
 //! The evaluator models Envoy 1.40 with its default runtime flags, and a request over HTTP/1.1. Where the outcome depends
 //! on something else, it is [unknown](RequestOutcome::Unknown), with the reason. Examples are a filter that can change the
-//! route, such as Lua; a matcher tree; the client's address; and a `runtime_fraction`.
+//! route, such as a Lua script; a matcher tree; the client's address; and a `runtime_fraction`.
 //!
 //! The evaluator names the active filters, and does not run them: each of them can deny or change the request. It does
 //! not model load balancing, or the routing of gRPC clients without a proxy.

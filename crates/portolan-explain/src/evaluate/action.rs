@@ -1,7 +1,5 @@
 //! The action of a route: a redirect, a direct response, or rewrites and clusters.
 
-use std::collections::BTreeMap;
-
 use portolan_types::envoy::config::route::v3::redirect_action::{
     PathRewriteSpecifier, SchemeRewriteSpecifier,
 };
@@ -10,14 +8,13 @@ use portolan_types::envoy::config::route::v3::route_action::{
     ClusterSpecifier, HostRewriteSpecifier,
 };
 use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
-use portolan_types::envoy::config::route::v3::{RedirectAction, Route, RouteAction, VirtualHost};
+use portolan_types::envoy::config::route::v3::{RedirectAction, Route, RouteAction};
 use portolan_types::envoy::r#type::matcher::v3::RegexMatchAndSubstitute;
-use prost::Message as _;
 
 use super::routing::Routed;
+use super::settings;
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
-use crate::model::digest;
 use crate::model::regex;
 use crate::model::rule::uri_template;
 use crate::model::text::TextTest;
@@ -32,7 +29,7 @@ impl Way<'_> {
         );
         self.out.route = named(&route.name);
         if self.detail == Detail::Settings {
-            self.out.settings = settings(routed);
+            self.out.settings = settings::of(routed);
         }
         if [
             &route.route_specifiers,
@@ -55,7 +52,7 @@ impl Way<'_> {
         if alternatives.is_empty() {
             alternatives.push(levels.to_vec());
         }
-        self.run_filters(routed.manager, &alternatives);
+        self.run_filters(routed.manager, routed.request, &alternatives);
         match &route.action {
             Some(Action::Route(action)) => self.forward(routed, action),
             Some(Action::DirectResponse(response)) => {
@@ -81,8 +78,8 @@ impl Way<'_> {
             && self.detail == Detail::Settings
         {
             let mut bytes = Vec::new();
-            action.encode(&mut bytes);
-            self.out.settings = digest(&(self.out.settings, bytes));
+            rewrites_of(action).encode(&mut bytes);
+            self.out.settings.add("the rewrite or the redirect", &bytes);
         }
     }
 
@@ -257,7 +254,7 @@ impl Way<'_> {
 }
 
 /// The weighted clusters that can get requests.
-fn weighted(route: &Route) -> impl Iterator<Item = &ClusterWeight> {
+pub(super) fn weighted(route: &Route) -> impl Iterator<Item = &ClusterWeight> {
     let all = match &route.action {
         Some(Action::Route(RouteAction {
             cluster_specifier: Some(ClusterSpecifier::WeightedClusters(all)),
@@ -295,65 +292,15 @@ fn replace_prefix(routed: &Routed<'_>, replacement: &str) -> String {
     }
 }
 
-/// The digest of the fields that affect the request, but appear in no other part of an explanation.
-fn settings(routed: &Routed<'_>) -> u64 {
-    let mut route = Route {
-        name: String::new(),
-        r#match: None,
-        typed_per_filter_config: BTreeMap::new(),
-        ..routed.host.routes[routed.at].clone()
+/// The action with only the fields that decide about the path or the location.
+fn rewrites_of(action: &Action) -> Action {
+    let Action::Route(action) = action else {
+        return action.clone();
     };
-    let of_clusters = weighted(&route).map(|cluster| ClusterWeight {
-        name: String::new(),
-        weight: None,
-        typed_per_filter_config: BTreeMap::new(),
-        ..cluster.clone()
-    });
-    let mut of_clusters: Vec<_> = of_clusters.flat_map(|it| it.encode_to_vec()).collect();
-    match &mut route.action {
-        Some(Action::Route(action)) => {
-            if let Some(ClusterSpecifier::WeightedClusters(all)) = &mut action.cluster_specifier {
-                all.clusters.clear();
-                of_clusters.extend(all.encode_to_vec());
-            }
-            (
-                action.cluster_specifier,
-                action.regex_rewrite,
-                action.path_rewrite_policy,
-            ) = (None, None, None);
-            action.prefix_rewrite.clear();
-        }
-        Some(Action::Redirect(_)) => route.action = None,
-        _ => {}
-    }
-    let host = VirtualHost {
-        require_tls: 0,
-        typed_per_filter_config: BTreeMap::new(),
-        ..routed.host.config.clone()
-    };
-    digest(&(
-        route.encode_to_vec(),
-        of_clusters,
-        host.encode_to_vec(),
-        routed.table.settings,
-        other_overrides(routed),
-    ))
-}
-
-/// The overrides for filters that are not in `http_filters`, such as those of an upgrade or of a cluster.
-fn other_overrides(routed: &Routed<'_>) -> u64 {
-    let route = &routed.host.routes[routed.at];
-    let levels = weighted(route)
-        .map(|it| &it.typed_per_filter_config)
-        .chain([
-            &route.typed_per_filter_config,
-            &routed.host.config.typed_per_filter_config,
-            &routed.table.config.typed_per_filter_config,
-        ]);
-    let filters = &routed.manager.filters;
-    let others = levels
-        .flatten()
-        .filter(|(name, _)| filters.iter().all(|it| it.name != **name));
-    let others = others.map(|(name, it)| (name, &it.type_url, &it.value));
-    digest(&others.collect::<Vec<_>>())
+    Action::Route(RouteAction {
+        prefix_rewrite: action.prefix_rewrite.clone(),
+        regex_rewrite: action.regex_rewrite.clone(),
+        path_rewrite_policy: action.path_rewrite_policy.clone(),
+        ..RouteAction::default()
+    })
 }

@@ -25,28 +25,36 @@ impl Way<'_> {
         for (name, weight) in clusters.iter().filter(|(_, weight)| *weight > 0) {
             *weights.entry(name).or_default() += f64::from(*weight);
         }
-        if let Some(name) = weights
-            .keys()
-            .find(|name| !self.evaluator.has_cluster(name))
-        {
+        let total: f64 = weights.values().sum();
+        let percent = |weight: f64| (weight / total * 1e6).round() / 1e4;
+        let is_split = weights.len() > 1;
+        let (existing, missing): (Vec<_>, Vec<_>) = weights
+            .into_iter()
+            .partition(|(name, _)| self.evaluator.has_cluster(name));
+        if let Some((name, _)) = missing.first() {
             self.doubt(format_args!(
                 "Envoy can have the cluster {name} from elsewhere"
             ));
-            self.end(
-                RequestOutcome::NoRoute,
-                format_args!("the cluster {name} is missing"),
-            );
-            self.out.status = if_missing;
-            return;
+            if existing.is_empty() {
+                self.end(
+                    RequestOutcome::NoRoute,
+                    format_args!("the cluster {name} is missing"),
+                );
+                self.out.status = if_missing;
+                return;
+            }
+            // The other clusters still get their shares.
+            let share = percent(missing.iter().map(|(_, weight)| weight).sum());
+            self.out.missing_share = share;
+            self.out.reason = Some(format!(
+                "{share} % fail, because the cluster {name} is missing"
+            ));
         }
         self.out.outcome = RequestOutcome::Forward;
-        let total: f64 = weights.values().sum();
-        for (&name, weight) in &weights {
+        for (name, weight) in existing {
             self.out.clusters.push(name.to_owned());
-            if weights.len() > 1 {
-                self.out
-                    .shares
-                    .insert(name.to_owned(), (weight / total * 1e6).round() / 1e4);
+            if is_split {
+                self.out.shares.insert(name.to_owned(), percent(weight));
             }
             if self.detail == Detail::Reasons {
                 self.describe_cluster(name);

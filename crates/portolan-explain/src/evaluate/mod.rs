@@ -1,12 +1,13 @@
 //! Follows one request through the model.
 
 mod action;
+mod arrival;
 mod clusters;
 mod routing;
+mod settings;
 mod way;
 
 use std::collections::{BTreeSet, HashMap};
-use std::net::IpAddr;
 use std::sync::OnceLock;
 
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
@@ -14,6 +15,7 @@ use portolan_core::{Name, Snapshot};
 use portolan_types::envoy::config::route::v3::RouteConfiguration;
 use prost::Message as _;
 
+pub(crate) use self::arrival::{Arrival, ListenerChoice};
 pub(crate) use self::way::Detail;
 use self::way::Way;
 use crate::budget::{Budget, CompiledBytes, STEPS_OF_A_REQUEST};
@@ -32,14 +34,6 @@ pub struct Evaluator {
     tables: HashMap<String, OnceLock<Option<RouteTable>>>,
     external_clusters: BTreeSet<String>,
     compiled: CompiledBytes,
-}
-
-/// The listener for a connection.
-pub(crate) enum ListenerChoice {
-    /// With the destination address, if it is known.
-    One(usize, Option<IpAddr>),
-    Missing,
-    Ambiguous,
 }
 
 impl Evaluator {
@@ -92,43 +86,6 @@ impl Evaluator {
         budget: &Budget,
     ) -> Explanation {
         Way::new(self, request, detail, budget).follow()
-    }
-
-    /// A listener with the exact address wins over one with a wildcard. Without an address, IPv4 wins.
-    pub(crate) fn listener_for(&self, request: &HttpRequest) -> ListenerChoice {
-        let hands_over = self.listeners.iter().any(|it| it.hands_over);
-        let listeners = self.listeners.iter().enumerate();
-        let listeners = listeners.filter(|(_, it)| it.is_bound || hands_over);
-        let bound =
-            listeners.flat_map(|(at, it)| it.addresses.iter().map(move |address| (at, *address)));
-        let bound: Vec<_> = bound
-            .filter(|(_, (_, port))| *port == request.port())
-            .map(|(at, (ip, _))| (at, ip))
-            .collect();
-        let wildcard = |is_ipv4| {
-            bound
-                .iter()
-                .find(|(_, ip)| ip.is_unspecified() && ip.is_ipv4() == is_ipv4)
-        };
-        let Some(address) = request.address() else {
-            let all_wildcards = bound.iter().all(|(_, ip)| ip.is_unspecified());
-            return match bound[..] {
-                [] => ListenerChoice::Missing,
-                [(at, ip)] => ListenerChoice::One(at, Some(ip).filter(|_| !all_wildcards)),
-                [(at, _), ..] if all_wildcards => {
-                    ListenerChoice::One(wildcard(true).map_or(at, |it| it.0), None)
-                }
-                [(at, _), ..] if bound.iter().all(|it| it.0 == at) => ListenerChoice::One(at, None),
-                _ => ListenerChoice::Ambiguous,
-            };
-        };
-        let exact = bound.iter().find(|(_, ip)| *ip == address);
-        match exact.or_else(|| wildcard(address.is_ipv4())) {
-            Some((at, _)) => ListenerChoice::One(*at, Some(address)),
-            // An IPv6 socket can also take IPv4 connections.
-            None if address.is_ipv4() && wildcard(false).is_some() => ListenerChoice::Ambiguous,
-            None => ListenerChoice::Missing,
-        }
     }
 
     /// `None` for scoped routes, and for a route configuration that the snapshot lacks.

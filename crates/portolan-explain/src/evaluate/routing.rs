@@ -4,6 +4,7 @@ use portolan_types::envoy::config::route::v3::virtual_host::TlsRequirementType;
 
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
+use crate::model::digest;
 use crate::model::filters::{ActiveFilter, Overrides};
 use crate::model::manager::{EarlyEnd, ManagerModel, Prepared, RouteSource, is_grpc};
 use crate::model::path::without_parameters;
@@ -27,6 +28,9 @@ impl<'a> Way<'a> {
         if let Some(doubt) = manager.doubt {
             self.doubt(doubt);
         }
+        if self.has_restored_port && manager.intake.strips_own_port {
+            self.doubt("the evaluator does not model strip_matching_host_port after a redirection");
+        }
         match manager.intake.prepare(self.request) {
             Ok(request) => self.find_host(manager, &request),
             Err(EarlyEnd::Unknown(reason)) => self.doubt(reason),
@@ -49,7 +53,9 @@ impl<'a> Way<'a> {
         if let RouteSource::Scoped(scopes) = source {
             let scope = match scopes.find(request) {
                 Ok(Some(scope)) => scope,
-                Ok(None) => return self.not_found(manager, "no scope has the key of the request"),
+                Ok(None) => {
+                    return self.not_found(manager, request, "no scope has the key of the request");
+                }
                 Err(name) => {
                     return self.doubt(format_args!(
                         "the scope depends on the header {name}, which Envoy can change"
@@ -64,7 +70,7 @@ impl<'a> Way<'a> {
         }
         let Some(table) = self.evaluator.table(source) else {
             self.doubt("the route configuration is not among these resources");
-            return self.not_found(manager, "the route configuration is missing");
+            return self.not_found(manager, request, "the route configuration is missing");
         };
         if !table.config.vhost_header.is_empty() {
             return self.doubt("the evaluator does not model vhost_header");
@@ -81,6 +87,7 @@ impl<'a> Way<'a> {
             self.step("routes", name, Some(&table.place));
             return self.not_found(
                 manager,
+                request,
                 &format!("no virtual host has the domain {authority}"),
             );
         };
@@ -91,7 +98,7 @@ impl<'a> Way<'a> {
             if host.config.require_tls() == TlsRequirementType::ExternalOnly {
                 self.doubt("require_tls depends on the client's address");
             }
-            self.run_filters(manager, &[Vec::new()]);
+            self.run_filters(manager, request, &[Vec::new()]);
             self.end(RequestOutcome::Redirect, "the virtual host has require_tls");
             self.out.status = Some(301);
             self.out.location = Some(format!(
@@ -157,7 +164,7 @@ impl<'a> Way<'a> {
             );
         }
         let Some((at, fit)) = found else {
-            return self.not_found(manager, "no route of the virtual host matches");
+            return self.not_found(manager, request, "no route of the virtual host matches");
         };
         let title = host.title(at);
         self.step(
@@ -185,41 +192,52 @@ impl<'a> Way<'a> {
         }
     }
 
-    fn not_found(&mut self, manager: &ManagerModel, reason: &str) {
+    fn not_found(&mut self, manager: &ManagerModel, request: &Prepared<'_>, reason: &str) {
         // Overrides belong to a route, also those of the virtual host.
-        self.run_filters(manager, &[Vec::new()]);
+        self.run_filters(manager, request, &[Vec::new()]);
         self.end(RequestOutcome::NoRoute, reason);
         self.out.status = Some(404);
     }
 
     /// Each alternative has the overrides of one weighted cluster.
-    pub(super) fn run_filters(&mut self, manager: &ManagerModel, alternatives: &[Vec<&Overrides>]) {
-        let (mut certain, mut varies) = (Vec::new(), false);
+    pub(super) fn run_filters(
+        &mut self,
+        manager: &ManagerModel,
+        request: &Prepared<'_>,
+        alternatives: &[Vec<&Overrides>],
+    ) {
+        let mut certain = Vec::new();
+        let mut of_some_clusters = Vec::new();
         for filter in &manager.filters {
             self.budget.spend(100 * alternatives.len());
-            let active: Vec<_> = alternatives
-                .iter()
-                .filter_map(|levels| filter.active(levels))
-                .collect();
-            if !active.is_empty() && !filter.keeps_the_route {
+            let mut configs = Vec::new();
+            for levels in alternatives {
+                let active = filter.active(levels, &request.path, self.budget);
+                configs.push(active.map(|filter| filter.config));
+            }
+            if configs.iter().all(Option::is_none) {
+                continue;
+            }
+            if !filter.keeps_the_route {
                 self.doubt(format_args!(
                     "the filter {} can change the route",
                     filter.name
                 ));
             }
-            match active.len() {
-                0 => {}
-                count if count < alternatives.len() => {
-                    varies = true;
-                    self.out.settings = crate::model::digest(&(self.out.settings, &active));
-                }
-                _ => {
-                    let mut configs: Vec<_> = active.iter().map(|it| it.config).collect();
-                    configs.dedup();
-                    let (name, config) = (filter.name.clone(), crate::model::digest(&configs));
-                    certain.push(ActiveFilter { name, config });
-                }
+            if configs.contains(&None) {
+                of_some_clusters.push(configs);
+            } else {
+                configs.dedup();
+                certain.push(ActiveFilter {
+                    name: filter.name.clone(),
+                    config: digest(&configs),
+                });
             }
+        }
+        let varies = !of_some_clusters.is_empty();
+        if varies {
+            let name = "the filters of a weighted cluster";
+            self.out.settings.add(name, &of_some_clusters);
         }
         let names: Vec<_> = certain.iter().map(|it| it.name.clone()).collect();
         let list = if names.is_empty() {
@@ -233,7 +251,8 @@ impl<'a> Way<'a> {
             ""
         };
         self.step("filters", format_args!("{list}{more}"), None);
-        (self.out.filters, self.out.certain_filters) = ((!varies).then_some(names), certain);
+        self.out.filters = if varies { None } else { Some(names) };
+        self.out.certain_filters = certain;
     }
 }
 

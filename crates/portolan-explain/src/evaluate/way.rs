@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::mem::take;
 
-use super::{Evaluator, ListenerChoice};
+use super::{Arrival, Evaluator, ListenerChoice};
 use crate::budget::Budget;
 use crate::explanation::WayStep;
 use crate::model::FieldPlace;
@@ -30,6 +30,8 @@ pub(super) struct Way<'a> {
     /// The first reason why the rest of the way is only assumed.
     doubt: Option<String>,
     is_chain_certain: bool,
+    /// Whether Envoy sees another destination port than the one that the request connects to.
+    pub(super) has_restored_port: bool,
 }
 
 impl<'a> Way<'a> {
@@ -47,6 +49,7 @@ impl<'a> Way<'a> {
             out: Explanation::new(),
             doubt: None,
             is_chain_certain: true,
+            has_restored_port: false,
         }
     }
 
@@ -100,36 +103,59 @@ impl<'a> Way<'a> {
     }
 
     fn connect(&mut self) {
-        let (port, listeners) = (self.request.port(), &self.evaluator.listeners);
-        let (listener, address) = match self.evaluator.listener_for(self.request) {
-            ListenerChoice::One(at, address) => (&listeners[at], address),
-            ListenerChoice::Ambiguous => return self.doubt(format_args!(
+        let port = self.request.port();
+        match self.evaluator.listener_for(self.request) {
+            ListenerChoice::One(arrival) => self.arrive(arrival),
+            ListenerChoice::Ambiguous => self.doubt(format_args!(
                 "the listener for port {port} depends on the address that the client connects to"
             )),
-            ListenerChoice::Missing => {
-                if listeners.iter().any(|it| it.hands_over) {
-                    self.doubt("a listener with use_original_dst can get redirected connections");
-                }
-                let all = listeners.iter().flat_map(|it| &it.addresses).take(5);
-                let all: Vec<_> = all
-                    .map(|it| std::net::SocketAddr::from(*it).to_string())
-                    .collect();
-                if !all.is_empty() {
-                    self.step("listeners", all.join(", "), None);
-                }
-                return self.end(
-                    RequestOutcome::NoListener,
-                    format_args!("nothing listens on port {port}"),
-                );
-            }
+            ListenerChoice::Missing => self.find_no_listener(port),
+        }
+    }
+
+    fn find_no_listener(&mut self, port: u16) {
+        let listeners = &self.evaluator.listeners;
+        let sockets = listeners.iter().flat_map(|listener| &listener.addresses);
+        let shown: Vec<_> = sockets
+            .take(5)
+            .map(|socket| std::net::SocketAddr::from(*socket).to_string())
+            .collect();
+        // A gRPC client finds its listener by a name, which usually contains the host of its target.
+        let may_be_meant = |listener: &ListenerModel| {
+            listener.is_api
+                && (shown.is_empty() || listener.place.name.contains(&self.request.host))
         };
+        if listeners.iter().any(may_be_meant) {
+            return self.doubt("the evaluator does not model the listeners of gRPC clients");
+        }
+        if !shown.is_empty() {
+            self.step("listeners", shown.join(", "), None);
+        }
+        self.end(
+            RequestOutcome::NoListener,
+            format_args!("nothing listens on port {port}"),
+        );
+    }
+
+    fn arrive(&mut self, arrival: Arrival) {
+        let listeners = &self.evaluator.listeners;
+        if let Some(first) = arrival.redirected_to {
+            let place = &listeners[first].place;
+            let text = format!(
+                "assumed from port {} to listener {}",
+                arrival.port, place.name
+            );
+            self.step("redirection", text, Some(place));
+        }
+        self.has_restored_port = arrival.port != self.request.port();
+        let listener = &listeners[arrival.listener];
         self.out.listener = Some(listener.place.name.clone());
         self.step("listener", &listener.place.name, Some(&listener.place));
         if let Some(reason) = listener.unmodelled {
             return self.doubt(reason);
         }
         self.budget.spend(listener.chains.len() * 10);
-        let choice = listener.choose(self.request, address);
+        let choice = listener.choose(self.request, arrival.address, arrival.port);
         if let Some(criterion) = choice.doubt {
             self.is_chain_certain = false;
             self.doubt(format_args!("the filter chain depends on {criterion}"));

@@ -11,10 +11,11 @@ use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::TcpProxy
 use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::tcp_proxy::ClusterSpecifier;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::DownstreamTlsContext;
 
+use super::filter_work::is_idle_network_filter;
 use super::filters::{ActiveFilter, discovered};
 use super::manager::ManagerModel;
 use super::unmodelled::UnmodelledFields;
-use super::{FieldPlace, digest, extension_type};
+use super::{FieldPlace, digest, extension_type, private_type};
 
 /// The packages of the network filters that can close a connection, but do not choose its destination.
 const KEEP_THE_DESTINATION: &[&str] = &[
@@ -23,6 +24,12 @@ const KEEP_THE_DESTINATION: &[&str] = &[
     "local_ratelimit",
     "ratelimit",
     "rbac",
+];
+
+/// Istio's network filters for telemetry.
+const OF_ISTIO: &[&str] = &[
+    "envoy.tcp.metadataexchange.config.MetadataExchange",
+    "stats.PluginConfig",
 ];
 
 #[derive(Debug)]
@@ -126,19 +133,24 @@ impl ListenerChain {
                     .unwrap_or_else(|| ChainEnd::Unmodelled(unmodelled()));
                 break;
             }
-            let package = extension_type(&config).strip_prefix("filters.network.");
-            if !package
-                .and_then(|it| it.split('.').next())
-                .is_some_and(|it| KEEP_THE_DESTINATION.contains(&it))
-            {
+            if !keeps_the_destination(&config) {
                 content.doubt.get_or_insert_with(unmodelled);
             }
-            content.filters.push(ActiveFilter {
-                name: name.clone(),
-                config: digest(&config.value),
-            });
+            if !is_idle_network_filter(&config) {
+                content.filters.push(ActiveFilter {
+                    name: name.clone(),
+                    config: digest(&(&config.type_url, &config.value)),
+                });
+            }
         }
         content
+    }
+}
+
+fn keeps_the_destination(config: &Any) -> bool {
+    match extension_type(config).strip_prefix("filters.network.") {
+        Some(name) => KEEP_THE_DESTINATION.contains(&name.split('.').next().unwrap_or_default()),
+        None => OF_ISTIO.contains(&private_type(config)),
     }
 }
 

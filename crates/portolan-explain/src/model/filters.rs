@@ -1,6 +1,7 @@
 //! HTTP filters: which of them run for a route, and which can change the route.
 
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 
 use portolan_core::Snapshot;
 use portolan_core::well_known::EXTENSION_CONFIG;
@@ -8,18 +9,20 @@ use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::{ExtensionConfigSource, TypedExtensionConfig};
 use portolan_types::envoy::config::route::v3::FilterConfig;
 use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::JwtAuthentication;
-use portolan_types::envoy::extensions::filters::http::rbac::v3::RbacPerRoute;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::{
     HttpFilter, http_filter,
 };
 use prost::Message;
 
-use super::{digest, extension_type};
+use super::filter_work::FilterWork;
+use super::{digest, extension_type, http_type, private_type};
+use crate::budget::Budget;
 
 /// The packages of the filters that can answer a request, but never choose its route again.
 const KEEP_THE_ROUTE: &[&str] = &[
     "adaptive_concurrency",
     "admission_control",
+    "api_key_auth",
     "bandwidth_limit",
     "basic_auth",
     "buffer",
@@ -33,13 +36,22 @@ const KEEP_THE_ROUTE: &[&str] = &[
     "grpc_stats",
     "grpc_web",
     "header_mutation",
+    "header_to_metadata",
     "health_check",
     "local_ratelimit",
+    "oauth2",
     "ratelimit",
     "rbac",
     "set_metadata",
     "stateful_session",
     "tap",
+];
+
+/// Istio's filters for telemetry and for the ALPN of the upstream connection. They keep the route too.
+const OF_ISTIO: &[&str] = &[
+    "io.istio.http.peer_metadata.Config",
+    "istio.envoy.config.filter.http.alpn.v2alpha1.FilterConfig",
+    "stats.PluginConfig",
 ];
 
 /// The per-route messages whose first field is `disabled`.
@@ -53,13 +65,14 @@ const HAVE_A_SWITCH: &[&str] = &[
     "stateful_session.v3.StatefulSessionPerRoute",
 ];
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Debug)]
 pub(crate) struct ChainedFilter {
     pub(crate) name: String,
     pub(crate) is_router: bool,
     pub(crate) keeps_the_route: bool,
     is_disabled: bool,
     pub(crate) config: u64,
+    pub(crate) work: FilterWork,
 }
 
 /// A filter that a request passes, with the digest of its configuration for this request.
@@ -71,7 +84,7 @@ pub(crate) struct ActiveFilter {
 
 pub(crate) type Overrides = BTreeMap<String, Any>;
 
-// `portolan-types` has most filters only with a feature, so these two messages name the fields that matter.
+// `portolan-types` has most filters only with a feature, so these messages name the fields that matter.
 #[derive(Clone, PartialEq, Message)]
 struct PerRouteSwitch {
     #[prost(bool, tag = "1")]
@@ -82,6 +95,8 @@ struct PerRouteSwitch {
 struct ExtAuthzRouting {
     #[prost(bool, tag = "6")]
     clear_route_cache: bool,
+    #[prost(string, repeated, tag = "34")]
+    clear_route_cache_headers: Vec<String>,
 }
 
 impl ChainedFilter {
@@ -103,21 +118,49 @@ impl ChainedFilter {
             keeps_the_route: keeps_the_route(&config),
             is_disabled: filter.disabled,
             config: digest(&(&config.type_url, &config.value)),
+            work: FilterWork::new(&config),
         }
     }
 
-    /// `None` if the filter is off. The most specific overrides are first.
-    pub(crate) fn active(&self, levels: &[&Overrides]) -> Option<ActiveFilter> {
+    /// `None` if the filter is off, or has nothing to do for this path. The most specific overrides are first.
+    pub(crate) fn active(
+        &self,
+        levels: &[&Overrides],
+        path: &str,
+        budget: &Budget,
+    ) -> Option<ActiveFilter> {
         let own: Vec<_> = levels
             .iter()
             .filter_map(|level| level.get(&self.name))
             .collect();
-        let is_off = own.first().map_or(self.is_disabled, |it| switches_off(it));
-        let own: Vec<_> = own.iter().map(|it| (&it.type_url, &it.value)).collect();
-        (!is_off).then(|| ActiveFilter {
+        let is_disabled = match own.first() {
+            Some(entry) => entry
+                .unpack::<FilterConfig>()
+                .is_ok_and(|wrapper| wrapper.disabled),
+            None => self.is_disabled,
+        };
+        if is_disabled {
+            return None;
+        }
+        // An entry without a configuration only enables the filter, so a less specific one can still configure it.
+        let of_route = own.iter().find_map(|entry| configuration_in(entry));
+        if of_route.as_ref().is_some_and(switches_off)
+            || !self.work.applies(of_route.as_ref(), path, budget)
+        {
+            return None;
+        }
+        let encoded = own.iter().map(|entry| (&entry.type_url, &entry.value));
+        Some(ActiveFilter {
             name: self.name.clone(),
-            config: digest(&(self.config, own)),
+            config: digest(&(self.config, encoded.collect::<Vec<_>>())),
         })
+    }
+}
+
+/// The other fields follow from the name and the configuration.
+impl Hash for ChainedFilter {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.name, self.is_disabled, self.config).hash(state);
     }
 }
 
@@ -137,37 +180,31 @@ pub(crate) fn discovered(
     }
 }
 
-fn http_type(config: &Any) -> &str {
-    extension_type(config)
-        .strip_prefix("filters.http.")
-        .unwrap_or_default()
-}
-
 fn keeps_the_route(config: &Any) -> bool {
     let value = config.value.clone();
     match http_type(config).split('.').next().unwrap_or_default() {
-        "ext_authz" => ExtAuthzRouting::decode(value).is_ok_and(|it| !it.clear_route_cache),
-        "jwt_authn" => JwtAuthentication::decode(value).is_ok_and(|it| {
-            it.providers
-                .values()
-                .all(|provider| !provider.clear_route_cache)
+        "ext_authz" => ExtAuthzRouting::decode(value).is_ok_and(|authz| {
+            !authz.clear_route_cache && authz.clear_route_cache_headers.is_empty()
         }),
-        package => KEEP_THE_ROUTE.contains(&package),
+        "jwt_authn" => JwtAuthentication::decode(value).is_ok_and(|jwt| {
+            let mut providers = jwt.providers.values();
+            providers.all(|provider| !provider.clear_route_cache)
+        }),
+        package => KEEP_THE_ROUTE.contains(&package) || OF_ISTIO.contains(&private_type(config)),
     }
 }
 
-fn switches_off(config: &Any) -> bool {
-    let is_off = |config: &Any| match http_type(config) {
-        "rbac.v3.RBACPerRoute" => {
-            RbacPerRoute::decode(config.value.clone()).is_ok_and(|it| it.rbac.is_none())
-        }
-        name if HAVE_A_SWITCH.contains(&name) => {
-            PerRouteSwitch::decode(config.value.clone()).is_ok_and(|it| it.disabled)
-        }
-        _ => false,
+/// The configuration in an entry of `typed_per_filter_config`, without its wrapper.
+fn configuration_in(entry: &Any) -> Option<Any> {
+    let Ok(wrapper) = entry.unpack::<FilterConfig>() else {
+        return Some(entry.clone());
     };
-    match config.unpack::<FilterConfig>() {
-        Ok(wrapper) => wrapper.disabled || wrapper.config.as_ref().is_some_and(is_off),
-        Err(_) => is_off(config),
-    }
+    wrapper
+        .config
+        .filter(|config| !wrapper.disabled && !config.type_url.is_empty())
+}
+
+fn switches_off(config: &Any) -> bool {
+    HAVE_A_SWITCH.contains(&http_type(config))
+        && PerRouteSwitch::decode(config.value.clone()).is_ok_and(|switch| switch.disabled)
 }

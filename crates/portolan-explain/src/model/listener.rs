@@ -7,7 +7,10 @@ use portolan_core::Resource;
 use portolan_types::envoy::config::core::v3::socket_address::PortSpecifier;
 use portolan_types::envoy::config::core::v3::{Address, CidrRange, address};
 use portolan_types::envoy::config::listener::v3::listener_filter::ConfigType;
-use portolan_types::envoy::config::listener::v3::{FilterChainMatch, Listener};
+use portolan_types::envoy::config::listener::v3::listener_filter_chain_match_predicate::Rule;
+use portolan_types::envoy::config::listener::v3::{
+    FilterChainMatch, Listener, ListenerFilter, ListenerFilterChainMatchPredicate,
+};
 use prost::Message as _;
 
 use super::chain::ListenerChain;
@@ -22,7 +25,12 @@ pub(crate) struct ListenerModel {
     /// Only those for TCP.
     pub(crate) addresses: Vec<(IpAddr, u16)>,
     pub(crate) is_bound: bool,
+    /// With `use_original_dst`, a redirected connection goes to the listener for its destination, if there is one.
     pub(crate) hands_over: bool,
+    /// Whether the chains see the destination that a redirected connection had.
+    pub(crate) restores_destination: bool,
+    /// An API listener, as proxyless gRPC clients have.
+    pub(crate) is_api: bool,
     /// The default chain is the last one.
     pub(crate) chains: Vec<ListenerChain>,
     /// The listener filters other than the inspectors.
@@ -31,8 +39,14 @@ pub(crate) struct ListenerModel {
     pub(crate) unmodelled: Option<&'static str>,
     pub(crate) other_fields: UnmodelledFields,
     has_default: bool,
-    inspects_tls: bool,
-    inspects_http: bool,
+    tls_inspectors: Vec<Inspector>,
+    http_inspectors: Vec<Inspector>,
+}
+
+#[derive(Debug)]
+struct Inspector {
+    /// The destination ports for which it does not run.
+    disabled_for: Option<ListenerFilterChainMatchPredicate>,
 }
 
 /// The chain for a connection. With a doubt, it is the one for a client that meets none of the undecided criteria.
@@ -67,6 +81,8 @@ impl ListenerModel {
             addresses,
             is_bound: listener.bind_to_port.or(old_bind).unwrap_or(true),
             hands_over: listener.use_original_dst == Some(true),
+            restores_destination: listener.use_original_dst == Some(true),
+            is_api: listener.api_listener.is_some(),
             chains: chains
                 .map(|(field, it)| ListenerChain::new(it, place.field(field)))
                 .collect(),
@@ -76,32 +92,11 @@ impl ListenerModel {
             other_fields: UnmodelledFields::default(),
             place,
             has_default,
-            inspects_tls: false,
-            inspects_http: false,
+            tls_inspectors: Vec::new(),
+            http_inspectors: Vec::new(),
         };
         for filter in &listener.listener_filters {
-            let kind = match &filter.config_type {
-                Some(ConfigType::TypedConfig(config)) => extension_type(config),
-                Some(ConfigType::ConfigDiscovery(_)) => "",
-                None => filter.name.strip_prefix("envoy.").unwrap_or_default(),
-            };
-            let package = kind
-                .strip_prefix("filters.listener.")
-                .and_then(|it| it.split('.').next());
-            match package {
-                _ if filter.filter_disabled.is_some() => {
-                    model.unmodelled = Some("a listener filter has filter_disabled")
-                }
-                Some("tls_inspector") => model.inspects_tls = true,
-                Some("http_inspector") => model.inspects_http = true,
-                Some("local_ratelimit" | "original_dst" | "original_src" | "proxy_protocol") => {
-                    model.filters.push(ActiveFilter {
-                        name: filter.name.clone(),
-                        config: digest(&filter.encode_to_vec()),
-                    });
-                }
-                _ => model.unmodelled = Some("the evaluator does not model a listener filter"),
-            }
+            model.add_filter(filter);
         }
         let is_listed = |name: &str| model.filters.iter().any(|it| it.name == name);
         listener.listener_filters.retain(|it| !is_listed(&it.name));
@@ -109,14 +104,65 @@ impl ListenerModel {
         model
     }
 
-    /// `address` is the destination, if it is known.
-    pub(crate) fn choose(&self, request: &HttpRequest, address: Option<IpAddr>) -> ChainChoice {
+    fn add_filter(&mut self, filter: &ListenerFilter) {
+        let kind = match &filter.config_type {
+            Some(ConfigType::TypedConfig(config)) => extension_type(config),
+            Some(ConfigType::ConfigDiscovery(_)) => "",
+            None => filter.name.strip_prefix("envoy.").unwrap_or_default(),
+        };
+        let name = kind.strip_prefix("filters.listener.").unwrap_or_default();
+        let package = name.split('.').next().unwrap_or_default();
+        let disabled_for = filter.filter_disabled.clone();
+        match package {
+            "tls_inspector" => self.tls_inspectors.push(Inspector { disabled_for }),
+            "http_inspector" => self.http_inspectors.push(Inspector { disabled_for }),
+            _ if disabled_for.is_some() => {
+                self.unmodelled = Some("a listener filter has filter_disabled");
+            }
+            "local_ratelimit" | "original_dst" | "original_src" | "proxy_protocol" => {
+                if package == "original_dst" {
+                    self.add_original_dst();
+                }
+                // Without the name, so that `plan` recognizes a renamed filter.
+                let nameless = ListenerFilter {
+                    name: String::new(),
+                    ..filter.clone()
+                };
+                self.filters.push(ActiveFilter {
+                    name: filter.name.clone(),
+                    config: digest(&(package, nameless.encode_to_vec())),
+                });
+            }
+            _ => self.unmodelled = Some("the evaluator does not model a listener filter"),
+        }
+    }
+
+    fn add_original_dst(&mut self) {
+        let mut earlier = self.tls_inspectors.iter().chain(&self.http_inspectors);
+        if !self.restores_destination && earlier.any(|inspector| inspector.disabled_for.is_some()) {
+            self.unmodelled =
+                Some("an inspector has filter_disabled, and runs before original_dst");
+        }
+        self.restores_destination = true;
+    }
+
+    /// `address` and `port` are the destination. The address can be unknown.
+    pub(crate) fn choose(
+        &self,
+        request: &HttpRequest,
+        address: Option<IpAddr>,
+        port: u16,
+    ) -> ChainChoice {
+        let runs =
+            |inspectors: &[Inspector]| inspectors.iter().any(|inspector| inspector.runs_for(port));
+        let is_inspected = request.is_tls && runs(&self.tls_inspectors);
+        let is_detected_as_http = !request.is_tls && runs(&self.http_inspectors);
         let matched = &self.chains[..self.chains.len() - usize::from(self.has_default)];
         let mut chains = Narrowing {
             left: matched.iter().map(|it| &it.matcher).enumerate().collect(),
             doubt: None,
         };
-        let port = u32::from(request.port());
+        let port = u32::from(port);
         chains.keep(|it| {
             it.destination_port
                 .map_or(Some(0), |own| (own == port).then_some(1))
@@ -127,7 +173,6 @@ impl ListenerModel {
                 !it.prefix_ranges.is_empty()
             }),
         }
-        let is_inspected = self.inspects_tls && request.is_tls;
         let name = Some(request.server_name()).filter(|_| is_inspected);
         chains.keep(|it| name_rank(&it.server_names, name.as_deref().unwrap_or_default()));
         let transport = if is_inspected { "tls" } else { "raw_buffer" };
@@ -135,11 +180,13 @@ impl ListenerModel {
             "" => Some(0),
             own => (own == transport).then_some(1),
         });
-        match is_inspected || (self.inspects_http && !request.is_tls) {
-            true => chains.undecided("the client's application protocols", |it| {
-                !it.application_protocols.is_empty()
-            }),
-            false => chains.keep(|it| it.application_protocols.is_empty().then_some(0)),
+        if is_inspected {
+            chains.undecided("the client's application protocols", |matcher| {
+                !matcher.application_protocols.is_empty()
+            });
+        } else {
+            chains
+                .keep(|matcher| protocol_rank(&matcher.application_protocols, is_detected_as_http));
         }
         chains.undecided("the client's address", |it| {
             it.source_type != 0
@@ -152,6 +199,13 @@ impl ListenerModel {
             chain: chains.left.first().map(|(at, _)| *at).or(default),
             doubt: chains.doubt,
         }
+    }
+}
+
+impl Inspector {
+    fn runs_for(&self, port: u16) -> bool {
+        let disabled_for = self.disabled_for.as_ref();
+        !disabled_for.is_some_and(|predicate| matches_port(predicate, port))
     }
 }
 
@@ -169,6 +223,32 @@ impl Narrowing<'_> {
         if self.left.len() < before {
             self.doubt.get_or_insert(criterion);
         }
+    }
+}
+
+/// The decoder limits the depth of the recursion.
+fn matches_port(predicate: &ListenerFilterChainMatchPredicate, port: u16) -> bool {
+    let matches = |inner| matches_port(inner, port);
+    match &predicate.rule {
+        Some(Rule::OrMatch(set)) => set.rules.iter().any(matches),
+        Some(Rule::AndMatch(set)) => set.rules.iter().all(matches),
+        Some(Rule::NotMatch(inner)) => !matches_port(inner, port),
+        Some(Rule::DestinationPortRange(range)) => {
+            (range.start..range.end).contains(&i32::from(port))
+        }
+        Some(Rule::AnyMatch(_)) => true,
+        None => false,
+    }
+}
+
+/// The HTTP inspector gives our requests the protocol `http/1.1`. Without it, a plain connection has none.
+fn protocol_rank(protocols: &[String], is_detected_as_http: bool) -> Option<usize> {
+    if protocols.is_empty() {
+        Some(0)
+    } else if is_detected_as_http && protocols.iter().any(|protocol| protocol == "http/1.1") {
+        Some(1)
+    } else {
+        None
     }
 }
 

@@ -69,7 +69,7 @@ pub(crate) struct IntakeRules {
     escaped_slashes: EscapedSlashes,
     underscores: Underscores,
     strips_any_port: bool,
-    strips_own_port: bool,
+    pub(crate) strips_own_port: bool,
     strips_dot: bool,
     trusts_forwarded_proto: bool,
     scheme: Option<String>,

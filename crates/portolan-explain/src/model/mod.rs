@@ -1,6 +1,7 @@
 //! Envoy's configuration in the form that evaluation and search need. Each part is decoded at its first use.
 
 pub(crate) mod chain;
+pub(crate) mod filter_work;
 pub(crate) mod filters;
 pub(crate) mod listener;
 pub(crate) mod manager;
@@ -16,6 +17,7 @@ use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use portolan_core::Resource;
+use portolan_core::internal::protobuf;
 use portolan_types::Any;
 use serde::Serialize;
 
@@ -58,4 +60,24 @@ pub(crate) fn digest(value: &impl Hash) -> u64 {
 pub(crate) fn extension_type(config: &Any) -> &str {
     let name = config.type_url.rsplit('/').next().unwrap_or_default();
     name.strip_prefix("envoy.extensions.").unwrap_or(name)
+}
+
+/// The name of an HTTP filter's message, from its package on. Empty for another extension.
+pub(crate) fn http_type(config: &Any) -> &str {
+    extension_type(config)
+        .strip_prefix("filters.http.")
+        .unwrap_or_default()
+}
+
+/// The name of the message, or of the one that a `TypedStruct` stands for. Files have private types only in that form.
+pub(crate) fn private_type(config: &Any) -> &str {
+    let name = extension_type(config);
+    if !["xds.type.v3.TypedStruct", "udpa.type.v1.TypedStruct"].contains(&name) {
+        return name;
+    }
+    let url = protobuf::repeated(&config.value, 1)
+        .last()
+        .unwrap_or_default();
+    let url = str::from_utf8(url).unwrap_or_default();
+    url.rsplit('/').next().unwrap_or_default()
 }

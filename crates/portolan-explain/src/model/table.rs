@@ -10,8 +10,9 @@ use portolan_core::well_known::VIRTUAL_HOST;
 use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
 use prost::Message as _;
 
+use super::FieldPlace;
 use super::rule::RouteRule;
-use super::{FieldPlace, digest};
+use super::unmodelled::{UnmodelledFields, name_fields};
 use crate::request::split_port;
 
 #[derive(Debug)]
@@ -20,8 +21,7 @@ pub(crate) struct RouteTable {
     pub(crate) config: RouteConfiguration,
     pub(crate) place: FieldPlace,
     pub(crate) hosts: Vec<HostRoutes>,
-    /// The digest of the fields that the evaluator does not model.
-    pub(crate) settings: u64,
+    pub(crate) settings: UnmodelledFields,
     exact: HashMap<String, usize>,
     suffixes: HashMap<String, usize>,
     prefixes: HashMap<String, usize>,
@@ -70,15 +70,8 @@ impl RouteTable {
         let hosts = own.chain(discovered);
         let hosts = hosts.map(|(host, place)| HostRoutes::new(host, place, ignores_parameters));
         let hosts = hosts.collect();
-        let unmodelled = RouteConfiguration {
-            typed_per_filter_config: BTreeMap::new(),
-            ignore_port_in_host_matching: false,
-            ignore_path_parameters_in_path_matching: false,
-            validate_clusters: None,
-            ..config.clone()
-        };
         let mut table = Self {
-            settings: digest(&unmodelled.encode_to_vec()),
+            settings: settings_of(&config),
             config,
             place,
             hosts,
@@ -123,6 +116,25 @@ impl RouteTable {
         let at = suffix().or_else(prefix).copied().or(self.fallback)?;
         Some((at, false))
     }
+}
+
+fn settings_of(config: &RouteConfiguration) -> UnmodelledFields {
+    let mut rest = RouteConfiguration {
+        typed_per_filter_config: BTreeMap::new(),
+        ignore_port_in_host_matching: false,
+        ignore_path_parameters_in_path_matching: false,
+        validate_clusters: None,
+        ..config.clone()
+    };
+    let mut settings = UnmodelledFields::default();
+    name_fields!(settings, rest as RouteConfiguration, " of the route configuration":
+        request_headers_to_add, request_headers_to_remove, response_headers_to_add, response_headers_to_remove,
+        internal_only_headers, most_specific_header_mutations_wins, request_mirror_policies, vhds, metadata);
+    settings.add(
+        "a rare field of the route configuration",
+        &rest.encode_to_vec(),
+    );
+    settings
 }
 
 impl HostRoutes {

@@ -20,20 +20,50 @@ use super::digest;
 use super::filters::ChainedFilter;
 
 /// Digests, each with the name of its part for the user.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct UnmodelledFields(Vec<(&'static str, u64)>);
 
-/// Moves fields out of a message, so that a gap can name them.
+/// Moves fields out of a message, so that a report can name them. A text after the type follows each name.
 macro_rules! name_fields {
-    ($all:ident, $message:ident as $type:ident: $($field:ident),+) => {$(
-        let alone = $type { $field: take(&mut $message.$field), ..$type::default() };
-        $all.add(stringify!($field), &alone.encode_to_vec());
-    )+};
+    ($all:ident, $message:ident as $type:ident: $($field:ident),+) => {
+        name_fields!($all, $message as $type, "": $($field),+)
+    };
+    ($all:ident, $message:ident as $type:ident, $place:literal: $($field:ident),+) => {{$(
+        let name = concat!(stringify!($field), $place);
+        match $crate::model::unmodelled::take_if_set(&mut $message.$field) {
+            Some($field) => $all.add(name, &$type { $field, ..$type::default() }.encode_to_vec()),
+            None => $all.add_unset(name),
+        }
+    )+}};
+}
+pub(crate) use name_fields;
+
+const UNSET: u64 = 0;
+
+pub(crate) fn take_if_set<T: Default + PartialEq>(field: &mut T) -> Option<T> {
+    Some(take(field)).filter(|value| *value != T::default())
 }
 
 impl UnmodelledFields {
     pub(crate) fn add(&mut self, name: &'static str, value: &impl Hash) {
         self.0.push((name, digest(value)));
+    }
+
+    pub(crate) fn add_unset(&mut self, name: &'static str) {
+        self.0.push((name, UNSET));
+    }
+
+    /// The parts with different content. A part that only one has counts as unset in the other.
+    pub(crate) fn differences(&self, new: &Self) -> Vec<&'static str> {
+        let mut names = Vec::new();
+        for (one, other) in [(self, new), (new, self)] {
+            for part @ (name, content) in &one.0 {
+                if *content != UNSET && !other.0.contains(part) && !names.contains(name) {
+                    names.push(*name);
+                }
+            }
+        }
+        names
     }
 
     /// The parts that both have, with different content. A part that only one has changes the modelled way too.
@@ -51,7 +81,10 @@ impl UnmodelledFields {
             options.extend(further.encode_to_vec());
         }
         self.add("the options of an address", &options);
-        name_fields!(self, listener as Listener: listener_filters, use_original_dst);
+        name_fields!(self, listener as Listener:
+            listener_filters, use_original_dst, listener_filters_timeout, continue_on_listener_filters_timeout,
+            per_connection_buffer_limit_bytes, metadata, drain_type, transparent, freebind, socket_options, tcp_keepalive,
+            traffic_direction, connection_balance_config, enable_reuse_port, tcp_backlog_size, ignore_global_conn_limit);
         let rest = Listener {
             name: String::new(),
             bind_to_port: None,
@@ -98,6 +131,9 @@ impl UnmodelledFields {
         }
         proxy.stat_prefix.clear();
         proxy.access_log.clear();
+        name_fields!(self, proxy as TcpProxy:
+            idle_timeout, max_connect_attempts, max_downstream_connection_duration, metadata_match, hash_policy,
+            tunneling_config, on_demand);
         self.add(
             "the TCP proxy's settings",
             &(proxy.encode_to_vec(), subsets),
@@ -135,7 +171,11 @@ impl UnmodelledFields {
             codec_type, common_http_protocol_options, http_protocol_options, http2_protocol_options,
             max_request_headers_kb, stream_idle_timeout, request_timeout, use_remote_address,
             xff_num_trusted_hops, original_ip_detection_extensions, early_header_mutation_extensions,
-            internal_address_config, forward_client_cert_details, local_reply_config, tracing);
+            internal_address_config, forward_client_cert_details, local_reply_config, tracing,
+            http3_protocol_options, request_headers_timeout, drain_timeout, delayed_close_timeout, server_name,
+            server_header_transformation, scheme_header_transformation, via, add_user_agent, skip_xff_append,
+            generate_request_id, preserve_external_request_id, always_set_request_id_in_response, request_id_extension,
+            set_current_client_cert_details, proxy_100_continue, append_x_forwarded_port, typed_header_validation_config);
         let rest = HttpConnectionManager {
             http_filters: Vec::new(),
             upgrade_configs: Vec::new(),

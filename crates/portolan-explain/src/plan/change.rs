@@ -25,7 +25,7 @@ pub struct RequestChange {
 pub enum RequestChangeKind {
     /// A request that was served gets an error from Envoy, or no connection.
     Lost,
-    /// A filter or the demand for a client certificate no longer applies.
+    /// A filter or the demand for a client certificate no longer applies, or the filter no longer has a rule for the request.
     FilterLost,
     /// Envoy answered with an error other than "no route", and now serves the request.
     Opened,
@@ -158,15 +158,31 @@ fn difference(old: &Explanation, new: &Explanation) -> Option<(RequestChangeKind
         (false, true) => both(Kind::Lost),
         (true, false) if is_absent(old) => both(Kind::Gained),
         (true, false) => both(Kind::Opened),
-        (true, true) if is_same_end && old.settings != new.settings => Some((
-            Kind::Settings,
-            format!("{new}, with other settings of the route"),
-        )),
-        (true, true) if is_same_end => (old.filters != new.filters)
-            .then(|| (Kind::Settings, format!("{new}, with other filters"))),
+        (true, true) if is_same_end => difference_of_errors(old, new),
         (true, true) => both(Kind::Response),
         (false, false) => difference_of_served(old, new, is_same_end),
     }
+}
+
+/// Both sides answer with the same error.
+fn difference_of_errors(
+    old: &Explanation,
+    new: &Explanation,
+) -> Option<(RequestChangeKind, String)> {
+    if let Some(difference) = difference_of_settings(old, new) {
+        return Some(difference);
+    }
+    let had = with_new_names(old.certain_filters.clone(), &new.certain_filters);
+    let names = |filters: &[ActiveFilter]| -> Vec<String> {
+        filters.iter().map(|filter| filter.name.clone()).collect()
+    };
+    if names(&had) == names(&new.certain_filters) {
+        return None;
+    }
+    Some((
+        RequestChangeKind::Settings,
+        format!("{new}, with other filters"),
+    ))
 }
 
 fn difference_of_served(
@@ -176,19 +192,23 @@ fn difference_of_served(
 ) -> Option<(RequestChangeKind, String)> {
     use RequestChangeKind as Kind;
     let both = |kind| Some((kind, format!("{old} → {new}")));
-    let filters =
-        |it: &'_ Explanation| [it.connection_filters.clone(), it.certain_filters.clone()].concat();
-    let (had, has) = (filters(old), filters(new));
-    let (lost, added) = (missing(&had, &has), missing(&has, &had));
     let same = |kind, text: String| Some((kind, format!("{new}, {text}")));
-    let seen = |it: &Explanation| {
+    let filters =
+        |side: &Explanation| [&side.connection_filters[..], &side.certain_filters].concat();
+    let has = filters(new);
+    let had = with_new_names(filters(old), &has);
+    let lost = missing(&had, &has);
+    let added = missing(&has, &had);
+    let target = |side: &Explanation| {
         format!(
             "{}{}",
-            it.authority().unwrap_or("?"),
-            it.path().unwrap_or("/?")
+            side.authority().unwrap_or("?"),
+            side.path().unwrap_or("/?")
         )
     };
-    if !lost.is_empty() && (is_same_end || new.outcome == Forward) {
+    if new.missing_share > old.missing_share {
+        both(Kind::Lost)
+    } else if !lost.is_empty() && (is_same_end || new.outcome == Forward) {
         let ways = if is_same_end && old.clusters == new.clusters {
             new.to_string()
         } else {
@@ -199,50 +219,75 @@ fn difference_of_served(
         both(Kind::Response)
     } else if old.clusters != new.clusters {
         both(Kind::Backend)
-    } else if seen(old) != seen(new) {
+    } else if target(old) != target(new) {
         let is_known = [old, new]
             .iter()
-            .all(|it| it.path.is_some() && it.authority.is_some());
+            .all(|side| side.path.is_some() && side.authority.is_some());
+        let kind = if is_known {
+            Kind::Rewrite
+        } else {
+            Kind::Settings
+        };
         same(
-            if is_known {
-                Kind::Rewrite
-            } else {
-                Kind::Settings
-            },
-            format!("which gets {} → {}", seen(old), seen(new)),
+            kind,
+            format!("which gets {} → {}", target(old), target(new)),
         )
     } else if !added.is_empty() {
         same(Kind::FilterAdded, format!("now with {added}"))
     } else if had != has {
-        let changed: Vec<_> = has
-            .iter()
-            .filter(|it| !had.contains(it))
-            .map(|it| it.name.as_str())
-            .collect();
-        match changed.is_empty() {
-            true => same(
-                Kind::FilterConfig,
-                "with another order of the filters".to_owned(),
-            ),
-            false => same(
-                Kind::FilterConfig,
-                format!("with another configuration of {}", changed.join(", ")),
-            ),
-        }
+        same(Kind::FilterConfig, describe_other_configs(&had, &has))
     } else if old.shares != new.shares {
         both(Kind::Weights)
     } else {
-        same(
-            Kind::Settings,
-            "with other settings of the route".to_owned(),
-        )
-        .filter(|_| old.settings != new.settings)
+        difference_of_settings(old, new)
     }
+}
+
+fn difference_of_settings(
+    old: &Explanation,
+    new: &Explanation,
+) -> Option<(RequestChangeKind, String)> {
+    let changed = old.settings.differences(&new.settings);
+    if changed.is_empty() {
+        return None;
+    }
+    let summary = format!("{new}, with other settings: {}", changed.join(", "));
+    Some((RequestChangeKind::Settings, summary))
+}
+
+/// Both lists have the same names.
+fn describe_other_configs(had: &[ActiveFilter], has: &[ActiveFilter]) -> String {
+    let changed = has.iter().filter(|filter| !had.contains(filter));
+    let names: Vec<_> = changed.map(|filter| filter.name.as_str()).collect();
+    if names.is_empty() {
+        return "with another order of the filters".to_owned();
+    }
+    format!("with another configuration of {}", names.join(", "))
+}
+
+/// Gives each renamed filter its new name. A filter is renamed if its name ends, and a new name has the same configuration.
+fn with_new_names(mut old: Vec<ActiveFilter>, new: &[ActiveFilter]) -> Vec<ActiveFilter> {
+    for added in new {
+        if has_name(&old, &added.name) {
+            continue;
+        }
+        let is_predecessor = |filter: &&mut ActiveFilter| {
+            filter.config == added.config && !has_name(new, &filter.name)
+        };
+        if let Some(predecessor) = old.iter_mut().find(is_predecessor) {
+            predecessor.name.clone_from(&added.name);
+        }
+    }
+    old
 }
 
 /// The names in the first list that the second one lacks.
 fn missing(these: &[ActiveFilter], from: &[ActiveFilter]) -> String {
-    let names = these.iter().map(|it| it.name.as_str());
-    let names = names.filter(|name| from.iter().all(|it| it.name != *name));
+    let names = these.iter().map(|filter| filter.name.as_str());
+    let names = names.filter(|name| !has_name(from, name));
     names.collect::<Vec<_>>().join(", ")
+}
+
+fn has_name(filters: &[ActiveFilter], name: &str) -> bool {
+    filters.iter().any(|filter| filter.name == name)
 }

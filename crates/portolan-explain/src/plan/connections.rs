@@ -3,7 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use portolan_core::well_known::LISTENER;
+use prost::Message as _;
+
 use super::ImpactSearch;
+use super::reach::ChangedNames;
 use crate::evaluate::ListenerChoice;
 use crate::model::chain::{ChainContent, ChainEnd, ListenerChain};
 use crate::model::listener::ListenerModel;
@@ -13,6 +17,17 @@ use crate::{Evaluator, HttpRequest};
 /// A name that no configuration has.
 pub(super) const OTHER_NAME: &str = "other.invalid";
 
+/// A destination port that stands for those that no filter chain names.
+const OTHER_PORT: u16 = 1;
+
+/// The destination of a connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Destination {
+    port: u16,
+    /// The port of the listener to which the connection is redirected, if the request has to name it.
+    redirected_to: Option<u16>,
+}
+
 /// The positions of a listener and of its chain.
 type ChainId = (usize, usize);
 
@@ -20,20 +35,15 @@ type ReachedChain<'a> = (&'a ListenerModel, &'a ListenerChain, &'a ChainContent)
 
 impl<'a> ImpactSearch<'a> {
     pub(super) fn compare_connections(&mut self) {
-        let mut ports = BTreeMap::<u16, Vec<&'a ListenerModel>>::new();
-        for listener in self.sides.iter().flat_map(|side| &side.listeners) {
-            for (_, port) in &listener.addresses {
-                ports.entry(*port).or_default().push(listener);
-            }
-        }
         let mut reached = [HashSet::new(), HashSet::new()];
-        for (port, listeners) in ports {
-            let (mut seen, names) = (HashSet::new(), server_names(&listeners));
-            let addresses = self.addresses(port, &listeners).into_iter();
+        for (destination, listeners) in destinations(self.sides) {
+            let mut seen = HashSet::new();
+            let names = server_names(&listeners);
+            let addresses = self.addresses(destination.port, &listeners).into_iter();
             let connections = addresses.flat_map(|address| {
                 names
                     .iter()
-                    .map(move |name| connection(address, port, name.as_deref()))
+                    .map(move |name| connection(address, destination, name.as_deref()))
             });
             let chains: usize = listeners.iter().map(|it| it.chains.len()).sum();
             for request in connections {
@@ -107,7 +117,9 @@ impl<'a> ImpactSearch<'a> {
             )
         };
         for chain in chains.into_iter().flatten() {
-            if let ChainEnd::Unmodelled(reason) = &chain.2.end {
+            if let ChainEnd::Unmodelled(reason) = &chain.2.end
+                && self.is_affected(chain.0, Some(chain.1))
+            {
                 self.gap(format!(
                     "{} is not searched, because {reason}",
                     title(chain)
@@ -132,18 +144,25 @@ impl<'a> ImpactSearch<'a> {
 
     /// `None` if the address does not matter.
     fn addresses(&self, port: u16, listeners: &[&ListenerModel]) -> Vec<Option<IpAddr>> {
-        let bound = listeners
-            .iter()
-            .flat_map(|it| &it.addresses)
-            .filter(|it| it.1 == port);
-        let mut all: BTreeSet<_> = bound.map(|it| it.0).collect();
-        let ranges = listeners
-            .iter()
-            .flat_map(|it| &it.chains)
-            .flat_map(|it| &it.matcher.prefix_ranges);
-        all.extend(ranges.filter_map(|range| range.address_prefix.parse::<IpAddr>().ok()));
+        let mut all = BTreeSet::new();
+        let mut needs_address = false;
+        for listener in listeners {
+            for (address, _) in listener.addresses.iter().filter(|own| own.1 == port) {
+                all.insert(*address);
+                // A sidecar has other destinations on this port too.
+                needs_address |= !listener.is_bound && !address.is_unspecified();
+            }
+            if listener.restores_destination {
+                all.insert(Ipv4Addr::UNSPECIFIED.into());
+            }
+            let ranges = listener
+                .chains
+                .iter()
+                .flat_map(|chain| &chain.matcher.prefix_ranges);
+            all.extend(ranges.filter_map(|range| range.address_prefix.parse::<IpAddr>().ok()));
+        }
         self.budget.spend(all.len());
-        if all.len() == 1 {
+        if all.len() == 1 && !needs_address {
             return vec![None];
         }
         // The ranges for documentation stand for any address.
@@ -160,29 +179,100 @@ impl<'a> ImpactSearch<'a> {
     fn note_unreached(&mut self, side: &Evaluator, reached: &HashSet<ChainId>) {
         for (at, listener) in side.listeners.iter().enumerate() {
             let name = &listener.place.name;
-            let unreached =
-                (0..listener.chains.len()).filter(|chain| !reached.contains(&(at, *chain)));
-            // A default chain can be unreachable by design.
-            let mut unreached = unreached
-                .map(|at| &listener.chains[at])
-                .filter(|it| it.place.path != "default_filter_chain");
-            if listener.addresses.is_empty() {
-                self.gap(format!(
-                    "listener {name} has no TCP port, and is not searched"
-                ));
-            } else if let Some(reason) = listener.unmodelled {
-                self.gap(format!("listener {name} is not searched, because {reason}"));
-            } else if let Some(chain) = unreached.next() {
-                let (chain, more) = (chain.title(), unreached.count());
-                let more = if more > 0 {
-                    format!(" and {more} more")
-                } else {
-                    String::new()
-                };
-                self.gap(format!("the search has found no connection for filter chain {chain}{more} of listener {name}"));
+            if listener.addresses.is_empty() || listener.unmodelled.is_some() {
+                if !self.is_affected(listener, None) {
+                    continue;
+                }
+                self.gap(match listener.unmodelled {
+                    Some(reason) if !listener.addresses.is_empty() => {
+                        format!("listener {name} is not searched, because {reason}")
+                    }
+                    _ => format!("listener {name} has no TCP port, and is not searched"),
+                });
+                continue;
             }
+            let mut unreached = Vec::new();
+            for (position, chain) in listener.chains.iter().enumerate() {
+                // A default chain can be unreachable by design.
+                let is_default = chain.place.path == "default_filter_chain";
+                if !is_default
+                    && !reached.contains(&(at, position))
+                    && self.is_affected(listener, Some(chain))
+                {
+                    unreached.push(chain.title());
+                }
+            }
+            let chains = match unreached[..] {
+                [] => continue,
+                [only] => only.to_owned(),
+                [first, ..] => format!("{first} and {} more", unreached.len() - 1),
+            };
+            self.gap(format!(
+                "the search has found no connection for filter chain {chains} of listener {name}"
+            ));
         }
     }
+
+    /// Whether the listener has changed, or a resource that it can use. With a chain, only the references of that chain count.
+    fn is_affected(&self, listener: &ListenerModel, chain: Option<&ListenerChain>) -> bool {
+        let [old, new] = self.sides.map(|side| &side.snapshot);
+        let versions =
+            [old, new].map(|side| side.lookup(&LISTENER, &listener.place.name).present());
+        let [Some(before), Some(after)] = versions else {
+            return true;
+        };
+        if before.version() != after.version() {
+            return true;
+        }
+        let changed = self
+            .changed_names
+            .get_or_init(|| ChangedNames::new(old, new, &self.changed_clusters));
+        match chain {
+            Some(chain) => changed.occur_in(&chain.config.encode_to_vec()),
+            None => changed.occur_in(&after.body()),
+        }
+    }
+}
+
+/// The ports of the listeners, and the ports that chains match after a redirection. Each has the listeners that it can meet.
+fn destinations(sides: [&Evaluator; 2]) -> BTreeMap<Destination, Vec<&ListenerModel>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for listener in sides.into_iter().flat_map(|side| &side.listeners) {
+        let mut own = BTreeSet::new();
+        let matched_ports = listener
+            .chains
+            .iter()
+            .filter_map(|chain| chain.matcher.destination_port);
+        let matched_ports: Vec<_> = matched_ports
+            .filter_map(|port| u16::try_from(port).ok())
+            .collect();
+        for &(_, listening_port) in &listener.addresses {
+            own.insert(Destination {
+                port: listening_port,
+                redirected_to: None,
+            });
+            if !listener.restores_destination || matched_ports.is_empty() {
+                continue;
+            }
+            for &port in matched_ports.iter().chain(&[OTHER_PORT]) {
+                // A listener with `use_original_dst` takes the ports that no other listener has.
+                let is_implied = listener.hands_over || port == listening_port;
+                let redirected_to = if is_implied {
+                    None
+                } else {
+                    Some(listening_port)
+                };
+                own.insert(Destination {
+                    port,
+                    redirected_to,
+                });
+            }
+        }
+        for destination in own {
+            all.entry(destination).or_default().push(listener);
+        }
+    }
+    all
 }
 
 /// `None` is a connection without TLS.
@@ -199,24 +289,32 @@ fn server_names(listeners: &[&ListenerModel]) -> Vec<Option<String>> {
     [None].into_iter().chain(names.map(Some)).collect()
 }
 
-fn connection(address: Option<IpAddr>, port: u16, server_name: Option<&str>) -> HttpRequest {
+fn connection(
+    address: Option<IpAddr>,
+    destination: Destination,
+    server_name: Option<&str>,
+) -> HttpRequest {
     let is_tls = server_name.is_some();
     HttpRequest {
         method: "GET".to_owned(),
         is_tls,
         host: server_name.unwrap_or(OTHER_NAME).to_owned(),
-        url_port: Some(port).filter(|port| *port != default_port(is_tls)),
+        url_port: Some(destination.port).filter(|port| *port != default_port(is_tls)),
         target: "/".to_owned(),
         headers: Vec::new(),
         to_address: address,
-        to_port: None,
+        to_port: destination.redirected_to,
     }
 }
 
 fn chain_for(side: &Evaluator, request: &HttpRequest) -> Option<ChainId> {
-    let ListenerChoice::One(at, address) = side.listener_for(request) else {
+    let ListenerChoice::One(arrival) = side.listener_for(request) else {
         return None;
     };
-    let listener = Some(&side.listeners[at]).filter(|it| it.unmodelled.is_none())?;
-    Some((at, listener.choose(request, address).chain?))
+    let listener = &side.listeners[arrival.listener];
+    if listener.unmodelled.is_some() {
+        return None;
+    }
+    let choice = listener.choose(request, arrival.address, arrival.port);
+    Some((arrival.listener, choice.chain?))
 }

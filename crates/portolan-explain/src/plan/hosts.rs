@@ -67,6 +67,12 @@ impl<'a> ImpactSearch<'a> {
             ))
         });
         let reads_differently = old.zip(new).is_some_and(|(old, new)| old != new);
+        let filters = managers
+            .iter()
+            .flatten()
+            .flat_map(|manager| &manager.filters);
+        let jwt_rules = filters.flat_map(|filter| filter.work.jwt_rules());
+        let jwt_paths: Vec<_> = jwt_rules.map(|rule| &rule.path).collect();
         let mut seen = HashSet::new();
         for authority in authorities(base, tables, reads_differently) {
             if !self.budget.spend(500) {
@@ -88,6 +94,7 @@ impl<'a> ImpactSearch<'a> {
                     hosts: [0, 1].map(|at| Some(&tables[at]?.hosts[positions[at]?])),
                     is_same_above,
                     reads_differently,
+                    jwt_paths: &jwt_paths,
                 });
             }
         }

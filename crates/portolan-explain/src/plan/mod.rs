@@ -5,19 +5,23 @@
 //! change, but cannot invent one.
 
 mod change;
+mod clusters;
 mod connections;
 mod hosts;
+mod reach;
 mod routes;
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use portolan_core::well_known::{
     CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
-use portolan_core::{ResourceSet, Snapshot, TypeUrl};
+use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
 use serde::Serialize;
 
 pub use self::change::{RequestChange, RequestChangeKind};
+use self::reach::ChangedNames;
 use crate::budget::{Budget, CompiledBytes};
 use crate::evaluate::Detail;
 use crate::{Evaluator, HttpRequest};
@@ -45,6 +49,7 @@ pub struct Impact {
     changes: Vec<RequestChange>,
     omitted: usize,
     gaps: Vec<String>,
+    changed_clusters: Vec<String>,
 }
 
 impl Impact {
@@ -65,6 +70,13 @@ impl Impact {
     pub fn gaps(&self) -> &[String] {
         &self.gaps
     }
+
+    /// The clusters that both configurations have, with other settings or endpoints, as in `web: connect_timeout, endpoints`.
+    /// The evaluator does not compute the effect. After 20 clusters, a last line counts the rest.
+    #[must_use]
+    pub fn changed_clusters(&self) -> &[String] {
+        &self.changed_clusters
+    }
 }
 
 impl Evaluator {
@@ -72,19 +84,13 @@ impl Evaluator {
     /// billion steps, which are some seconds in an optimized build, and [reports](Impact::gaps) when it stops early.
     #[must_use]
     pub fn compare(&self, new: &Self) -> Impact {
-        let nothing = ResourceSet::empty();
-        let sets = |url: &TypeUrl| {
-            [self, new].map(|side| side.snapshot.set(url).unwrap_or(&nothing).clone())
-        };
-        let [old_clusters, new_clusters] = sets(&CLUSTER);
-        let clusters = new_clusters.diff_from(&old_clusters);
-        let clusters = clusters
-            .names()
-            .filter(|name| self.has_cluster(name) != new.has_cluster(name));
+        let clusters = changed_names(&self.snapshot, &new.snapshot, &CLUSTER).into_iter();
+        let clusters = clusters.filter(|name| self.has_cluster(name) != new.has_cluster(name));
         let mut search = ImpactSearch {
             sides: [self, new],
             budget: &Budget::new(STEPS, &CompiledBytes::default()),
-            changed_clusters: clusters.map(ToString::to_string).collect(),
+            changed_clusters: clusters.map(|name| name.to_string()).collect(),
+            changed_names: OnceCell::new(),
             compared: HashSet::new(),
             reported: HashSet::new(),
             found: BTreeMap::new(),
@@ -110,6 +116,14 @@ pub fn keeps_all_outcomes(previous: Option<&Snapshot>, next: &Snapshot) -> bool 
     })
 }
 
+/// The resources of a type that were added, changed or removed.
+fn changed_names(old: &Snapshot, new: &Snapshot, url: &TypeUrl) -> Vec<Name> {
+    let nothing = ResourceSet::empty();
+    let before = old.set(url).unwrap_or(&nothing);
+    let after = new.set(url).unwrap_or(&nothing);
+    after.diff_from(before).names().cloned().collect()
+}
+
 fn have_same(old: &Snapshot, new: &Snapshot, urls: &[TypeUrl]) -> bool {
     let nothing = ResourceSet::empty();
     urls.iter().all(|url| {
@@ -125,6 +139,8 @@ struct ImpactSearch<'a> {
     budget: &'a Budget,
     /// The clusters that only one side has.
     changed_clusters: HashSet<String>,
+    /// Computed for the first listener that the search leaves out.
+    changed_names: OnceCell<ChangedNames>,
     /// The digests of the pairs of route configurations with their surroundings. Many chains can share one.
     compared: HashSet<u64>,
     reported: HashSet<u64>,
@@ -212,6 +228,7 @@ impl ImpactSearch<'_> {
             changes,
             omitted,
             gaps: limit.into_iter().chain(self.gaps).collect(),
+            changed_clusters: clusters::describe(&self.sides[0].snapshot, &self.sides[1].snapshot),
         }
     }
 }

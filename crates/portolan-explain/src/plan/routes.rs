@@ -1,5 +1,6 @@
 //! The requests that can meet different routes in two virtual hosts.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use portolan_types::envoy::config::route::v3::redirect_action::PathRewriteSpecifier;
@@ -26,6 +27,8 @@ pub(super) struct HostPair<'a> {
     pub(super) is_same_above: bool,
     /// Whether the normalization of requests differs.
     pub(super) reads_differently: bool,
+    /// The paths of the JWT rules on both sides. They can divide the requests of one route.
+    pub(super) jwt_paths: &'a [&'a Clause],
 }
 
 /// The position of a route on each side. The position after the last route stands for "no route".
@@ -142,15 +145,8 @@ impl ImpactSearch<'_> {
                 return self.leave_out(pair, "whose matchers are too complex");
             }
         };
-        // A rewrite has an effect only on the paths that its regex matches.
-        for regex in routes
-            .into_iter()
-            .flatten()
-            .flat_map(rewrite_regexes)
-            .collect::<BTreeSet<_>>()
-        {
-            let clause = Clause::new(Subject::Path, TextTest::regex(&format!(".*(?:{regex}).*")));
-            if let Solution::Found(sample) = solve(&[&wanted[..], &[&clause]].concat(), true) {
+        for clause in parts_of_routes(pair, routes, &wanted) {
+            if let Solution::Found(sample) = solve(&[&wanted[..], &[&*clause]].concat(), true) {
                 samples.push(sample);
             }
         }
@@ -161,6 +157,13 @@ impl ImpactSearch<'_> {
         let Some(first) = requests.first().cloned() else {
             return self.leave_out(pair, "for which it has no request");
         };
+        if !pair.jwt_paths.is_empty() {
+            // The shortest path of a JWT rule can be exempted by an earlier rule.
+            let below = requests
+                .iter()
+                .map(|request| with_path(request, |path| format!("{path}/x")));
+            requests.extend(below.skip(1).collect::<Vec<_>>());
+        }
         // Variants can meet other routes. They are tried only if the plain requests show nothing.
         if requests
             .iter()
@@ -238,6 +241,38 @@ fn is_for_connect(route: &Route) -> bool {
         .as_ref()
         .and_then(|it| it.path_specifier.as_ref());
     matches!(path, Some(PathSpecifier::ConnectMatcher(_)))
+}
+
+/// Conditions for the paths that these routes treat differently from their other paths.
+fn parts_of_routes<'a>(
+    pair: &HostPair<'a>,
+    routes: [Option<&Route>; 2],
+    wanted: &[&Clause],
+) -> Vec<Cow<'a, Clause>> {
+    let mut parts = Vec::new();
+    // A rewrite has an effect only on the paths that its regex matches.
+    let regexes: BTreeSet<_> = routes
+        .into_iter()
+        .flatten()
+        .flat_map(rewrite_regexes)
+        .collect();
+    for regex in regexes {
+        let test = TextTest::regex(&format!(".*(?:{regex}).*"));
+        parts.push(Cow::Owned(Clause::new(Subject::Path, test)));
+    }
+    // The first clause is the one for a route's path. Comparing the starts saves the solver most rules.
+    let start_of = |clause: &Clause| clause.test.literal_start().to_ascii_lowercase();
+    let of_route = wanted
+        .first()
+        .map(|clause| start_of(clause))
+        .unwrap_or_default();
+    for &path in pair.jwt_paths {
+        let of_rule = start_of(path);
+        if of_rule.starts_with(&of_route) || of_route.starts_with(&of_rule) {
+            parts.push(Cow::Borrowed(path));
+        }
+    }
+    parts
 }
 
 fn rewrite_regexes(route: &Route) -> Vec<&str> {

@@ -20,7 +20,7 @@ fn lines(old: &Snapshot, new: &Snapshot) -> Vec<String> {
 
 #[test]
 fn the_worst_change_is_first() {
-    let auth = [filter("auth", "rbac.v3.RBAC", json!({}))];
+    let auth = [rbac("auth")];
     let (mut open, mut slow) = (to("a", "/open"), to("a", "/slow"));
     open["typed_per_filter_config"] =
         json!({"auth": typed("config.route.v3.FilterConfig", json!({"disabled": true}))});
@@ -64,7 +64,7 @@ fn other_rules_of_a_filter_and_other_weights_are_changes() {
         [filter(
             "auth",
             "rbac.v3.RBAC",
-            json!({"rules": {"action": action}}),
+            json!({"rules": {"action": action, "policies": {"all": {}}}}),
         )]
     };
     let routes = [to("a", "/")];
@@ -101,7 +101,7 @@ fn a_removed_cluster_loses_the_requests_of_an_unchanged_route() {
 
 #[test]
 fn a_change_behind_a_script_is_found_and_marked_as_uncertain() {
-    let lua = [filter("lua", "lua.v3.Lua", json!({}))];
+    let lua = [script("lua")];
     let impact = compare(&shop(&lua, &[to("a", "/")]), &shop(&lua, &[to("b", "/")]));
     let expected =
         "forward to a → forward to b; not certain, because the filter lua can change the route";

@@ -43,7 +43,7 @@ fn a_filter_that_can_change_the_route_makes_the_outcome_unknown() {
         explain(&shop(&[authz(false)], &[to("a", "/")]), "/").outcome(),
         Forward
     );
-    for filter in [authz(true), filter("lua", "lua.v3.Lua", json!({}))] {
+    for filter in [authz(true), script("lua")] {
         let explanation = explain(&shop(&[filter], &[to("a", "/")]), "/");
         assert_eq!(
             (
@@ -80,7 +80,7 @@ fn the_own_switch_of_a_filter_turns_it_off() {
             "rbac.v3.RBAC",
             "rbac.v3.RBACPerRoute",
             json!({}),
-            json!({"rbac": {}}),
+            json!({"rbac": {"rules": {}}}),
         ),
         (
             "buffer.v3.Buffer",

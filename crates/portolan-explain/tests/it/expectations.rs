@@ -14,10 +14,7 @@ fn row(mut fields: Value) -> Result<Expectation, String> {
 #[test]
 fn each_field_of_a_row_can_break_it() {
     let redirect = json!({"match": {"prefix": "/old"}, "redirect": {"path_redirect": "/cart"}});
-    let evaluator = Evaluator::new(&shop(
-        &[filter("auth", "rbac.v3.RBAC", json!({}))],
-        &[redirect, to("a", "/cart")],
-    ));
+    let evaluator = Evaluator::new(&shop(&[rbac("auth")], &[redirect, to("a", "/cart")]));
     let forward = json!({"clusters": ["a", "b"], "filters": ["auth"], "path": "/cart"});
     let redirect = json!({"url": "http://shop/old", "location": "http://shop/cart", "status": 301});
     let changes = [
@@ -39,10 +36,7 @@ fn each_field_of_a_row_can_break_it() {
 
 #[test]
 fn an_unknown_outcome_meets_no_expectation() {
-    let evaluator = Evaluator::new(&shop(
-        &[filter("lua", "lua.v3.Lua", json!({}))],
-        &[to("a", "/")],
-    ));
+    let evaluator = Evaluator::new(&shop(&[script("lua")], &[to("a", "/")]));
     assert!(
         Expectation::forward(get("/"), ["a"])
             .check(&evaluator)
@@ -75,6 +69,26 @@ fn a_row_that_nothing_can_meet_is_an_error() {
     let cases = [
         (json!({}), "needs clusters"),
         (json!({"clusters": []}), "must not be empty"),
+        (
+            json!({"outcome": "forward", "clusters": null}),
+            "clusters has no value",
+        ),
+        (
+            json!({"clusters": "a", "filters": null}),
+            "filters has no value",
+        ),
+        (
+            json!({"clusters": "a", "headers": null}),
+            "headers must have",
+        ),
+        (
+            json!({"clusters": "a", "headers": {"x-a": [1]}}),
+            r#"the header "x-a""#,
+        ),
+        (
+            json!({"outcome": "no_route", "status": "gone"}),
+            "status must be a number",
+        ),
         (json!({"cluster": "a"}), "unknown field `cluster`"),
         (json!({"outcome": "unknown"}), "outcome must be"),
         (

@@ -13,6 +13,16 @@ pub(crate) fn filter(name: &str, message: &str, fields: Value) -> Value {
     json!({"name": name, "typed_config": typed(&format!("extensions.filters.http.{message}"), fields)})
 }
 
+/// An RBAC filter that denies each request.
+pub(crate) fn rbac(name: &str) -> Value {
+    filter(name, "rbac.v3.RBAC", json!({"rules": {}}))
+}
+
+pub(crate) fn script(name: &str) -> Value {
+    let source = json!({"inline_string": "function envoy_on_request(h) end"});
+    filter(name, "lua.v3.Lua", json!({"default_source_code": source}))
+}
+
 pub(crate) fn route(name: &str, matcher: Value) -> Value {
     let mut route = json!({"name": name, "route": {"cluster": "a"}});
     route["match"] = matcher;

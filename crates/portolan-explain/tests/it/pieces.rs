@@ -43,8 +43,7 @@ impl Gateway {
                 self.0[Self::CHAIN + at],
                 self.names(Self::CHAIN_OF_NAME, at),
             );
-            let auth =
-                Vec::from_iter((value >= 2).then(|| filter("auth", "rbac.v3.RBAC", json!({}))));
+            let auth = Vec::from_iter((value >= 2).then(|| rbac("auth")));
             let mut chain = chain(&format!("t{}", value % 2), &auth);
             let tls = typed(
                 "extensions.transport_sockets.tls.v3.DownstreamTlsContext",

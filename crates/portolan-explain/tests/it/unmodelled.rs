@@ -39,7 +39,10 @@ fn a_field_of_the_connection_manager_is_a_gap() {
     assert_eq!(report(&old, &plain), gap("upgrade_configs"));
     for (fields, name) in [
         (json!({"stream_idle_timeout": "1s"}), "stream_idle_timeout"),
-        (json!({"via": "edge"}), "the connection manager's settings"),
+        (
+            json!({"append_local_overload": true}),
+            "the connection manager's settings",
+        ),
         (
             json!({"http_filters": router(json!({"suppress_envoy_headers": true}))}),
             "the router's settings",
@@ -80,17 +83,14 @@ fn a_field_of_tls_a_tcp_proxy_or_the_listener_is_a_gap() {
             json!({"filters": [{"name": "tcp", "typed_config": proxy}]}),
         ])])
     };
-    assert_eq!(
-        report(&tcp("1s"), &tcp("2s")),
-        gap("the TCP proxy's settings")
-    );
+    assert_eq!(report(&tcp("1s"), &tcp("2s")), gap("idle_timeout"));
 
     let old = listener(&[chain("routes", &[])]);
     let mut new = old.clone();
     new["per_connection_buffer_limit_bytes"] = 1.into();
     assert_eq!(
         report(&with_listener(old, "a"), &with_listener(new, "a")),
-        "listener in has a change whose effect is not compared: the listener's settings"
+        "listener in has a change whose effect is not compared: per_connection_buffer_limit_bytes"
     );
 }
 

@@ -1,0 +1,262 @@
+//! Filters that are enabled for a route, and still do nothing there.
+//!
+//! Control planes put one JWT or RBAC filter into the connection manager, and its rules into the routes. A route that loses
+//! its rule is open, although the filter still runs. So such a filter counts as off. The rules themselves are not evaluated.
+
+use std::collections::BTreeMap;
+
+use portolan_types::Any;
+use portolan_types::envoy::config::core::v3::{DataSource, data_source};
+use portolan_types::envoy::config::rbac::v3::Rbac as RbacRules;
+use portolan_types::envoy::config::rbac::v3::rbac::Action;
+use portolan_types::envoy::config::route::v3::RouteMatch;
+use portolan_types::envoy::config::route::v3::route_match::PathSpecifier;
+use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::requirement_rule::RequirementType;
+use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::{
+    JwtAuthentication, RequirementRule,
+};
+use portolan_types::envoy::extensions::filters::http::rbac::v3::{Rbac, RbacPerRoute};
+use prost::Message;
+use prost::bytes::Bytes;
+
+use super::rule::{Clause, RouteRule};
+use super::{extension_type, http_type};
+use crate::budget::Budget;
+
+/// The work that a filter has from its own configuration. A route can replace it.
+#[derive(Debug)]
+pub(crate) enum FilterWork {
+    Always,
+    /// The filter works only for the routes that configure it.
+    OnlyForRoutes,
+    /// The first matching rule decides.
+    Jwt(Vec<JwtRule>),
+    /// Whether each script has code.
+    Lua {
+        default_has_code: bool,
+        named_have_code: BTreeMap<String, bool>,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) struct JwtRule {
+    pub(crate) path: Clause,
+    /// An earlier filter can change headers and the query, so these conditions are never decided.
+    has_other_conditions: bool,
+    has_requirement: bool,
+}
+
+// `portolan-types` has most filters only with a feature, so these messages name the fields that matter.
+#[derive(Clone, PartialEq, Message)]
+struct Lua {
+    #[prost(string, tag = "1")]
+    inline_code: String,
+    #[prost(btree_map = "string, message", tag = "2")]
+    source_codes: BTreeMap<String, DataSource>,
+    #[prost(message, optional, tag = "3")]
+    default_source_code: Option<DataSource>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct LuaPerRoute {
+    #[prost(string, tag = "2")]
+    name: String,
+    #[prost(message, optional, tag = "3")]
+    source_code: Option<DataSource>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct LocalRateLimit {
+    /// Without it, the filter applies to 0 % of the requests.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    filter_enabled: Option<Bytes>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct NetworkRbac {
+    #[prost(message, optional, tag = "1")]
+    rules: Option<RbacRules>,
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    matcher: Option<Bytes>,
+}
+
+impl FilterWork {
+    /// A configuration that cannot be read counts as one with work.
+    pub(crate) fn new(config: &Any) -> Self {
+        let value = config.value.clone();
+        let is_idle = match http_type(config) {
+            "jwt_authn.v3.JwtAuthentication" => {
+                return JwtAuthentication::decode(value).map_or(Self::Always, Self::of_jwt);
+            }
+            "lua.v3.Lua" => return Lua::decode(value).map_or(Self::Always, Self::of_lua),
+            "rbac.v3.RBAC" => Rbac::decode(value).is_ok_and(|rbac| !http_rbac_can_deny(&rbac)),
+            "local_ratelimit.v3.LocalRateLimit" => limits_nothing(value),
+            "oauth2.v3.OAuth2" => value.is_empty(),
+            _ => false,
+        };
+        if is_idle {
+            Self::OnlyForRoutes
+        } else {
+            Self::Always
+        }
+    }
+
+    fn of_jwt(config: JwtAuthentication) -> Self {
+        if config.filter_state_rules.is_some() {
+            return Self::Always;
+        }
+        Self::Jwt(config.rules.into_iter().filter_map(JwtRule::new).collect())
+    }
+
+    fn of_lua(config: Lua) -> Self {
+        let scripts = config.source_codes.into_iter();
+        Self::Lua {
+            default_has_code: has_code(&config.inline_code)
+                || config.default_source_code.as_ref().is_some_and(is_script),
+            named_have_code: scripts
+                .map(|(name, source)| (name, is_script(&source)))
+                .collect(),
+        }
+    }
+
+    /// Whether the filter can do something with a request. `of_route` is its most specific configuration for the route.
+    pub(crate) fn applies(&self, of_route: Option<&Any>, path: &str, budget: &Budget) -> bool {
+        let Some(config) = of_route else {
+            return self.applies_by_default(path, budget);
+        };
+        let value = config.value.clone();
+        match (http_type(config), self) {
+            ("rbac.v3.RBACPerRoute", _) => match RbacPerRoute::decode(value) {
+                Ok(own) => own.rbac.as_ref().is_some_and(http_rbac_can_deny),
+                Err(_) => true,
+            },
+            ("local_ratelimit.v3.LocalRateLimit", _) => !limits_nothing(value),
+            (
+                "lua.v3.LuaPerRoute",
+                Self::Lua {
+                    named_have_code, ..
+                },
+            ) => {
+                let Ok(own) = LuaPerRoute::decode(value) else {
+                    return true;
+                };
+                match own.source_code {
+                    Some(source) => is_script(&source),
+                    None if own.name.is_empty() => self.applies_by_default(path, budget),
+                    // Envoy runs nothing for an unknown name.
+                    None => named_have_code.get(&own.name) == Some(&true),
+                }
+            }
+            _ => true,
+        }
+    }
+
+    fn applies_by_default(&self, path: &str, budget: &Budget) -> bool {
+        match self {
+            Self::Always => true,
+            Self::OnlyForRoutes => false,
+            Self::Jwt(rules) => may_need_token(rules, path, budget),
+            Self::Lua {
+                default_has_code, ..
+            } => *default_has_code,
+        }
+    }
+
+    /// The rules by which the filter treats the paths of one route differently.
+    pub(crate) fn jwt_rules(&self) -> &[JwtRule] {
+        match self {
+            Self::Jwt(rules) => rules,
+            _ => &[],
+        }
+    }
+}
+
+impl JwtRule {
+    /// `None` for a rule that only matches `CONNECT`.
+    fn new(rule: RequirementRule) -> Option<Self> {
+        let matcher = rule.r#match.unwrap_or_default();
+        let mut has_other_conditions =
+            !matcher.headers.is_empty() || !matcher.query_parameters.is_empty();
+        let mut path_specifier = matcher.path_specifier;
+        // Unlike a route, this filter compares a prefix with the path and the query.
+        if let Some(PathSpecifier::Prefix(prefix)) = &mut path_specifier
+            && let Some(query) = prefix.find('?')
+        {
+            prefix.truncate(query);
+            has_other_conditions = true;
+        }
+        let only_path = RouteMatch {
+            path_specifier,
+            case_sensitive: matcher.case_sensitive,
+            ..RouteMatch::default()
+        };
+        let of_path = RouteRule::new(&only_path, false);
+        if of_path.never.is_some() {
+            return None;
+        }
+        Some(Self {
+            path: of_path.clauses.into_iter().next()?,
+            has_other_conditions,
+            has_requirement: match rule.requirement_type {
+                Some(RequirementType::Requires(requirement)) => requirement.requires_type.is_some(),
+                Some(RequirementType::RequirementName(_)) => true,
+                None => false,
+            },
+        })
+    }
+}
+
+fn may_need_token(rules: &[JwtRule], path: &str, budget: &Budget) -> bool {
+    for rule in rules {
+        let path_matches = rule.path.holds(&[path], budget);
+        if path_matches == Some(false) {
+            continue;
+        }
+        if rule.has_requirement {
+            return true;
+        }
+        // This rule exempts the request, so Envoy does not look at the later ones.
+        if path_matches == Some(true) && !rule.has_other_conditions {
+            return false;
+        }
+    }
+    false
+}
+
+/// Whether this is the network filter RBAC, and its rules admit each connection.
+pub(crate) fn is_idle_network_filter(config: &Any) -> bool {
+    extension_type(config) == "filters.network.rbac.v3.RBAC"
+        && NetworkRbac::decode(config.value.clone())
+            .is_ok_and(|rbac| rbac.matcher.is_none() && !rbac.rules.as_ref().is_some_and(can_deny))
+}
+
+/// Shadow rules only count requests.
+fn http_rbac_can_deny(rbac: &Rbac) -> bool {
+    rbac.matcher.is_some() || rbac.rules.as_ref().is_some_and(can_deny)
+}
+
+fn can_deny(rules: &RbacRules) -> bool {
+    match rules.action() {
+        // Without a policy, this action denies everything.
+        Action::Allow => true,
+        Action::Deny => !rules.policies.is_empty(),
+        Action::Log => false,
+    }
+}
+
+fn limits_nothing(config: Bytes) -> bool {
+    LocalRateLimit::decode(config).is_ok_and(|limit| limit.filter_enabled.is_none())
+}
+
+fn is_script(source: &DataSource) -> bool {
+    match &source.specifier {
+        Some(data_source::Specifier::InlineString(text)) => has_code(text),
+        _ => true,
+    }
+}
+
+/// Contour's default script is one comment. Code can follow a comment in brackets on the same line.
+fn has_code(script: &str) -> bool {
+    let mut lines = script.split(['\n', '\r']).map(str::trim);
+    lines.any(|line| !line.is_empty() && (!line.starts_with("--") || line.starts_with("--[")))
+}

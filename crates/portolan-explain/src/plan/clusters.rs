@@ -1,0 +1,77 @@
+//! The clusters that both configurations have, with other settings or endpoints. Their requests take the same way through
+//! Envoy, and can still reach another backend or none.
+
+use std::collections::{BTreeMap, HashSet};
+
+use portolan_core::internal::protobuf;
+use portolan_core::well_known::{CLUSTER, ENDPOINT};
+use portolan_core::{Name, Resource, Snapshot};
+use portolan_types::envoy::config::cluster::v3::Cluster;
+use prost::Message as _;
+
+use super::changed_names;
+use crate::model::unmodelled::{UnmodelledFields, name_fields};
+
+const MAX_NAMED: usize = 20;
+
+const EDS_CLUSTER_CONFIG: u32 = 3;
+const SERVICE_NAME: u32 = 2;
+
+/// A line for each changed cluster, such as `web: connect_timeout, endpoints`. The last line can count the rest.
+pub(super) fn describe(old: &Snapshot, new: &Snapshot) -> Vec<String> {
+    let mut changed = BTreeMap::<Name, Vec<&'static str>>::new();
+    for name in changed_names(old, new, &CLUSTER) {
+        let sides = [old, new].map(|side| side.lookup(&CLUSTER, &name).present());
+        if let [Some(before), Some(after)] = sides
+            && before.body() != after.body()
+        {
+            let mut fields = settings(before).differences(&settings(after));
+            if fields.is_empty() {
+                // The difference is in a field that is newer than the generated message.
+                fields.push("other settings");
+            }
+            changed.insert(name, fields);
+        }
+    }
+    let assignments: HashSet<_> = changed_names(old, new, &ENDPOINT).into_iter().collect();
+    if !assignments.is_empty()
+        && let Some(clusters) = new.set(&CLUSTER)
+    {
+        for cluster in clusters.iter() {
+            let existed = old.lookup(&CLUSTER, cluster.name()).present().is_some();
+            if existed && assignment_of(cluster).is_some_and(|name| assignments.contains(&name)) {
+                let fields = changed.entry(cluster.name().clone()).or_default();
+                fields.push("endpoints");
+            }
+        }
+    }
+    let mut lines = Vec::new();
+    for (name, fields) in changed.iter().take(MAX_NAMED) {
+        lines.push(format!("{name}: {}", fields.join(", ")));
+    }
+    if changed.len() > MAX_NAMED {
+        lines.push(format!("and {} more", changed.len() - MAX_NAMED));
+    }
+    lines
+}
+
+/// The name of the cluster's `ClusterLoadAssignment`. `None` without EDS.
+fn assignment_of(cluster: &Resource) -> Option<Name> {
+    let body = cluster.body();
+    let eds = protobuf::repeated(&body, EDS_CLUSTER_CONFIG).last()?;
+    match protobuf::repeated(eds, SERVICE_NAME).last() {
+        None | Some([]) => Some(cluster.name().clone()),
+        Some(name) => Some(Name::from(str::from_utf8(name).ok()?)),
+    }
+}
+
+fn settings(resource: &Resource) -> UnmodelledFields {
+    let mut cluster = Cluster::decode(resource.body()).unwrap_or_default();
+    let mut settings = UnmodelledFields::default();
+    name_fields!(settings, cluster as Cluster:
+        cluster_discovery_type, load_assignment, eds_cluster_config, transport_socket, transport_socket_matches,
+        connect_timeout, lb_policy, load_balancing_policy, lb_subset_config, common_lb_config, health_checks,
+        circuit_breakers, outlier_detection, typed_extension_protocol_options, dns_lookup_family, filters, metadata);
+    settings.add("other settings", &cluster.encode_to_vec());
+    settings
+}
