@@ -1,10 +1,12 @@
-"""Compares `portolan check` with a real Envoy: its verdicts on everyday mistakes, and its sizes of regular expressions.
+"""Compares `portolan check` with a real Envoy: its verdicts on everyday mistakes, on an example of each rule and on unusual
+variations, and its sizes of regular expressions.
 
-Needs PyYAML and openssl. Envoy only validates, or runs with listeners that bind no port.
+Needs PyYAML, protobuf and openssl. Envoy only validates, or runs with listeners that bind no port.
 """
 
 import argparse
 import collections
+import functools
 import json
 import pathlib
 import random
@@ -16,11 +18,22 @@ import time
 import urllib.request
 from typing import Any
 
+import examples
 import mutations
 import patterns
+import variations
 import yaml  # type: ignore[import-untyped,unused-ignore]
 
-EXTENSIONS = "type.googleapis.com/envoy.extensions."
+EXTENSIONS = examples.EXTENSIONS
+HERE = pathlib.Path(__file__).parent
+DESCRIPTORS = HERE / "../../crates/portolan-types/src/generated/descriptors.bin"
+
+KEY_TYPES = {
+    "RSA": ["rsa:2048"],
+    "WEAK": ["rsa:1024"],
+    "EC": ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"],
+    "P224": ["ec", "-pkeyopt", "ec_paramgen_curve:P-224"],
+}
 
 # The aims. A false error has none: each one fails the run.
 MIN_FOUND = 0.9
@@ -31,13 +44,34 @@ def run(*command: object) -> subprocess.CompletedProcess[str]:
     return subprocess.run([str(part) for part in command], capture_output=True, text=True, errors="replace", timeout=300, check=False)
 
 
-def gateway(folder: pathlib.Path) -> Any:
-    text = (pathlib.Path(__file__).parent / "gateway.yaml").read_text().replace("EXT.", EXTENSIONS)
-    for name, kind in {"RSA": ["rsa:2048"], "EC": ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"]}.items():
-        key, certificate = folder / "key.pem", folder / "certificate.pem"
+@functools.cache
+def pems(folder: pathlib.Path) -> dict[str, str]:
+    """The texts for the placeholders in the YAML files."""
+    texts = {}
+    for name, kind in KEY_TYPES.items():
+        key, certificate = folder / f"{name}.key", folder / f"{name}.crt"
         run("openssl", "req", "-x509", "-nodes", "-subj", "/CN=a", "-newkey", *kind, "-keyout", key, "-out", certificate).check_returncode()
-        text = text.replace(f"{name}_KEY", json.dumps(key.read_text())).replace(f"{name}_CERTIFICATE", json.dumps(certificate.read_text()))
+        texts |= {f"{name}_KEY": key.read_text(), f"{name}_CERTIFICATE": certificate.read_text()}
+    texts["ENCRYPTED_KEY"] = run("openssl", "pkcs8", "-topk8", "-in", folder / "EC.key", "-passout", "pass:test").stdout
+    texts["JOINED_CERTIFICATES"] = texts["RSA_CERTIFICATE"].rstrip() + texts["EC_CERTIFICATE"]
+    texts["KEY_AND_CERT"] = texts["EC_KEY"] + texts["EC_CERTIFICATE"]
+    return texts
+
+
+def load(name: str, folder: pathlib.Path) -> Any:
+    text = (HERE / name).read_text().replace("EXT.", EXTENSIONS)
+    for placeholder, pem in pems(folder).items():
+        text = text.replace(placeholder, json.dumps(pem))
     return yaml.safe_load(text)
+
+
+def write_all(directory: pathlib.Path, configurations: list[Any]) -> list[pathlib.Path]:
+    """Gives each configuration a folder that is named after its position."""
+    files = [directory / str(at) / "envoy.json" for at in range(len(configurations))]
+    for file, configuration in zip(files, configurations, strict=True):
+        file.parent.mkdir(parents=True)
+        file.write_text(json.dumps(configuration))
+    return files
 
 
 def envoy_error(envoy: str, file: pathlib.Path) -> str | None:
@@ -45,40 +79,89 @@ def envoy_error(envoy: str, file: pathlib.Path) -> str | None:
     return " ".join(done.stderr.split())[-160:] or "no message" if done.returncode else None
 
 
-def our_errors(args: argparse.Namespace, directory: pathlib.Path) -> dict[str, str]:
-    """The first error of each folder that has one. The proxies have Envoy's defaults, like the one that validates."""
+def our_errors(args: argparse.Namespace, directory: pathlib.Path) -> dict[int, list[str]]:
+    """The errors of each folder. The proxies have Envoy's defaults, like the one that validates."""
     bootstrap = directory.parent / "proxies.yaml"
     bootstrap.write_text("node: {}")
-    has_option = "--bootstrap" in run(args.portolan, "check", "--help").stdout
-    done = run(args.portolan, "check", directory, "--format", "json", *(["--bootstrap", bootstrap] if has_option else []))
-    errors = [it for it in json.loads(done.stdout)["findings"] if it["severity"] == "error"]
-    return {pathlib.Path(it["file"]).parent.name: f"{it['kind']}: {it['message'][-160:]}" for it in reversed(errors)}
+    done = run(args.portolan, "check", directory, "--format", "json", "--bootstrap", bootstrap)
+    errors = collections.defaultdict(list)
+    for finding in json.loads(done.stdout)["findings"]:
+        if finding["severity"] == "error":
+            errors[int(pathlib.Path(finding["file"]).parent.name)].append(f"{finding['kind']}: {finding['message'][-160:]}")
+    return errors
+
+
+def is_deliberate(error: str) -> bool:
+    """Envoy starts with a missing cluster, and fails requests. It drops one of two equal names, and an unknown enum value."""
+    return error.startswith(("missing:", "duplicate:")) or (error.startswith("unreadable:") and "unknown value" in error)
+
+
+def rules(args: argparse.Namespace, folder: pathlib.Path) -> bool:
+    """Envoy rejects an example of each rule, and accepts the unusual configurations next to the rules."""
+    invalid, valid = load("rules.yaml", folder), load("unusual.yaml", folder)
+    entries = [*invalid.items(), *valid.items()]
+    files = write_all(folder / "rules", [examples.bootstrap(example) for _, example in entries])
+    ours = our_errors(args, folder / "rules")
+    faults = []
+    for at, (title, _) in enumerate(entries):
+        rejection = envoy_error(args.envoy, files[at])
+        if title in valid:
+            if rejection:
+                faults.append(f"Envoy rejects the valid example '{title}': {rejection}")
+            elif ours[at]:
+                faults.append(f"false error for '{title}': {ours[at][0]}")
+        elif not rejection:
+            faults.append(f"Envoy accepts the example of the rule '{title}'")
+        elif not any(title.split(" # ")[0] in error for error in ours[at]):
+            faults.append(f"the example of the rule '{title}' gets {ours[at]}; Envoy: {rejection}")
+    print(*faults, f"{len(invalid)} examples of rules and {len(valid)} unusual ones: {len(faults)} faults", sep="\n", flush=True)
+    return not faults
+
+
+def unusual(args: argparse.Namespace, folder: pathlib.Path) -> bool:
+    """Envoy rejects each variation for which the checks report an error."""
+    valid = load("gateway.yaml", folder)
+    everything = list(variations.all_of(variations.load_schema(DESCRIPTORS), valid))
+    random.Random(args.seed).shuffle(everything)
+    chosen = everything[: args.variations]
+    files = write_all(folder / "variations", [mutations.replaced(valid, path, value) for _, path, value in chosen])
+    ours = our_errors(args, folder / "variations")
+    counts: collections.Counter[str] = collections.Counter()
+    for at, (kind, path, value) in enumerate(chosen):
+        errors = [error for error in ours[at] if not is_deliberate(error)]
+        if not errors:
+            counts["passed"] += 1
+        elif envoy_error(args.envoy, files[at]):
+            counts["rejected"] += 1
+        else:
+            counts["false error"] += 1
+            print(f"false error: {kind} {'.'.join(map(str, path[-3:]))} {repr(value)[:40]}: {errors[0]}", flush=True)
+    print(
+        f"{len(chosen)} of {len(everything)} variations: {counts['passed']} pass the checks or get a deliberate error,"
+        f" Envoy rejects {counts['rejected']} too, and {counts['false error']} get a false error"
+    )
+    return counts["passed"] > 0 and not counts["false error"]
 
 
 def verdicts(args: argparse.Namespace, folder: pathlib.Path) -> bool:
-    valid = gateway(folder)
+    valid = load("gateway.yaml", folder)
     mistakes = list(mutations.all_of(valid))
     random.Random(args.seed).shuffle(mistakes)
     chosen = mistakes[args.skip :][: args.mistakes]
     configurations = [mutations.replaced(valid, path, value) for _, path, value in chosen]
-    files = [folder / "all" / str(at) / "envoy.json" for at in range(len(chosen) + 1)]
-    for file, configuration in zip(files, [*configurations, valid], strict=True):
-        file.parent.mkdir(parents=True)
-        file.write_text(json.dumps(configuration))
-    ours = our_errors(args, folder / "all")
-    if error := envoy_error(args.envoy, files[-1]) or ours.get(str(len(chosen))):
+    files = write_all(folder / "mistakes", [*configurations, valid])
+    ours = our_errors(args, folder / "mistakes")
+    if error := envoy_error(args.envoy, files[-1]) or ours[len(chosen)]:
         sys.exit(f"the valid configuration has an error: {error}")
     counts: collections.Counter[str] = collections.Counter()
     for at, (kind, path, value) in enumerate(chosen):
-        theirs, found = envoy_error(args.envoy, files[at]), ours.get(str(at))
+        theirs, found = envoy_error(args.envoy, files[at]), next(iter(ours[at]), None)
         if theirs:
             outcome = "found" if found else "missed"
         elif not found:
             outcome = "accepted"
         else:
-            # Envoy starts with a missing cluster, and fails requests. It drops one of two equal names, and an unknown enum value.
-            is_deliberate = found.startswith(("missing:", "duplicate:")) or (found.startswith("unreadable:") and "unknown value" in found)
-            outcome = "stricter" if is_deliberate else "false error"
+            outcome = "stricter" if is_deliberate(found) else "false error"
         counts[outcome] += 1
         if outcome in ("missed", "false error"):
             shown = "" if value is mutations.DELETED else repr(value)[:40]
@@ -154,12 +237,13 @@ def main() -> None:
     parser.add_argument("--envoy", required=True)
     parser.add_argument("--mistakes", type=int, default=10_000, help="how many to try; each one costs a run of Envoy")
     parser.add_argument("--skip", type=int, default=0, help="how many to leave out first")
+    parser.add_argument("--variations", type=int, default=10_000, help="how many to try; each error costs a run of Envoy")
     parser.add_argument("--patterns", type=int, default=2_000)
     parser.add_argument("--seed", type=int, default=0)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
-        parts = [part for part, count in ((verdicts, args.mistakes), (sizes, args.patterns)) if count]
-        results = [part(args, pathlib.Path(folder)) for part in parts]
+        parts = [part for part, count in ((verdicts, args.mistakes), (unusual, args.variations), (sizes, args.patterns)) if count]
+        results = [part(args, pathlib.Path(folder)) for part in [rules, *parts]]
     sys.exit(not all(results))
 
 

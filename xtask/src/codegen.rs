@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use crate::workspace::{Workspace, succeed};
+use crate::{interop, mistakes};
 
 const RUN: [&str; 5] = ["run", "--quiet", "--package", "xtask-codegen", "--"];
 
@@ -14,5 +15,18 @@ pub(crate) fn write(workspace: &Workspace) -> Result<()> {
 /// Gate: the committed code equals the output of [`write()`].
 pub(crate) fn check(workspace: &Workspace) -> Result<String> {
     succeed(workspace.cargo(RUN).arg("--check"))?;
+    Ok(String::new())
+}
+
+/// Gate: the schema of `portolan-files` has each field that the descriptors in Envoy's binary have.
+pub(crate) fn fields(workspace: &Workspace) -> Result<String> {
+    let mut command = workspace.command(&mistakes::python(workspace)?.to_string_lossy());
+    command.args(["-B", "tests/fields/compare.py"]);
+    command.arg("--envoy").arg(interop::envoy(workspace)?);
+    command.args([
+        "crates/portolan-types/src/generated/descriptors.bin",
+        "crates/portolan-files/src/generated/descriptors.bin",
+    ]);
+    succeed(&mut command)?;
     Ok(String::new())
 }

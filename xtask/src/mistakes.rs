@@ -1,4 +1,7 @@
-//! Gate: `portolan check` gives Envoy's verdict on everyday mistakes, and Envoy's size for regular expressions.
+//! Gate: `portolan check` gives Envoy's verdict on everyday mistakes, on each of its rules and on unusual
+//! variations, and Envoy's size for regular expressions.
+
+use std::path::PathBuf;
 
 use anyhow::Result;
 
@@ -7,7 +10,7 @@ use crate::workspace::{Workspace, succeed};
 use crate::{interop, python};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
-    let python = python::with_packages(workspace, "yaml", &["PyYAML==6.0.5"], "import yaml")?;
+    let python = python(workspace)?;
     let mut command = workspace.command(&python.to_string_lossy());
     command.args(["-B", "tests/mistakes/compare.py"]);
     command
@@ -16,4 +19,10 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     command.arg("--envoy").arg(interop::envoy(workspace)?);
     succeed(&mut command)?;
     Ok(String::new())
+}
+
+/// A Python that reads YAML and descriptors.
+pub(crate) fn python(workspace: &Workspace) -> Result<PathBuf> {
+    let packages = ["PyYAML==6.0.5", "protobuf==7.37.1"];
+    python::with_packages(workspace, "yaml", &packages, "import yaml, google.protobuf")
 }

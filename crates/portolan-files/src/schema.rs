@@ -1,7 +1,9 @@
 //! The types that files can contain.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use portolan_core::internal::protobuf;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 use crate::{InvalidDescriptors, UnknownType};
@@ -13,13 +15,31 @@ pub(crate) struct Schema {
     added: Vec<DescriptorPool>,
 }
 
+/// The Envoy whose fields the schema has.
+pub(crate) const ENVOY_VERSION: &str = "1.40";
+
+/// The files that Envoy has beyond those of `portolan-types`, or with further fields.
+const ADDITIONS: &[u8] = include_bytes!("generated/descriptors.bin");
+
+/// The field numbers of `FileDescriptorSet.file` and `FileDescriptorProto.name`.
+const FILE: u32 = 1;
+const FILE_NAME: u32 = 1;
+
 static XDS: LazyLock<DescriptorPool> = LazyLock::new(|| {
-    let pool = DescriptorPool::decode(portolan_types::FILE_DESCRIPTOR_SET);
-    let mut pool = pool.expect("the committed schema decodes");
-    // Types of Envoy 1.40 for which `portolan-types` has no messages.
-    let added = pool.decode_file_descriptor_set(&include_bytes!("generated/descriptors.bin")[..]);
-    added.expect("the further types import only the committed schema");
-    pool
+    let sets = [portolan_types::FILE_DESCRIPTOR_SET, ADDITIONS];
+    // A later file replaces the earlier one of its name.
+    let mut files = BTreeMap::new();
+    for file in sets
+        .into_iter()
+        .flat_map(|set| protobuf::repeated(set, FILE))
+    {
+        files.insert(protobuf::repeated(file, FILE_NAME).next(), file);
+    }
+    let mut merged = Vec::new();
+    for file in files.into_values() {
+        prost::encoding::bytes::encode(FILE, &file.to_vec(), &mut merged);
+    }
+    DescriptorPool::decode(&*merged).expect("the committed schema decodes")
 });
 
 impl Schema {

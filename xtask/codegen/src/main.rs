@@ -1,6 +1,7 @@
 //! Generates `portolan-types` from the pinned schema, the validation rules of `portolan-consistency`, the further types of
 //! `portolan-files`, and the stubs of the testbed's service. Run it with `cargo xtask codegen [--check]`.
 
+mod additions;
 mod documentation;
 mod families;
 mod names;
@@ -86,8 +87,9 @@ fn types(schema: &Schema) -> Result<Files> {
     Ok(files)
 }
 
-/// The descriptors of the types that only files can contain. They import the pinned schema.
+/// The descriptors of the types that only files can contain, and of the pinned files that get further fields.
 fn reader(root: &Path, mut all: sources::ProtoFiles) -> Result<Files> {
+    let changed = additions::apply(root, &mut all)?;
     let own = sources::reader(root)?;
     for (name, text) in &own {
         if all.insert(name.clone(), text.clone()).is_some() {
@@ -95,7 +97,8 @@ fn reader(root: &Path, mut all: sources::ProtoFiles) -> Result<Files> {
         }
     }
     let schema = Schema::compile(&all)?;
-    let set = schema.encode_only(|name| own.contains_key(name));
+    let set = schema
+        .encode_only(|name| own.contains_key(name) || changed.iter().any(|other| other == name));
     Ok(Files::from([("descriptors.bin".to_owned(), set)]))
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
 use prost_reflect::DescriptorPool;
-use prost_reflect::prost::Message as _;
 use prost_types::FileDescriptorProto;
 
 use crate::names;
@@ -52,14 +51,14 @@ impl Schema {
         self.pool.encode_to_vec()
     }
 
-    /// The encoded set of some files, without their imports.
+    /// The encoded set of some files, with their extension options and without their imports.
     pub(crate) fn encode_only(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<u8> {
-        let files = self
-            .files()
-            .into_iter()
-            .filter(|file| is_wanted(file.name()));
-        let file = files.cloned().collect();
-        prost_types::FileDescriptorSet { file }.encode_to_vec()
+        let mut set = Vec::new();
+        for file in self.pool.files().filter(|file| is_wanted(file.name())) {
+            // Field 1 of a `FileDescriptorSet` has its files.
+            prost::encoding::bytes::encode(1, &file.encode_to_vec(), &mut set);
+        }
+        set
     }
 }
 

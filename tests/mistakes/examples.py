@@ -1,0 +1,69 @@
+"""Turns the entries of `rules.yaml` and `unusual.yaml` into bootstraps.
+
+Each key of an entry names a part of a small valid bootstrap, and has the fields to set there. `null` removes a field.
+"""
+
+from typing import Any
+
+EXTENSIONS = "type.googleapis.com/envoy.extensions."
+
+
+def patched(message: dict[str, Any], fields: dict[str, Any] | None) -> dict[str, Any]:
+    merged = {**message, **(fields or {})}
+    return {name: value for name, value in merged.items() if value is not None}
+
+
+def tls_socket(direction: str, common_context: Any) -> dict[str, Any]:
+    context = {"@type": f"{EXTENSIONS}transport_sockets.tls.v3.{direction}TlsContext", "common_tls_context": common_context}
+    return {"transport_socket": {"name": "tls", "typed_config": context}}
+
+
+def route_configuration(example: dict[str, Any]) -> Any:
+    action = patched({"cluster": "web"}, example.get("action"))
+    route = patched({"match": {"prefix": "/"}, "route": action}, example.get("route"))
+    if "regex" in example:
+        route["match"] = {"safe_regex": {"regex": example["regex"]}}
+    if "template" in example:
+        config = {"@type": EXTENSIONS + "path.match.uri_template.v3.UriTemplateMatchConfig", "path_template": example["template"]}
+        route["match"] = {"path_match_policy": {"name": "template", "typed_config": config}}
+    if "per_route" in example:
+        route["typed_per_filter_config"] = {"extra": example["per_route"]}
+    if "header" in example:
+        route["request_headers_to_add"] = [{"header": {"key": "x-a", "value": example["header"]}}]
+    host = patched({"name": "all", "domains": ["*"], "routes": [route]}, example.get("host"))
+    return patched({"virtual_hosts": [host]}, example.get("routes"))
+
+
+def listener(example: dict[str, Any]) -> Any:
+    filters = [{"name": "router", "typed_config": {"@type": EXTENSIONS + "filters.http.router.v3.Router"}}]
+    if "filter" in example:
+        filters.insert(0, {"name": "extra", "typed_config": example["filter"]})
+    manager = {
+        "@type": EXTENSIONS + "filters.network.http_connection_manager.v3.HttpConnectionManager",
+        "stat_prefix": "in",
+        "route_config": route_configuration(example),
+        "http_filters": filters,
+    }
+    chain = {"filters": [{"name": "http", "typed_config": patched(manager, example.get("manager"))}]}
+    if "server_tls" in example:
+        chain |= tls_socket("Downstream", example["server_tls"])
+    chain = patched(chain, example.get("chain"))
+    chains = [patched(chain, {"filter_chain_match": match}) for match in example.get("matches", [None])]
+    address = {"socket_address": {"address": "127.0.0.1", "port_value": 8080}}
+    return patched({"name": "in", "address": address, "filter_chains": chains}, example.get("listener"))
+
+
+def cluster(example: dict[str, Any]) -> Any:
+    endpoint = {"endpoint": {"address": {"socket_address": {"address": "127.0.0.1", "port_value": 9001}}}}
+    assignment = {"cluster_name": "web", "endpoints": [{"lb_endpoints": example.get("endpoints", [endpoint])}]}
+    fields = {"name": "web", "load_assignment": assignment}
+    if "client_tls" in example:
+        fields |= tls_socket("Upstream", example["client_tls"])
+    return patched(fields, example.get("cluster"))
+
+
+def bootstrap(example: dict[str, Any]) -> Any:
+    listeners = [listener(example)]
+    if "second_listener" in example:
+        listeners.append(patched(listeners[0], example["second_listener"]))
+    return {"node": {"id": "a", "cluster": "a"}, "static_resources": {"listeners": listeners, "clusters": [cluster(example)]}}

@@ -1,0 +1,196 @@
+# An example for each rule that reports an error. Envoy must reject it, and an error of ours must contain the key's text before
+# " # ". `examples.py` explains the form. The rules of the schema are compared with their reference implementation instead.
+
+# Clusters
+"must be CLUSTER_PROVIDED with this type":
+  cluster: { load_assignment: null, cluster_type: { name: a, typed_config: { "@type": EXT.clusters.aggregate.v3.ClusterConfig, clusters: [other] } } }
+"must be CLUSTER_PROVIDED with this type # forward proxy":
+  cluster:
+    load_assignment: null
+    cluster_type: { name: a, typed_config: { "@type": EXT.clusters.dynamic_forward_proxy.v3.ClusterConfig, dns_cache_config: { name: a } } }
+"must be set, since the type is EDS": { cluster: { type: EDS, load_assignment: null } }
+"since the type is not EDS": { cluster: { eds_cluster_config: { service_name: a } } }
+"since the type is LOGICAL_DNS": { cluster: { type: LOGICAL_DNS }, endpoints: [] }
+"does not apply, since the type is ORIGINAL_DST": { cluster: { type: ORIGINAL_DST, lb_policy: CLUSTER_PROVIDED } }
+"cannot be CLUSTER_PROVIDED": { cluster: { lb_policy: CLUSTER_PROVIDED } }
+"must be CLUSTER_PROVIDED, since": { cluster: { type: ORIGINAL_DST, load_assignment: null } }
+"must be at least minimum_ring_size": { cluster: { lb_policy: RING_HASH, ring_hash_lb_config: { maximum_ring_size: 32 } } }
+"must be a prime number": { cluster: { lb_policy: MAGLEV, maglev_lb_config: { table_size: 100 } } }
+"does not apply to CLUSTER_PROVIDED":
+  cluster: { type: ORIGINAL_DST, lb_policy: CLUSTER_PROVIDED, load_assignment: null, lb_subset_config: { subset_selectors: [{ keys: [a] }] } }
+"since lb_policy is LOAD_BALANCING_POLICY_CONFIG": { cluster: { lb_policy: LOAD_BALANCING_POLICY_CONFIG } }
+"must have protocol options": { cluster: { typed_extension_protocol_options: { a: { "@type": EXT.filters.http.cors.v3.Cors } } } }
+"needs HTTP/2":
+  cluster: { health_checks: [{ timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, grpc_health_check: {} }] }
+"have auto_config":
+  cluster:
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions: { "@type": EXT.upstreams.http.v3.HttpProtocolOptions, auto_config: {} }
+"100 <= start < end":
+  cluster:
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        http_health_check: { path: /, expected_statuses: [{ start: 200, end: 200 }] } }
+"less than base_ejection_time": { cluster: { outlier_detection: { max_ejection_time: 1s } } }
+"less than base_interval # DNS": { cluster: { type: STRICT_DNS, dns_failure_refresh_rate: { base_interval: 2s, max_interval: 1s } } }
+"address: must be set # endpoint": { endpoints: [{ endpoint: {} }] }
+"must be an IP address # endpoint": { endpoints: [{ endpoint: { address: { socket_address: { address: localhost, port_value: 1 } } } }] }
+
+# Listeners
+"address: must be set # listener": { listener: { address: null } }
+"must be an IP address # listener": { listener: { address: { socket_address: { address: localhost, port_value: 1 } } } }
+"another protocol than the first address":
+  listener: { additional_addresses: [{ address: { socket_address: { address: 127.0.0.1, port_value: 1, protocol: UDP } } }] }
+"filter_chains: must not be empty": { matches: [] }
+"since the listener has a filter_chain_matcher": { listener: { filter_chain_matcher: {} } }
+"is the name of another filter chain": { listener: { filter_chain_matcher: {} }, chain: { name: a }, matches: [null, null] }
+"matches the same connections": { matches: [{ server_names: [a, b] }, { server_names: [B] }] }
+"repeats a value": { matches: [{ server_names: [a, a] }] }
+"is not implemented in Envoy": { matches: [{ suffix_len: 8 }] }
+"must be an IP address # chain": { matches: [{ prefix_ranges: [{ address_prefix: 10.0.0.0/8 }] }] }
+"not a whole first label": { matches: [{ server_names: ["*a.example"] }] }
+"also used by Listener": { second_listener: { name: other } }
+
+# Filters and other extensions
+"must be the last filter": { filter: { "@type": EXT.filters.http.router.v3.Router } }
+"cannot be the last filter # HTTP": { manager: { http_filters: [{ name: a, typed_config: { "@type": EXT.filters.http.cors.v3.Cors } }] } }
+"cannot be the last filter # network":
+  chain: { filters: [{ name: a, typed_config: { "@type": EXT.filters.network.rbac.v3.RBAC, stat_prefix: a } }] }
+"cannot be the last filter # upgrade":
+  manager: { upgrade_configs: [{ upgrade_type: a, filters: [{ name: a, typed_config: { "@type": EXT.filters.http.cors.v3.Cors } }] }] }
+"the last filter cannot be disabled":
+  manager: { http_filters: [{ name: a, disabled: true, typed_config: { "@type": EXT.filters.http.router.v3.Router } }] }
+"repeats the upgrade type # manager": { manager: { upgrade_configs: [{ upgrade_type: a }, { upgrade_type: A }] } }
+"excludes strip_matching_host_port": { manager: { strip_matching_host_port: true, strip_any_host_port: true } }
+"excludes xff_num_trusted_hops":
+  manager:
+    xff_num_trusted_hops: 1
+    original_ip_detection_extensions: [{ name: a, typed_config: { "@type": EXT.http.original_ip_detection.xff.v3.XffConfig } }]
+"excludes use_remote_address":
+  manager:
+    use_remote_address: true
+    original_ip_detection_extensions: [{ name: a, typed_config: { "@type": EXT.http.original_ip_detection.xff.v3.XffConfig } }]
+"by its type and not by its name # HTTP": { manager: { http_filters: [{ name: envoy.filters.http.router }] } }
+"by its type and not by its name # network": { chain: { filters: [{ name: envoy.filters.network.echo }] } }
+"by its type and not by its name # listener": { listener: { listener_filters: [{ name: envoy.filters.listener.tls_inspector }] } }
+"by its type and not by its name # cluster": { cluster: { filters: [{ name: envoy.filters.network.echo }] } }
+"by its type and not by its name # socket": { cluster: { transport_socket: { name: envoy.transport_sockets.tls } } }
+"by its type and not by its name # log": { manager: { access_log: [{ name: envoy.access_loggers.stdout }] } }
+"by its type and not by its name # Thrift":
+  chain:
+    filters:
+    - name: a
+      typed_config: { "@type": EXT.filters.network.thrift_proxy.v3.ThriftProxy, stat_prefix: a, thrift_filters: [{ name: envoy.filters.thrift.router }] }
+"must configure an HTTP filter": { filter: { "@type": EXT.filters.network.rbac.v3.RBAC, stat_prefix: a } }
+"must configure a path matcher":
+  route: { match: { path_match_policy: { name: a, typed_config: { "@type": EXT.filters.http.cors.v3.Cors } } } }
+"which is for routes": { filter: { "@type": EXT.filters.http.lua.v3.LuaPerRoute, name: a } }
+"is not in requirement_map":
+  filter: { "@type": EXT.filters.http.jwt_authn.v3.JwtAuthentication, rules: [{ match: { prefix: / }, requirement_name: a }] }
+"is not in providers":
+  filter: { "@type": EXT.filters.http.jwt_authn.v3.JwtAuthentication, requirement_map: { a: { provider_name: a } } }
+"is not a JSON Web Key Set":
+  filter: { "@type": EXT.filters.http.jwt_authn.v3.JwtAuthentication, providers: { a: { local_jwks: { inline_string: secret } } } }
+"must be an absolute URL":
+  filter:
+    "@type": EXT.filters.http.jwt_authn.v3.JwtAuthentication
+    providers: { a: { remote_jwks: { http_uri: { uri: localhost/keys, cluster: web, timeout: 1s } } } }
+
+# Routes
+"has no configuration # plain": { per_route: {} }
+"has no configuration # wrapper": { per_route: { "@type": type.googleapis.com/envoy.config.route.v3.FilterConfig } }
+"which is for the filter itself": { per_route: { "@type": EXT.filters.http.buffer.v3.Buffer, max_request_bytes: 1 } }
+"has no configuration for routes": { per_route: { "@type": EXT.filters.http.grpc_web.v3.GrpcWeb } }
+"must have a token_bucket": { per_route: { "@type": EXT.filters.http.local_ratelimit.v3.LocalRateLimit, stat_prefix: a } }
+"belongs to no HTTP filter": { per_route: { "@type": type.googleapis.com/envoy.config.route.v3.CorsPolicy } }
+"must have at most 4 bytes":
+  routes: { max_direct_response_body_size_bytes: 4 }
+  route: { route: null, direct_response: { status: 200, body: { inline_string: hello } } }
+"excludes routes": { host: { matcher: {} } }
+"is already a domain": { host: { domains: [a, A] } }
+"cannot be changed here": { host: { response_headers_to_add: [{ header: { key: Host, value: a } }] } }
+"cannot be removed": { route: { request_headers_to_remove: [":path"] } }
+"excludes prefix_rewrite": { action: { prefix_rewrite: /a, regex_rewrite: { pattern: { regex: a }, substitution: b } } }
+"repeats the upgrade type # route": { action: { upgrade_configs: [{ upgrade_type: a }, { upgrade_type: A }] } }
+"does not apply to the upgrade type": { action: { upgrade_configs: [{ upgrade_type: websocket, connect_config: {} }] } }
+"weight: must be set": { action: { cluster: null, weighted_clusters: { clusters: [{ name: web }, { name: web, weight: 1 }] } } }
+"one of name and cluster_header # none": { action: { cluster: null, weighted_clusters: { clusters: [{ weight: 1 }] } } }
+"one of name and cluster_header # both":
+  action: { cluster: null, weighted_clusters: { clusters: [{ name: web, cluster_header: a, weight: 1 }] } }
+"the weights add up to 0": { action: { cluster: null, weighted_clusters: { clusters: [{ name: web, weight: 0 }] } } }
+"which is more than 4294967295":
+  action: { cluster: null, weighted_clusters: { clusters: [{ name: web, weight: 4000000000 }, { name: web, weight: 4000000000 }] } }
+"one of cluster and cluster_header # none": { action: { request_mirror_policies: [{}] } }
+"one of cluster and cluster_header # both": { action: { request_mirror_policies: [{ cluster: web, cluster_header: a }] } }
+"less than base_interval # retries": { action: { retry_policy: { retry_back_off: { base_interval: 2s, max_interval: 1s } } } }
+
+# Patterns and formats
+"has an unclosed group": { regex: "/(" }
+"and the limit is 100": { regex: "/u/[a-zA-Z0-9_-]{1,32}" }
+"is too large for RE2": { regex: '\pL{1000}\pL{1000}\pL{1000}\pL{1000}\pL{1000}\pL{1000}\pL{1000}\pL{1000}.{1000}' }
+"must start with a slash": { template: "a/{b}" }
+"a brace without its partner": { template: "/{a" }
+"invalid name of a variable # hyphen": { template: "/{user-id}" }
+"invalid name of a variable # digit": { template: "/{1st}" }
+"invalid name of a variable # underscore": { template: "/{_a=*}" }
+"invalid name of a variable # empty": { template: "/{}" }
+"invalid name of a variable # rewrite":
+  template: "/{a}"
+  action:
+    path_rewrite_policy: { name: a, typed_config: { "@type": EXT.path.rewrite.uri_template.v3.UriTemplateRewriteConfig, path_template_rewrite: "/{a-b}" } }
+"has more than 16 characters": { template: "/{abcdefghijklmnopq}" }
+"has more than 5 variables": { template: "/{a}/{b}/{c}/{d}/{e}/{f}" }
+"has a variable twice": { template: "/{a}/{a}" }
+"starts no command": { header: 100% }
+"takes no parameters": { header: "%PROTOCOL(a)%" }
+"without its parameters": { header: "%REQ%" }
+"did you mean HOSTNAME": { header: "%HOSTNAM%" }
+
+# Values
+"must not be negative": { action: { timeout: -1s } }
+"292 years": { action: { timeout: 99999999999s } }
+"at most 999999999 nanos": { action: { timeout: { nanos: 1000000000 } } }
+"must be an IP address # range": { manager: { internal_address_config: { cidr_ranges: [{ address_prefix: 10.0.0.0/8 }] } } }
+"must be at least 50ms":
+  filter: { "@type": EXT.filters.http.local_ratelimit.v3.LocalRateLimit, stat_prefix: a, token_bucket: { max_tokens: 1, fill_interval: 0.01s } }
+
+# TLS
+"must be a DownstreamTlsContext":
+  chain: { transport_socket: { name: a, typed_config: { "@type": EXT.transport_sockets.tls.v3.UpstreamTlsContext, sni: a } } }
+"must be an UpstreamTlsContext":
+  cluster: { transport_socket: { name: a, typed_config: { "@type": EXT.transport_sockets.tls.v3.DownstreamTlsContext, require_sni: true } } }
+"which a server needs": { server_tls: {} }
+"a client can use only one":
+  client_tls:
+    tls_certificates:
+    - { certificate_chain: { inline_string: RSA_CERTIFICATE }, private_key: { inline_string: RSA_KEY } }
+    - { certificate_chain: { inline_string: EC_CERTIFICATE }, private_key: { inline_string: EC_KEY } }
+"names in unverified certificates": { client_tls: { validation_context: { match_typed_subject_alt_names: [{ san_type: DNS, matcher: { exact: a } }] } } }
+"did you mean # cipher": { client_tls: { tls_params: { cipher_suites: [ECDHE-RSA-AES128-GCM-SHA25] } } }
+"did you mean # curve": { client_tls: { tls_params: { ecdh_curves: [P256] } } }
+"has only ciphers of TLS 1.3": { client_tls: { tls_params: { cipher_suites: [TLS_AES_256_GCM_SHA384, TLS_AES_128_GCM_SHA256] } } }
+"is unknown # cipher": { client_tls: { tls_params: { cipher_suites: [ECDHE-RSA-AES128-GCM-SHA256, modern] } } }
+"is unknown # cipher in a group": { client_tls: { tls_params: { cipher_suites: ["[ECDHE-RSA-AES128-GCM-SHA256|modern]"] } } }
+"is unknown # curve": { client_tls: { tls_params: { ecdh_curves: [X25519, curve25519] } } }
+"private_key: must be set": { server_tls: { tls_certificates: [{ certificate_chain: { inline_string: RSA_CERTIFICATE } }] } }
+"has no private key in PEM":
+  server_tls: { tls_certificates: [{ certificate_chain: { inline_string: RSA_CERTIFICATE }, private_key: { inline_string: a } }] }
+"there is no password":
+  server_tls: { tls_certificates: [{ certificate_chain: { inline_string: EC_CERTIFICATE }, private_key: { inline_string: ENCRYPTED_KEY } }] }
+"is damaged or encrypted":
+  server_tls:
+    tls_certificates:
+    - certificate_chain: { inline_string: EC_CERTIFICATE }
+      private_key: { inline_string: "-----BEGIN PRIVATE KEY-----\nAAAA\n" }
+"is not the key of the first certificate":
+  server_tls: { tls_certificates: [{ certificate_chain: { inline_string: RSA_CERTIFICATE }, private_key: { inline_string: EC_KEY } }] }
+"has an RSA key of only":
+  server_tls: { tls_certificates: [{ certificate_chain: { inline_string: WEAK_CERTIFICATE }, private_key: { inline_string: WEAK_KEY } }] }
+"on an unsupported curve":
+  server_tls: { tls_certificates: [{ certificate_chain: { inline_string: P224_CERTIFICATE }, private_key: { inline_string: P224_KEY } }] }
+"has no certificate in PEM": { client_tls: { validation_context: { trusted_ca: { inline_string: a } } } }
+"has a damaged certificate": { client_tls: { validation_context: { trusted_ca: { inline_string: "-----BEGIN CERTIFICATE-----\nAAAA\n" } } } }
+"without a line break # roots": { client_tls: { validation_context: { trusted_ca: { inline_string: JOINED_CERTIFICATES } } } }
+"without a line break # chain":
+  server_tls: { tls_certificates: [{ certificate_chain: { inline_string: JOINED_CERTIFICATES }, private_key: { inline_string: RSA_KEY } }] }
+"trusted_ca: is empty": { client_tls: { validation_context: { trusted_ca: { inline_string: "" } } } }

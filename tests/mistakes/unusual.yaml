@@ -1,0 +1,67 @@
+# Unusual configurations at the edge of a rule. Envoy must accept each one, and the checks must report no error.
+# `examples.py` explains the form.
+
+a route switches a filter on:
+  filter: { "@type": EXT.filters.http.cors.v3.Cors }
+  per_route: { "@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, config: {} }
+an optional configuration of a filter without a type for routes:
+  per_route:
+    "@type": type.googleapis.com/envoy.config.route.v3.FilterConfig
+    is_optional: true
+    config: { "@type": EXT.filters.http.grpc_web.v3.GrpcWeb }
+CONNECT-UDP is terminated: { action: { upgrade_configs: [{ upgrade_type: CONNECT-UDP, connect_config: {} }] } }
+any port is not stripped: { manager: { strip_matching_host_port: true, strip_any_host_port: false } }
+the address is only detected:
+  manager:
+    use_remote_address: false
+    original_ip_detection_extensions: [{ name: a, typed_config: { "@type": EXT.http.original_ip_detection.xff.v3.XffConfig } }]
+a manager without filters: { manager: { http_filters: [] } }
+a chain without filters: { chain: { filters: [] } }
+chains differ only by their source: { matches: [{ source_type: EXTERNAL }, { source_prefix_ranges: [{ address_prefix: 10.0.0.0, prefix_len: 8 }] }, null] }
+chains for both families: { matches: [{ prefix_ranges: [{ address_prefix: 0.0.0.0 }] }, { prefix_ranges: [{ address_prefix: "::" }] }] }
+one port for TCP and UDP:
+  second_listener:
+    name: udp
+    address: { socket_address: { address: 127.0.0.1, port_value: 8080, protocol: UDP } }
+    filter_chains: null
+    listener_filters: [{ name: a, typed_config: { "@type": EXT.filters.udp.udp_proxy.v3.UdpProxyConfig, stat_prefix: a, cluster: web } }]
+two listeners on any free port: { listener: { address: { socket_address: { address: 127.0.0.1, port_value: 0 } } }, second_listener: { name: other } }
+an endpoint on a pipe: { endpoints: [{ endpoint: { address: { pipe: { path: /tmp/web.sock } } } }] }
+rates of DNS in a static cluster: { cluster: { dns_failure_refresh_rate: { base_interval: 2s, max_interval: 1s } } }
+empty subsets of an original destination:
+  cluster: { type: ORIGINAL_DST, lb_policy: CLUSTER_PROVIDED, load_assignment: null, lb_subset_config: {} }
+a certificate and its key in one text:
+  server_tls: { tls_certificates: [{ certificate_chain: { inline_string: KEY_AND_CERT }, private_key: { inline_string: KEY_AND_CERT } }] }
+an encrypted key:
+  server_tls:
+    tls_certificates:
+    - { certificate_chain: { inline_string: EC_CERTIFICATE }, private_key: { inline_string: ENCRYPTED_KEY }, password: { inline_string: test } }
+groups, aliases and standard names of ciphers:
+  client_tls:
+    tls_params:
+      cipher_suites:
+      - "[ECDHE-ECDSA-AES128-GCM-SHA256|ECDHE-ECDSA-CHACHA20-POLY1305]"
+      - TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384
+      - "EECDH+AESGCM:HIGH:!3DES:-SHA1"
+      - AES256-SHA
+      - TLS_AES_128_GCM_SHA256
+      - ECDHE-PSK-CHACHA20-POLY1305
+other names of curves: { client_tls: { tls_params: { ecdh_curves: [X25519MLKEM768, x25519, prime256v1, "secp384r1:secp521r1"] } } }
+variables with patterns: { template: "/v1/{Shelf_1=shelves/*}/*/{abcdefghijklmnop=**}.json" }
+five variables: { template: "/{a}/{b}/{c}/{d}/{e}" }
+a rewrite repeats a variable:
+  template: "/{a}"
+  action:
+    path_rewrite_policy: { name: a, typed_config: { "@type": EXT.path.rewrite.uri_template.v3.UriTemplateRewriteConfig, path_template_rewrite: "/{a}/{a}" } }
+a weight of zero beside another: { action: { cluster: null, weighted_clusters: { clusters: [{ name: web, weight: 0 }, { cluster_header: a, weight: 1 }] } } }
+percent signs in a header: { header: "100%% %REQ(a?b):3% %START_TIME(%Y%m%d)%" }
+a formatter in a header mutation:
+  filter:
+    "@type": EXT.filters.http.header_mutation.v3.HeaderMutation
+    mutations:
+      formatters: [{ name: a, typed_config: { "@type": EXT.formatter.cel.v3.Cel } }]
+      request_mutations: [{ append: { header: { key: a, value: "%CEL(request.path)%" } } }]
+an empty bucket with a short interval:
+  filter: { "@type": EXT.filters.http.local_ratelimit.v3.LocalRateLimit, stat_prefix: a, token_bucket: { max_tokens: 0, fill_interval: 0.01s } }
+a filter in a TypedStruct:
+  filter: { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: EXT.filters.http.buffer.v3.Buffer, value: { max_request_bytes: 1 } }
