@@ -2,6 +2,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::task::Waker;
 
+use crate::internal::ReportedVersions;
 use crate::{
     Delivery, DeliveryRecord, Name, Node, Peer, Publication, ResourceSet, Settlement, Snapshot,
     Standing, StreamError, TypeUrl,
@@ -77,6 +78,12 @@ pub trait View: Debug + Send {
     /// The client sent a request. If its first request for a type `has_versions`, the client has resources from an earlier
     /// stream. Must not block.
     fn requested(&mut self, _type_url: &str, _has_versions: bool) {}
+
+    /// Like [`requested`](Self::requested), with the versions. The server calls this method instead.
+    #[doc(hidden)]
+    fn requested_with(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
+        self.requested(type_url, !versions.is_empty());
+    }
 
     /// The stream has sent all responses that it can send for now. Unlike [`settled`](Self::settled), this call does not wait
     /// for the end of a transition. Must not block.

@@ -6,12 +6,13 @@ use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
+use portolan_core::internal::ReportedVersions;
 use portolan_core::{
     Generation, Name, Resource, Selection, TypeUrl, Version, coalesce, empty_entry, heartbeat_entry,
 };
 
 use crate::Variant;
-use crate::response::Encoding;
+use crate::response::{Encoding, version};
 
 /// A request in either variant.
 #[derive(Clone, Debug)]
@@ -31,6 +32,16 @@ impl Request {
         match self {
             Self::Sotw(request) => !request.version.is_empty(),
             Self::Delta(request) => !request.initial_versions.is_empty(),
+        }
+    }
+
+    /// The `version_info` or the `initial_resource_versions`. A version with the mark of a doubt keeps it, and so matches no resource.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn versions(&self) -> ReportedVersions<'_> {
+        match self {
+            Self::Sotw(request) => ReportedVersions::OfSet(version::of_set(&request.version)),
+            Self::Delta(request) => ReportedVersions::OfResources(&request.initial_versions),
         }
     }
 }

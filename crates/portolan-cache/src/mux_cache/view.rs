@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use portolan_core::internal::ReportedVersions;
 use portolan_core::well_known::ENDPOINT;
 use portolan_core::{
     Delivery, DeliveryOutcome, Generation, Publication, ResourceSet, Settlement, Snapshot,
@@ -189,6 +190,14 @@ impl View for MuxView {
         for part in self.routes.parts(&TypeUrl::from(type_url)) {
             if let Some(part) = &mut self.parts[*part] {
                 part.view.requested(type_url, has_versions);
+            }
+        }
+    }
+
+    fn requested_with(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
+        for part in self.routes.parts(&TypeUrl::from(type_url)) {
+            if let Some(part) = &mut self.parts[*part] {
+                part.view.requested_with(type_url, versions);
             }
         }
     }

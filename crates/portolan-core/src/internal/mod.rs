@@ -5,8 +5,10 @@ mod locks;
 pub mod nack_text;
 mod panics;
 pub mod protobuf;
+mod reported_versions;
 pub mod text;
 
 pub use configuration::{CONFIGURATION, DECIDING};
 pub use locks::{lock, unpoisoned};
 pub use panics::{catch_panic, panic_message};
+pub use reported_versions::ReportedVersions;

@@ -247,7 +247,7 @@ impl<'a> Driver<'a> {
         self.stream
             .observe(|callbacks, stream| callbacks.request(stream, &info));
         self.view
-            .requested(info.type_url, inbound.request.has_versions());
+            .requested_with(info.type_url, inbound.request.versions());
         Ok(self.session.handle_request(inbound.request)?)
     }
 

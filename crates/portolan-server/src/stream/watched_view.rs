@@ -1,6 +1,7 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
+use portolan_core::internal::ReportedVersions;
 use portolan_core::{
     Delivery, Generation, Publication, ResourceSet, Settlement, SubscriptionChange, TurnEnd,
     TypeUrl, View,
@@ -107,6 +108,10 @@ impl View for WatchedView {
 
     fn requested(&mut self, type_url: &str, has_versions: bool) {
         self.view.requested(type_url, has_versions);
+    }
+
+    fn requested_with(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
+        self.view.requested_with(type_url, versions);
     }
 
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
