@@ -1,6 +1,7 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
+use portolan_core::internal::ReportedVersions;
 use portolan_core::{
     Delivery, DeliveryOutcome, Publication, ResourceSet, Settlement, Snapshot, Standing,
     SubscriptionChange, TurnEnd, TypeUrl, View,
@@ -75,9 +76,17 @@ impl View for SteeredView {
     }
 
     fn requested(&mut self, type_url: &str, has_versions: bool) {
-        if let Some(stream) = self.driver.group().streams.get_mut(&self.id) {
-            stream.requested(type_url, has_versions);
-        }
+        let versions = if has_versions {
+            None
+        } else {
+            Some(ReportedVersions::OfSet(""))
+        };
+        self.driver.group().requested(self.id, type_url, versions);
+    }
+
+    fn requested_with(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
+        let mut group = self.driver.group();
+        group.requested(self.id, type_url, Some(versions));
     }
 
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {

@@ -54,23 +54,33 @@ impl Group {
             .collect();
     }
 
+    /// Whether the quarantine of a finding applies to the model or to the served configuration.
     fn is_in_use(&self, finding: &Finding, fallback: Option<ConfigId>) -> bool {
+        let Some(model) = self.archive.model() else {
+            return false;
+        };
         let fallback = fallback.and_then(|id| self.archive.filled(id));
-        let ids = self
-            .archive
-            .model()
-            .map(|model| model.id)
-            .into_iter()
-            .chain(self.served());
-        ids.filter_map(|id| self.archive.filled(id)).any(|config| {
-            let unit = || {
-                Units::new(&config, fallback.as_ref()?, &*self.settings.references)
-                    .fingerprint(&finding.part)
+        let part = &finding.part;
+        for id in [Some(model.id), self.served()].into_iter().flatten() {
+            let Some(config) = self.archive.filled(id) else {
+                continue;
             };
-            finding.part.version(&config) == Some(finding.version)
-                && finding
-                    .unit
-                    .is_none_or(|voted| unit().is_none_or(|unit| unit == voted))
-        })
+            if part.version(&config) != Some(finding.version) {
+                continue;
+            }
+            // Without the replacement, this replica cannot show that the quarantine has become useless.
+            let Some(fallback) = &fallback else {
+                return true;
+            };
+            let units = Units::new(&config, fallback, &*self.settings.references);
+            let is_unit_of_votes = match finding.unit.zip(units.fingerprint(part)) {
+                Some((voted, unit)) => voted == unit,
+                None => true,
+            };
+            if is_unit_of_votes && !units.reaches_empty_backend(part, &model.snapshot) {
+                return true;
+            }
+        }
+        false
     }
 }

@@ -116,6 +116,11 @@ impl Group {
             return None;
         }
         if let Some(acked) = &stream.acked {
+            // A reconnected client ACKs its clusters before it requests its listeners. That ACK proves nothing about them.
+            let mut claims = stream.claims.iter();
+            if claims.any(|(url, _)| !acked.subscriptions.has_type(url)) {
+                return None;
+            }
             let is_complete = STEERED
                 .iter()
                 .all(|url| acked.snapshot.set(url).is_some() || nacked.snapshot.set(url).is_none());
@@ -186,28 +191,39 @@ impl Group {
     }
 
     fn vote(&mut self, id: u64, probing: &Probing, origin: ConfigId) -> Option<()> {
-        let (config, stream) = (self.archive.filled(origin)?, &self.streams[&id]);
-        let fallback = self
-            .settings
-            .types
-            .config(probing.fallback.clone(), self.settings.clock.time());
+        let config = self.archive.filled(origin)?;
+        let model = &self.archive.model()?.snapshot;
+        let stream = &self.streams[&id];
+        let now = self.settings.clock.time();
+        let fallback = self.settings.types.config(probing.fallback.clone(), now);
         let units = Units::new(&config, &fallback.snapshot, &*self.settings.references);
-        let vote = |(part, error): &(StoredPiece, String)| {
+        let mut votes = Vec::new();
+        for (part, error) in probing.probe.invalid() {
+            // The client has not got the probes of an unreceived resource, so their result proves nothing about its parts.
+            if probing.is_unreceived(&part.url(), &part.name) {
+                continue;
+            }
             let replacement = part.version(&fallback.snapshot);
             let mut streams = self.streams.values();
-            // The client has not got the probes of an unreceived resource, so their result says nothing about its parts.
-            let is_safe = !probing.is_unreceived(&part.url(), &part.name)
-                && (replacement.is_some() || !streams.any(|it| may_use_older(it, part, &config)));
-            let (version, unit) = (
-                part.version(&config).filter(|_| is_safe)?,
-                Some(units.fingerprint(part)?),
-            );
-            Some(Vote {
+            if replacement.is_none() && streams.any(|other| may_use_older(other, part, &config)) {
+                continue;
+            }
+            if replacement.is_some_and(|version| self.is_rolled_back(part, version)) {
+                continue;
+            }
+            let Some((version, unit)) = part.version(&config).zip(units.fingerprint(part)) else {
+                continue;
+            };
+            // The backend can have lost its endpoints after the last probe.
+            if units.reaches_empty_backend(part, model) {
+                continue;
+            }
+            votes.push(Vote {
                 finding: Finding {
                     part: part.clone(),
                     version,
                     replacement,
-                    unit,
+                    unit: Some(unit),
                 },
                 voter: stream.voter.clone(),
                 client: stream.client.clone(),
@@ -215,9 +231,8 @@ impl Group {
                 tied_to: units.tied_host(part),
                 fallback: fallback.id,
                 quorum: self.settings.quorum,
-            })
-        };
-        let votes: Vec<_> = probing.probe.invalid().iter().filter_map(vote).collect();
+            });
+        }
         drop(units);
         for vote in votes {
             self.decide(DecisionChange::Quarantine(QuarantineChange::Vote(
@@ -228,6 +243,26 @@ impl Group {
         self.archive.update_copies();
         self.count_acks();
         Some(())
+    }
+
+    /// Whether only rolled-back configurations have this version of a part. A canary still has such a version if it NACKs the older
+    /// one. As a replacement, it would bring a piece of the failed change to all nodes.
+    fn is_rolled_back(&self, part: &StoredPiece, version: u64) -> bool {
+        let denied = &self.decisions().denied;
+        if denied.is_empty() {
+            return false;
+        }
+        let mut is_in_denied = false;
+        for config in &self.archive.history {
+            if part.version(&config.snapshot) != Some(version) {
+                continue;
+            }
+            if !denied.contains(&config.id) {
+                return false;
+            }
+            is_in_denied = true;
+        }
+        is_in_denied
     }
 
     /// Records which client versions ACK the suspects. Only subscribers count.

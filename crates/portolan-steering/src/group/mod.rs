@@ -3,10 +3,12 @@
 
 mod answer;
 mod canaries;
+mod claims;
 mod corrections;
 mod following;
 mod holds;
 mod isolation;
+mod left_out;
 mod membership;
 mod offers;
 mod parking;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use portolan_core::Snapshot;
 
 use super::state::{Group, Origin, notice};
-use super::variants::{Variant, has_secret, needs_secret};
+use super::variants::{LeftOut, Variant, has_secret, needs_secret};
 use crate::compose::{removed_secrets, with_types};
 use crate::config::ConfigId;
 
@@ -185,46 +185,74 @@ impl Group {
 
     /// `None` if the node must keep its configuration.
     fn chosen(&mut self, id: u64) -> Option<Variant> {
-        let (stream, decisions) = (self.streams.get(&id)?, self.archive.ledger.decisions());
-        let (served, rollout) = (self.served()?, decisions.rollout());
-        let reached = rollout.zip(self.settings.plan.as_ref());
-        let reached = reached
-            .and_then(|(rollout, plan)| rollout.config_of(plan, &stream.node, stream.chosen_in));
-        let mut get = |id| {
-            self.variants
-                .get(id, &stream.client, &self.archive, &self.settings)
-        };
-        let variant = get(reached.unwrap_or(served));
-        if stream.has_resources {
-            // A canary whose target this replica lacks, and an additional canary, stay with their configuration.
-            let loaded = stream
-                .loaded
-                .as_ref()
-                .filter(|loaded| rollout.is_some() && !decisions.denied.contains(&loaded.origin));
-            let variant = variant.and_then(Variant::for_running_node);
-            return variant.or_else(|| get(loaded?.origin)?.for_running_node());
+        if self.is_live() {
+            self.streams.get_mut(&id)?.claims.identify(&self.archive);
         }
-        let variant = variant.or_else(|| get(served));
-        // A new node is better off as an additional canary than without a listener.
+        let config = self.planned_config(id)?;
+        if self.streams.get(&id)?.has_resources {
+            self.chosen_for_running_node(id, config)
+        } else {
+            self.chosen_for_new_node(id, config)
+        }
+    }
+
+    /// The configuration that the decisions assign to a stream.
+    fn planned_config(&self, id: u64) -> Option<ConfigId> {
+        let stream = self.streams.get(&id)?;
+        if let Some(rollout) = self.decisions().rollout()
+            && let Some(plan) = &self.settings.plan
+            && let Some(reached) = rollout.config_of(plan, &stream.node, stream.chosen_in)
+        {
+            return Some(reached);
+        }
+        self.served()
+    }
+
+    fn chosen_for_running_node(&mut self, id: u64, config: ConfigId) -> Option<Variant> {
+        if let Some(variant) = self.variant_for(id, config) {
+            return Some(variant);
+        }
+        // A canary whose target this replica lacks, and an additional canary, stay with their configuration.
+        let loaded = self.streams.get(&id)?.loaded.as_ref()?.origin;
+        let decisions = self.decisions();
+        if decisions.rollout().is_none() || decisions.denied.contains(&loaded) {
+            return None;
+        }
+        self.variant_for(id, loaded)
+    }
+
+    fn chosen_for_new_node(&mut self, id: u64, config: ConfigId) -> Option<Variant> {
+        let served = self.served()?;
+        let variant = self
+            .variant_for_stream(id, config)
+            .or_else(|| self.variant_for_stream(id, served));
         let is_complete = variant
             .as_ref()
             .is_some_and(|variant| variant.lack.is_none());
         // A node that has waited since a rollback also waits for its step, because the next model can have the same mistake.
-        let has_waited = served == ConfigId::UNKNOWN && !decisions.denied.is_empty();
-        rollout
-            .filter(|_| !is_complete && !has_waited)
-            .and_then(|rollout| get(rollout.to))
-            .or(variant)
+        let has_waited = served == ConfigId::UNKNOWN && !self.decisions().denied.is_empty();
+        if is_complete || has_waited {
+            return variant;
+        }
+        // A new node is better off as an additional canary than without a listener.
+        let Some(target) = self.decisions().rollout().map(|rollout| rollout.to) else {
+            return variant;
+        };
+        self.variant_for_stream(id, target).or(variant)
     }
 
     fn variant_for(&mut self, id: u64, config: ConfigId) -> Option<Variant> {
-        let client = self.streams.get(&id)?.client.clone();
-        self.variant_of(config, &client)?.for_running_node()
+        self.variant_for_stream(id, config)?.for_running_node()
     }
 
     pub(super) fn variant_of(&mut self, config: ConfigId, client: &str) -> Option<Variant> {
-        self.variants
-            .get(config, client, &self.archive, &self.settings)
+        self.variants.get(
+            config,
+            client,
+            LeftOut::Withheld,
+            &self.archive,
+            &self.settings,
+        )
     }
 
     fn is_newly_rolled_back(&self) -> bool {

@@ -8,7 +8,7 @@ use super::subscriptions::Subscriptions;
 use super::variants::Variant;
 use crate::archive::Archive;
 use crate::config::{STEERED, set_of};
-use crate::quarantine::{Probe, SearchState};
+use crate::quarantine::{Probe, SearchState, Withholding};
 use crate::settings::Settings;
 
 /// Turns the probes of a search into snapshots for its stream.
@@ -41,7 +41,7 @@ impl Probing {
         }
     }
 
-    /// The snapshot for the stream, or `None` if the search has failed.
+    /// The snapshot for the stream, or `None` if the search has failed, or if its next probe would fail requests.
     pub(super) fn variant(
         &mut self,
         assigned: &Variant,
@@ -63,7 +63,17 @@ impl Probing {
             return None;
         }
         if self.variant.is_none() {
-            let config = self.hide_unreceived(&self.probe.config(&assigned.snapshot, references));
+            let config = self.probe.config(&assigned.snapshot, references);
+            let withholding = Withholding {
+                fallback: &self.fallback,
+                target: &assigned.snapshot,
+                result: &config,
+                nacked: &self.probe.url,
+            };
+            if withholding.reaches_empty_backend(&assigned.snapshot, references) {
+                return None;
+            }
+            let config = self.hide_unreceived(&config);
             self.variant = Some(Variant::new(assigned.origin, config, archive, settings));
         }
         self.variant.clone()

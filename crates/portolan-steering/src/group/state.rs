@@ -17,7 +17,7 @@ use crate::config::{Config, ConfigId, Target};
 use crate::decisions::{DecisionChange, Decisions};
 use crate::fleet::Fleet;
 use crate::ledger::GroupLedger;
-use crate::quarantine::Finding;
+use crate::quarantine::{Finding, empties_backend};
 use crate::replication::{Link, Proposal};
 use crate::rollout::{Judge, RolloutChange};
 use crate::settings::Settings;
@@ -410,8 +410,14 @@ impl Group {
         self.archive
             .add_model(model.clone(), !self.is_live(), &self.settings);
         self.origin = Origin::ModelSource;
+        let has_quarantine = self.decisions().quarantine.fallbacks().next().is_some();
+        let references = &*self.settings.references;
         match previous {
-            Some(previous) => {
+            // A backend that loses its endpoints can end a quarantine, like a change of the configuration.
+            Some(previous)
+                if !(has_quarantine
+                    && empties_backend(&previous.snapshot, &model.snapshot, references)) =>
+            {
                 self.variants.model_changed(
                     &previous.snapshot,
                     &model.snapshot,
@@ -419,7 +425,7 @@ impl Group {
                     &self.settings,
                 );
             }
-            None => {
+            _ => {
                 self.variants = Variants::default();
                 self.retire_changed_parts();
             }

@@ -8,6 +8,7 @@ use portolan_core::well_known::{CLUSTER, SECRET};
 use portolan_core::{Name, Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
 
 use super::answer::Answer;
+use super::claims::Claims;
 use super::probing::Probing;
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
@@ -38,6 +39,10 @@ pub(crate) struct Stream {
     pub(super) types: BTreeMap<TypeUrl, String>,
     /// Whether the client has resources from an earlier stream.
     pub(super) is_resumed: bool,
+    /// Empty without a plan or a quarantine.
+    pub(super) claims: Claims,
+    /// Whether the client may use a piece that the variant with this content [leaves out](super::left_out).
+    pub(super) uses_left_out: Option<(ConfigId, bool)>,
     /// Whether the client may have resources that this replica lacks.
     pub(super) has_resources: bool,
     /// Empty without a plan or a quarantine.
@@ -109,6 +114,8 @@ impl Stream {
             steered: settings.types.clone(),
             types: BTreeMap::new(),
             is_resumed: false,
+            claims: Claims::default(),
+            uses_left_out: None,
             has_resources: false,
             subscriptions: Arc::default(),
             interest: None,
@@ -128,7 +135,7 @@ impl Stream {
         }
     }
 
-    pub(crate) fn requested(&mut self, url: &str, has_versions: bool) {
+    pub(super) fn requested(&mut self, url: &str, has_versions: bool) {
         if self.types.contains_key(url) {
             return;
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use portolan_core::internal::ReportedVersions;
 use portolan_core::{SubscriptionChange, TurnEnd};
 
 use super::answer::replacing_secret;
@@ -52,6 +53,26 @@ impl Group {
             self.settings.counts_nodes()
                 && (self.notices.small.is_some() || self.smallness().is_some()),
         )
+    }
+
+    /// The client has sent a request. `versions` is `None` if the request has some, but another view has not passed them on.
+    pub(crate) fn requested(&mut self, id: u64, url: &str, versions: Option<ReportedVersions<'_>>) {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return;
+        };
+        if stream.types.contains_key(url) {
+            return;
+        }
+        let has_versions = versions.is_none_or(|versions| !versions.is_empty());
+        stream.requested(url, has_versions);
+        // A type above the limit of the stream would have a first request again and again.
+        let Some((url, _)) = stream.types.get_key_value(url) else {
+            return;
+        };
+        if has_versions && self.settings.counts_nodes() && self.settings.types.contains(url) {
+            stream.claims.add(url.clone(), versions);
+            stream.uses_left_out = None;
+        }
     }
 
     pub(crate) fn subscription_changed(&mut self, id: u64, change: &SubscriptionChange<'_>) {

@@ -2,6 +2,7 @@ use std::sync::{Arc, OnceLock};
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
 use portolan_core::{Resource, ResourceSet, Snapshot};
+use portolan_references::pieces::Piece;
 
 use crate::archive::Archive;
 use crate::compose::{compose, removed_secrets, with_types, without_types};
@@ -19,6 +20,8 @@ pub(super) struct Variant {
     pub(super) snapshot: Snapshot,
     /// Describes a secret that this replica lacks. The variant would break nodes that have it.
     pub(super) lack: Option<Arc<str>>,
+    /// The pieces that the quarantine leaves out, because its voters had no earlier version of an invalid part.
+    pub(super) left_out: Arc<[Piece]>,
     /// The snapshot without the types in which a store left out resources, because a response would delete these.
     without_gaps: Option<Snapshot>,
     without_model_source: Arc<OnceLock<Snapshot>>,
@@ -50,6 +53,7 @@ impl Variant {
             content: archive.types.id(&snapshot),
             snapshot,
             lack,
+            left_out: Arc::default(),
             without_gaps: None,
             without_model_source: Arc::default(),
         }
@@ -57,7 +61,10 @@ impl Variant {
 
     /// Takes the endpoints and secrets of a new model.
     pub(super) fn update(&mut self, archive: &Archive, settings: &Settings) {
-        *self = Self::new(self.origin, self.snapshot.clone(), archive, settings);
+        *self = Self {
+            left_out: Arc::clone(&self.left_out),
+            ..Self::new(self.origin, self.snapshot.clone(), archive, settings)
+        };
     }
 
     /// The variant for a node that has resources, or `None` if the node must keep its configuration.
@@ -142,6 +149,14 @@ pub(super) fn needs_secret(resource: &Resource, secret: &str) -> String {
     format!("{resource} needs the secret {secret:?}, which the model no longer has")
 }
 
+/// The treatment of the invalid parts that have no replacement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LeftOut {
+    Withheld,
+    /// For a node that may use an earlier version, see [`left_out`](super::left_out).
+    Sent,
+}
+
 /// The variants in use. Streams share them, and therefore their differences and encoded responses.
 #[derive(Debug, Default)]
 pub(super) struct Variants {
@@ -155,53 +170,24 @@ impl Variants {
         &mut self,
         id: ConfigId,
         client: &str,
+        left_out: LeftOut,
         archive: &Archive,
         settings: &Settings,
     ) -> Option<Variant> {
-        let suspects = archive
-            .ledger
-            .decisions()
-            .quarantine
-            .in_force(client, settings.quorum);
-        let withheld: Vec<_> = suspects
-            .filter_map(|suspect| Some((suspect.finding.clone(), suspect.fallback?)))
-            .collect();
-        let mut known = self.known.iter();
-        if let Some((_, variant)) =
-            known.find(|(key, variant)| variant.origin == id && *key == withheld)
-        {
-            return Some(variant.clone());
-        }
-        archive.model()?;
-        let (origin, references) = (archive.filled(id)?, &*settings.references);
-        let mut config = origin.clone();
-        for votes in withheld.chunk_by(|a, b| a.1 == b.1) {
-            let Some(fallback) = archive.filled(votes[0].1) else {
-                continue;
-            };
-            let units = Units::new(&origin, &fallback, references);
-            // A quarantine steps aside if this replica lacks a replacement, or if the unit is no longer the one of the votes.
-            let applies = |finding: &&Finding| {
-                let unit = || units.fingerprint(&finding.part);
-                finding.part.version(&origin) == Some(finding.version)
-                    && unit().is_some_and(|unit| finding.unit.is_none_or(|voted| voted == unit))
-            };
-            let parts = votes.iter().map(|(finding, _)| finding).filter(applies);
-            let parts: Vec<_> = parts.map(|finding| finding.part.clone()).collect();
-            if !parts.is_empty() {
-                let next = withhold(&config, &fallback, parts, references);
-                if Variant::new(id, next.clone(), archive, settings)
-                    .lack
-                    .is_none()
-                {
-                    config = next;
-                }
+        let quarantine = &archive.ledger.decisions().quarantine;
+        let mut withheld = Vec::new();
+        for suspect in quarantine.in_force(client, settings.quorum) {
+            let is_sent = left_out == LeftOut::Sent && suspect.finding.replacement.is_none();
+            if !is_sent && let Some(fallback) = suspect.fallback {
+                withheld.push((suspect.finding.clone(), fallback));
             }
         }
-        let mut variant = Variant::new(id, config, archive, settings);
-        if archive.types.id(&origin) != id {
-            variant.close_gaps(archive);
+        for (key, variant) in &self.known {
+            if variant.origin == id && *key == withheld {
+                return Some(variant.clone());
+            }
         }
+        let variant = build(id, &withheld, archive, settings)?;
         self.known.push((withheld, variant.clone()));
         Some(variant)
     }
@@ -241,4 +227,60 @@ impl Variants {
             .iter_mut()
             .for_each(|(_, variant)| variant.update(archive, settings));
     }
+}
+
+/// The variant of a configuration without the units of these findings. Each finding comes with the id of its fallback.
+fn build(
+    id: ConfigId,
+    withheld: &[(Finding, ConfigId)],
+    archive: &Archive,
+    settings: &Settings,
+) -> Option<Variant> {
+    let model = &archive.model()?.snapshot;
+    let origin = archive.filled(id)?;
+    let references = &*settings.references;
+    let mut config = origin.clone();
+    let mut left_out = Vec::new();
+    for findings in withheld.chunk_by(|(_, one), (_, other)| one == other) {
+        // A quarantine steps aside if this replica lacks its replacements.
+        let Some(fallback) = archive.filled(findings[0].1) else {
+            continue;
+        };
+        let units = Units::new(&origin, &fallback, references);
+        let mut parts = Vec::new();
+        let mut removed = Vec::new();
+        for (finding, _) in findings {
+            let part = &finding.part;
+            if part.version(&origin) != Some(finding.version) {
+                continue;
+            }
+            let Some(unit) = units.fingerprint(part) else {
+                continue;
+            };
+            // A unit that has grown since the votes could revert a change that the nodes have ACKed.
+            let is_unit_of_votes = finding.unit.is_none_or(|voted| voted == unit);
+            if !is_unit_of_votes || units.reaches_empty_backend(part, model) {
+                continue;
+            }
+            parts.push(part.clone());
+            if finding.replacement.is_none() {
+                removed.extend(units.left_out_with(part));
+            }
+        }
+        if parts.is_empty() {
+            continue;
+        }
+        let next = withhold(&config, &fallback, parts, references);
+        let lack = Variant::new(id, next.clone(), archive, settings).lack;
+        if lack.is_none() {
+            config = next;
+            left_out.append(&mut removed);
+        }
+    }
+    let mut variant = Variant::new(id, config, archive, settings);
+    variant.left_out = left_out.into();
+    if archive.types.id(&origin) != id {
+        variant.close_gaps(archive);
+    }
+    Some(variant)
 }

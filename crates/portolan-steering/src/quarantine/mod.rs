@@ -1,6 +1,7 @@
 //! Quarantine of NACKed resources. A [`Probe`] finds the invalid parts on the stream that NACKed, and the node votes against
 //! them. After a quorum of votes, the group gets snapshots that [`withhold`] these parts.
 
+mod backends;
 #[cfg(test)]
 mod golden;
 mod part;
@@ -11,6 +12,7 @@ mod suspects;
 mod tests;
 mod units;
 
+pub(crate) use self::backends::{Withholding, empties_backend};
 pub(crate) use self::part::StoredPiece;
 pub(crate) use self::probe::Probe;
 pub(crate) use self::search::SearchState;

@@ -3,6 +3,7 @@
 use portolan_core::{References, Snapshot};
 use portolan_references::pieces::{Piece, Pieces};
 
+use super::backends::Withholding;
 use super::part::StoredPiece;
 use crate::config::{digest, set_of};
 
@@ -10,6 +11,7 @@ use crate::config::{digest, set_of};
 pub(crate) struct Units<'a> {
     sides: [&'a Snapshot; 2],
     pieces: Pieces<'a>,
+    references: &'a dyn References,
 }
 
 /// Returns `target` with the units of these parts as in `fallback`, or without the parts that `fallback` does not have. The
@@ -37,6 +39,7 @@ impl<'a> Units<'a> {
         Self {
             sides: [fallback, target],
             pieces: Pieces::after_nack(fallback, target, references),
+            references,
         }
     }
 
@@ -46,6 +49,26 @@ impl<'a> Units<'a> {
         members
             .filter(|part| self.pieces.is_changed(&part.piece()))
             .collect()
+    }
+
+    /// The pieces of a part's unit that the fallback lacks, so that withholding the part removes them.
+    pub(crate) fn left_out_with(&self, part: &StoredPiece) -> Vec<Piece> {
+        let mut pieces = Vec::from_iter(self.pieces.waiting_with([part.piece()]).into_keys());
+        pieces.retain(|piece| matches!(self.hashes(piece), [None, Some(_)]));
+        pieces
+    }
+
+    /// Whether withholding a part would send requests to a backend that has no endpoints in `model`.
+    pub(crate) fn reaches_empty_backend(&self, part: &StoredPiece, model: &Snapshot) -> bool {
+        let [fallback, target] = self.sides;
+        let unit = self.pieces.waiting_with([part.piece()]);
+        let withholding = Withholding {
+            fallback,
+            target,
+            result: &self.pieces.mix(unit.keys()),
+            nacked: &part.url(),
+        };
+        withholding.reaches_empty_backend(model, self.references)
     }
 
     /// Another new or changed virtual host of the same route configuration and unit. A probe has both hosts or neither.

@@ -221,6 +221,76 @@ async fn a_restart_without_a_store_does_not_delete_the_valid_version_of_a_nacked
 }
 
 #[tokio::test(start_paused = true)]
+async fn running_nodes_keep_a_resource_that_new_nodes_have_voted_to_leave_out() {
+    let invalid_parts = [
+        fixture::listener("l", "r").bad(),
+        fixture::cluster("a").bad(),
+        fixture::route("r", ["a"]).bad(),
+    ];
+    for invalid in invalid_parts {
+        let (_, mut fleet) = fleet(quarantining(), 3).await;
+        let replica = Replica::start(quarantining());
+        replica.publish(&with(&model("a"), [invalid]));
+        let mut new = replica.envoys(3..6);
+        // `run` would fail, because these nodes have a route to the invalid cluster until it is left out.
+        for _ in 0..400 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            for envoy in &mut new {
+                envoy.advance(Duration::from_millis(100));
+            }
+        }
+        assert!(replica.status().quarantine[0].is_left_out);
+        for envoy in &mut fleet {
+            envoy.connect_to(&replica.0);
+        }
+        for _ in 0..90 {
+            run(&mut fleet, 1).await;
+            assert_eq!(routes(&fleet), "aaa");
+            for envoy in &fleet {
+                assert_eq!(envoy.client.listeners()["l"], "rds=r");
+            }
+        }
+    }
+}
+
+/// The route moves from `a` to `b`, and the listener becomes invalid.
+fn moved_beside_invalid_listener() -> Snapshot {
+    let changes = [
+        fixture::listener("l", "r").bad(),
+        fixture::cluster("a"),
+        fixture::endpoints("a", "first"),
+    ];
+    with(&model("b"), changes)
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_probe_nor_the_quarantine_returns_a_route_to_a_backend_without_endpoints() {
+    let (replica, mut fleet) = fleet(quarantining(), 3).await;
+    let emptied = [fixture::no_endpoints("a")];
+    replica.publish(&with(&moved_beside_invalid_listener(), emptied));
+    for _ in 0..30 {
+        run(&mut fleet, 1).await;
+        assert_eq!(routes(&fleet), "bbb");
+    }
+    assert_eq!(replica.events(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quarantine_ends_when_the_backend_of_a_withheld_move_loses_its_endpoints() {
+    let (replica, mut fleet) = fleet(quarantining(), 3).await;
+    replica.publish(&moved_beside_invalid_listener());
+    run(&mut fleet, 30).await;
+    assert_eq!(routes(&fleet), "aaa");
+    let emptied = [fixture::no_endpoints("a")];
+    replica.publish(&with(&moved_beside_invalid_listener(), emptied));
+    for _ in 0..30 {
+        run(&mut fleet, 1).await;
+        assert_eq!(routes(&fleet), "bbb");
+    }
+    assert_eq!(replica.events(), [Quarantined, QuarantineEnded]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_node_that_nacks_a_listener_does_not_get_an_earlier_one() {
     let (replica, mut fleet) = fleet(quarantining(), 3).await;
     replica.publish(&with(

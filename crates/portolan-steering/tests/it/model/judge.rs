@@ -67,6 +67,7 @@ impl Release {
 pub(super) struct Proxy {
     pub(super) envoy: Envoy,
     pub(super) replica: usize,
+    pub(super) is_connected: bool,
     /// The revision of the listener that only this node NACKs.
     pub(super) dislikes: Option<u32>,
     pub(super) record: Record,
@@ -197,6 +198,10 @@ impl Judge {
         let went_back = (0..2).any(|at| now[at] < last[at]);
         if went_back && !has_nacks && self.tick > self.turbulent_until {
             self.fault("a node lost a change without a rollback", details());
+        }
+        // Each release has the listener, so neither a NACK nor a fault is a reason to lose it.
+        if last[0].is_some() && now[0].is_none() {
+            self.fault("a running node lost its listener", details());
         }
         let is_published = self
             .releases

@@ -1,5 +1,5 @@
 //! Random histories of two or three replicas in virtual time: changes, NACKs, commands, restarts, and stores that fail, hang or
-//! lose their data. `PORTOLAN_SEEDS=FIRST..END` chooses the histories; the default is `0..24` for one group, and `0..4` for many.
+//! lose their data. `PORTOLAN_SEEDS=FIRST..END` chooses the histories; each test has its default.
 
 mod groups;
 mod judge;
@@ -15,6 +15,20 @@ const ACTIONS: usize = 24;
 #[test]
 fn steering_invents_nothing_converges_shows_its_holds_and_obeys_operators() {
     check("0..24", history);
+}
+
+#[test]
+fn running_nodes_keep_their_resources_if_new_nodes_connect_first_after_a_restart_without_a_store() {
+    check("0..12", async |seed| {
+        let mut world = World::start(seed).await;
+        for _ in 0..3 {
+            world.act().await;
+            world.act().await;
+            world.restart_without_store().await;
+        }
+        world.finish().await;
+        world.judge.faults
+    });
 }
 
 #[test]

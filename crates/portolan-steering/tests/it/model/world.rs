@@ -88,6 +88,49 @@ impl World {
         self.pass(seconds * SECOND).await;
     }
 
+    /// All replicas restart, and lose their decisions and their disks. A quorum of new nodes connects before the running ones.
+    pub(super) async fn restart_without_store(&mut self) {
+        if self.below(2) == 0 {
+            self.revision += 1;
+            self.release.listener = self.revision;
+            self.release.has_bad_listener = true;
+            self.judge.note(format!("{:?}", self.release));
+            self.publish_everywhere();
+            self.pass(7 * SECOND).await;
+        }
+        self.judge.note("all replicas restart without a store");
+        self.judge.rollback = None;
+        self.judge.disturb();
+        for proxy in &mut self.proxies {
+            proxy.envoy.disconnect();
+            proxy.is_connected = false;
+        }
+        if self.disks.is_some() {
+            self.disks = Some(TempDir::new().unwrap());
+        }
+        let store = Remote::default();
+        for number in 0..self.sites.len() {
+            let store = store.with_own_link();
+            self.sites[number] = Site {
+                replica: self.replica(number, &store),
+                store,
+                model: None,
+            };
+        }
+        self.publish_everywhere();
+        let new = NODES - 2..NODES;
+        for node in new.clone() {
+            self.proxies[node] = self.proxy(node);
+        }
+        self.pass(7 * SECOND).await;
+        self.judge.note("the running nodes reconnect");
+        self.judge.disturb();
+        for node in 0..new.start {
+            self.connect(node, self.proxies[node].replica);
+        }
+        self.pass(7 * SECOND).await;
+    }
+
     /// Checks the agreement of the replicas, the convergence after the last fault, and the override during a fault.
     pub(super) async fn finish(&mut self) {
         self.judge.note("the store and the source recover");
@@ -178,8 +221,10 @@ impl World {
             self.judge.watch_replicas(&reports);
             for (number, proxy) in self.proxies.iter_mut().enumerate() {
                 proxy.envoy.advance(TICK);
-                self.judge
-                    .watch_node(number, proxy, reports[proxy.replica].as_ref());
+                if proxy.is_connected {
+                    let report = reports[proxy.replica].as_ref();
+                    self.judge.watch_node(number, proxy, report);
+                }
             }
         }
     }
@@ -334,6 +379,7 @@ impl World {
         let proxy = &mut self.proxies[node];
         proxy.envoy.connect_to(&self.sites[site].replica.0);
         proxy.replica = site;
+        proxy.is_connected = true;
         proxy.record.restart_limits();
     }
 
@@ -346,6 +392,7 @@ impl World {
                 .replica
                 .connect(node, EnvoyMux::ALL[number % 3]),
             replica,
+            is_connected: true,
             dislikes: None,
             record: Record::default(),
         }
