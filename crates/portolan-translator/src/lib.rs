@@ -283,7 +283,7 @@ pub use mass_deletion::Protection;
 pub use mass_deletion::{Loss, MassDeletion, MassDeletionGuard};
 #[doc(hidden)]
 pub use model_source::PartlyInvalid;
-pub use model_source::{Feed, Follower, ModelSource, Polled, SourceState, SourceStatus};
+pub use model_source::{Feed, Follower, ModelSource, Polled, ReadError, SourceState, SourceStatus};
 pub use no_such_group::NoSuchGroup;
 pub use past_denial::PastDenial;
 pub use publish_error::PublishError;

@@ -177,7 +177,8 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     /// Waits until the loop has processed every model and every new group from before this call. Returns the last
     /// report of each group.
     ///
-    /// `flush` does not shorten the debounce. The wait lasts at most for the debounce plus the deadline of each queued
+    /// `flush` does not read a [followed](Self::follow) source; [`read_sources`](Self::read_sources) does. It does not shorten the
+    /// debounce either. The wait lasts at most for the debounce plus the deadline of each queued
     /// translation.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
+use super::reads::ReadRequests;
 use super::{PartlyInvalid, SourceState, SourceStatus};
 use crate::BoxError;
 
@@ -29,6 +30,10 @@ impl<M: Send + 'static> Feed<M> {
             content: SourceState::Loading,
             groups: None,
         }
+    }
+
+    pub(super) fn requests(&self) -> Arc<ReadRequests> {
+        Arc::clone(&self.reporter.requests)
     }
 
     /// Builds a model on Tokio's blocking pool and publishes it. If `build` fails or panics, the source is
@@ -94,6 +99,7 @@ impl<M> fmt::Debug for Feed<M> {
 pub(super) struct Reporter {
     pub(super) name: Arc<str>,
     pub(super) status: watch::Sender<SourceStatus>,
+    pub(super) requests: Arc<ReadRequests>,
     start: Instant,
     limit: Arc<Mutex<LogLimit>>,
 }
@@ -103,6 +109,7 @@ impl Reporter {
         Self {
             name: name.into(),
             status,
+            requests: Arc::default(),
             start: Instant::now(),
             limit: Arc::default(),
         }
@@ -130,7 +137,10 @@ impl Reporter {
             status.confirmed = time;
             status.confirmed_at = SystemTime::now() - time.elapsed();
         }
-        (status.state, status.read, status.groups) = (state, time, groups);
+        status.state = state;
+        status.read = time;
+        status.answered = self.requests.begun();
+        status.groups = groups;
         self.status.send_replace(status);
     }
 

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::feed::Reporter;
+use super::reads::ReadRequests;
 use super::status::MAX_LAG;
 use super::{Feed, ModelSource, SourceState, SourceStatus};
 #[cfg(feature = "metrics")]
@@ -31,6 +32,7 @@ pub struct Follower(Arc<Followed>);
 struct Followed {
     name: Arc<str>,
     status: watch::Receiver<SourceStatus>,
+    requests: Arc<ReadRequests>,
 }
 
 /// A source in the status of a loop. It does not keep the follower running.
@@ -56,18 +58,33 @@ impl ShownFollower {
         Some(problem)
     }
 
-    /// Waits for a result that has each change from before this call, or until the source is unavailable.
-    pub(crate) fn read_again(&self) -> impl Future<Output = ()> + Send + use<> {
-        let (mut since, follower) = (Instant::now(), self.0.upgrade().map(Follower));
+    /// Requests a read, and returns a future for the first result that has each change from before this call. Its output is the name
+    /// and the state of the source, or `None` if the source is no longer followed.
+    pub(crate) fn read_again(
+        &self,
+    ) -> impl Future<Output = Option<(Arc<str>, SourceState)>> + Send + use<> {
+        let mut since = Instant::now();
+        let follower = self.0.upgrade().map(Follower);
+        let request = follower
+            .as_ref()
+            .map(|follower| follower.0.requests.request());
         async move {
-            let Some(follower) = follower else { return };
-            // The read behind the first result may have started before the call.
-            for _ in 0..2 {
-                let is_over = |it: &SourceStatus| {
-                    it.read > since || matches!(it.state, SourceState::Unavailable(_))
-                };
-                since = follower.wait_for(is_over).await.read;
-            }
+            let follower = follower?;
+            let requests = &follower.0.requests;
+            let mut results = 0;
+            let has_each_change = |status: &SourceStatus| {
+                if requests.begun().is_some() {
+                    return status.answered >= request;
+                }
+                // This source reads at its own pace. The read behind its first result may have started before the call.
+                if status.read > since {
+                    since = status.read;
+                    results += 1;
+                }
+                results == 2 || matches!(status.state, SourceState::Unavailable(_))
+            };
+            let status = follower.wait_for(has_each_change).await;
+            Some((Arc::clone(&follower.0.name), status.state))
         }
     }
 }
@@ -115,10 +132,12 @@ impl Follower {
             confirmed: Instant::now(),
             confirmed_at: SystemTime::now(),
             read: Instant::now(),
+            answered: None,
             groups: None,
         });
         let reporter = Reporter::new(name, status);
         let feed = Feed::new(reporter.clone(), sink);
+        let requests = feed.requests();
         tokio::spawn(async move {
             tokio::select! {
                 () = reporter.status.closed() => {}
@@ -132,6 +151,7 @@ impl Follower {
         Self(Arc::new(Followed {
             name: name.into(),
             status: receiver,
+            requests,
         }))
     }
 

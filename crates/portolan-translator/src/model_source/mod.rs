@@ -3,6 +3,7 @@
 mod feed;
 mod follower;
 mod polled;
+mod reads;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ pub(crate) use self::feed::with_causes;
 pub use self::follower::Follower;
 pub(crate) use self::follower::ShownFollower;
 pub use self::polled::Polled;
+pub use self::reads::ReadError;
 pub use self::status::{PartlyInvalid, SourceState, SourceStatus};
 use crate::BoxError;
 

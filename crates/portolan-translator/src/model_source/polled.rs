@@ -2,7 +2,7 @@ use std::convert::Infallible;
 use std::fmt;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::status::MAX_LAG;
 use super::{Feed, ModelSource};
@@ -14,7 +14,9 @@ const MIN_INTERVAL: Duration = Duration::from_millis(1);
 /// A [`ModelSource`] that calls a function at an interval, for example a query of a database or a request to an API.
 ///
 /// The source publishes a model only if it differs from the previous one. After an error or a timeout, the source is
-/// [unavailable](crate::SourceState::Unavailable) until a call succeeds, and the last model remains.
+/// [unavailable](crate::SourceState::Unavailable) until a call succeeds, and the last model remains. The model can be the
+/// [`Tables`](crate::tracked::Tables) of a tracked translator. To call the function before the interval has passed, for example after a
+/// write of your own, use [`Publisher::read_sources`](crate::Publisher::read_sources).
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -70,12 +72,14 @@ where
     type Model = M;
 
     async fn watch(&mut self, feed: &mut Feed<M>) -> Result<Infallible, BoxError> {
+        let requests = feed.requests();
         // This attempt follows an error. A struggling source must not get more calls than a healthy one.
         if self.last.is_some() {
-            sleep(self.interval).await;
+            requests.wait(self.interval).await;
         }
         let limit = self.timeout;
         loop {
+            requests.begin_read();
             let model = match timeout(limit, (self.read)()).await {
                 Ok(result) => result.map_err(Into::into)?,
                 Err(_) => return Err(format!("no answer within {limit:?}").into()),
@@ -89,7 +93,9 @@ where
             while !left.is_zero() {
                 feed.confirm();
                 let step = left.min(MAX_LAG / 2);
-                sleep(step).await;
+                if requests.wait(step).await {
+                    break;
+                }
                 left -= step;
             }
         }
@@ -108,6 +114,8 @@ impl<M, F> fmt::Debug for Polled<M, F> {
 #[cfg(test)]
 mod tests {
     use std::sync::{Arc, Mutex};
+
+    use tokio::time::sleep;
 
     use super::*;
     use crate::{Follower, SourceState};

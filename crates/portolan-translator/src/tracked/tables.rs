@@ -49,6 +49,7 @@ impl<V> fmt::Debug for Table<V> {
 ///
 /// Clones share their entries, so a clone is cheap, and the publish loop finds the changed keys without comparing the other
 /// values. A [`ModelSource`](crate::ModelSource) therefore keeps one value, edits the changed keys, and passes a clone to its feed.
+/// A function for [`Polled`](crate::Polled) can instead build new tables in each call, and the loop then compares all values.
 ///
 /// ```
 /// use portolan_translator::tracked::{Table, Tables};
@@ -158,6 +159,13 @@ impl Tables {
             }
         }
         edits
+    }
+}
+
+/// Two models are equal if they have equal entries. Entries that clones share are not compared.
+impl PartialEq for Tables {
+    fn eq(&self, other: &Self) -> bool {
+        self.edits_since(other).is_empty()
     }
 }
 

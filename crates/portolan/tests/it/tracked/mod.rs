@@ -6,6 +6,7 @@
 )]
 
 mod bed;
+mod database;
 mod failures;
 mod random;
 mod runs;
