@@ -72,7 +72,8 @@
 //! | a change of a [named](Reader::name_virtual_host) host or chain is held | the other hosts and chains that its part names |
 //! | a new version refers to a resource that is missing during a failure | the referring piece |
 //! | a kept piece refers to a resource that the model has removed | the removed resource |
-//! | after a restart with a store, the guard denies a snapshot that lacks the named pieces of failed parts | these pieces |
+//! | after a restart with a store, a part with named pieces has lost its [last good result](Reader::include_last_good) | these pieces |
+//! | after such a restart, the guard denies a snapshot that lacks the named pieces of other failed parts | these pieces |
 //!
 //! Everything else is published, and `edit` and `publish` return `Ok`. [`PartStatus`], the
 //! [report](crate::translator::PublishReport::failed_parts), the fleet page and a metric show the failure. A finding is an error of

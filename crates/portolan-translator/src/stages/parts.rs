@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::{Base, Judgement, Purpose, Stages, StagesResult, TranslationProgress};
 use crate::schedule::{Assignment, DeletionGuard};
-use crate::tracked::{Assembly, Objection, PartError, Tracking};
+use crate::tracked::{Assembly, Keep, Objection, PartError, Tracking};
 use crate::{Extent, MalformedResource, NoSuchGroup, Proposal, consistency, malformed};
 
 /// How often the checks may deny further pieces. A report lists only its first findings, and a held piece can cause new ones.
@@ -67,6 +67,11 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         let mut guard = assignment.deletion_guard;
         for _ in 0..MAX_ROUNDS {
             let next = assembly.snapshot(base.previous, references).ok()?;
+            if let Some(previous) = base.previous
+                && assembly.keep_inherited(Keep::LastGood, previous, &next, references)
+            {
+                continue;
+            }
             let verdict = self.assess(
                 group,
                 assignment,
@@ -77,7 +82,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             );
             if let (Judgement::Denied(denied), Some(previous)) = (&verdict.judgement, base.previous)
                 && denied.deletion().is_some()
-                && assembly.keep_inherited(previous, &next, references)
+                && assembly.keep_inherited(Keep::DeniedDeletion, previous, &next, references)
             {
                 continue;
             }

@@ -37,7 +37,7 @@ pub(crate) struct Assembly {
     pub(super) touched: Vec<Arc<Instance>>,
     /// The pieces that the checks denied.
     pub(super) denied: BTreeMap<Piece, Denial>,
-    /// The pieces of failed parts whose deletion the guard denied, each with the error of its part.
+    /// The pieces of failed parts that keep their stored version, each with the error of its part.
     pub(super) kept: BTreeMap<Piece, PartError>,
     /// The pieces that each publication of this assembly has `kept`. `None` before the first publication.
     pub(super) inherited: Option<BTreeSet<Piece>>,

@@ -141,6 +141,7 @@ impl Evaluation {
             mut uses,
             names,
             stands_in_for,
+            lacks_last_good,
         } = reader.into_record();
         // The other members of a cycle are not among the reads.
         reads.is_volatile = fault.is_some();
@@ -165,6 +166,7 @@ impl Evaluation {
             uses: uses.into(),
             names: names.into(),
             stands_in_for: stands_in_for.map(Box::new),
+            lacks_last_good,
             last_good,
             spare: failed_after.and_then(spare_of),
             // Later comparisons with an equal value need only the pointer.

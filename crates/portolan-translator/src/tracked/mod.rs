@@ -51,6 +51,7 @@ pub(crate) use self::assembly::Assembly;
 pub(crate) use self::denials::Objection;
 pub use self::error::PartError;
 pub(crate) use self::groups::Groups;
+pub(crate) use self::inherited::Keep;
 pub use self::part::Part;
 pub use self::reader::Reader;
 pub(crate) use self::run::Types;

@@ -28,6 +28,7 @@ pub(super) struct Record {
     pub(super) uses: Vec<Use>,
     pub(super) names: Vec<Key>,
     pub(super) stands_in_for: Option<PartError>,
+    pub(super) lacks_last_good: bool,
 }
 
 impl Reader {
@@ -124,9 +125,13 @@ impl Reader {
     /// The last good result is that of the newest model on which the function ran without an error. It ends when a key that this
     /// run has read with [`get`](Self::get) is removed, so a deleted object is not served.
     ///
-    /// **It exists only in this process, and only while a group includes the part.** After a restart, even with a store, the call
-    /// returns the error until the object is corrected. So it does on a replica that never ran the function on the good version.
-    /// Replicas can therefore differ while an object is invalid; to prevent that, keep invalid objects out of the model.
+    /// **The value exists only in this process, and only while a group includes the part.** After a restart, the call returns the error
+    /// until the object is corrected. With a store, the group then keeps the stored virtual hosts and filter chains that the failed part
+    /// has [named](Self::name_virtual_host), and the resources that they refer to. So use this call only for a part that names its
+    /// pieces, or below such a part with `?`. For other parts, `include_value` with `?` keeps the stored resources.
+    ///
+    /// A replica that never ran the function on the good version has neither. Replicas can therefore differ while an object is
+    /// invalid; to prevent that, keep invalid objects out of the model.
     ///
     /// Check permissions and the ownership of a domain in the caller. An error of the part itself would keep the result that the
     /// check should end.
@@ -150,8 +155,8 @@ impl Reader {
     /// All virtual hosts and filter chains that one part names wait together: while a finding holds a change of one, the others keep their
     /// published version too. So name the pieces of one host in one part, and those of different hosts in different parts.
     ///
-    /// Call it before the part can fail. If a restart leaves out so many invalid hosts that the mass deletion guard denies the
-    /// snapshot, the named ones then keep their stored version, and the other hosts are published.
+    /// Call it before the part can fail. After a restart with a store, a host that has lost its
+    /// [last good result](Self::include_last_good) then keeps its stored version, and the other hosts are published.
     pub fn name_virtual_host(&self, name: &str) {
         self.record.borrow_mut().names.push((ROUTE, name.into()));
     }
@@ -179,7 +184,9 @@ impl Reader {
         T: Clone + PartialEq + Send + Sync + 'static,
     {
         let run = self.read_value(self.evaluation.graph.instance(part, key))?;
-        let Some(good) = run.last_good.as_ref().filter(|it| self.has_objects_of(it)) else {
+        let last_good = run.last_good.as_ref();
+        let Some(good) = last_good.filter(|good| self.has_objects_of(good)) else {
+            self.record.borrow_mut().lacks_last_good = run.error().is_some();
             return run.value();
         };
         good.resources.iter().for_each(|r| out.put_entry(r.clone()));

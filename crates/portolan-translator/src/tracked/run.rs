@@ -42,6 +42,8 @@ pub(super) struct Run {
     pub(super) names: Box<[Key]>,
     /// The error of the part whose last good run this one repeats.
     pub(super) stands_in_for: Option<Box<PartError>>,
+    /// Whether the run is a call of `include_last_good` that has returned the error of its part.
+    pub(super) lacks_last_good: bool,
     /// After a failure, the last good run if its objects still exist.
     pub(super) last_good: Option<Arc<Self>>,
     /// After a failure, the last good run if it can stand in by itself, for groups that never had the part.

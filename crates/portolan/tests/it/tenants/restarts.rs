@@ -1,8 +1,10 @@
-//! A restart loses the last good results of a large tenant, and the guard denies the deletion of its hosts.
+//! A restart loses the last good results, and the store still has their hosts.
 
 use portolan::prelude::*;
-use portolan::tracked::Tables;
+use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
 use portolan::translator::MassDeletionGuard;
+use portolan::types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
+use portolan::types::prost::Message;
 
 use super::gateway::{CERTS, CHAIN, Gateway, HOST, HOSTS, INVALID, RULE, add_tenant, set_rule};
 
@@ -77,11 +79,75 @@ async fn hosts_that_the_model_lacks_are_still_denied_beside_an_invalid_one() {
 }
 
 #[tokio::test]
-async fn a_deletion_that_the_guard_allows_keeps_no_stored_host() {
-    let (gateway, mut model) = stored(Some(0)).await;
-    model.insert(CERTS, "b", INVALID);
-    gateway.edit(|empty| *empty = model).await;
-    assert_eq!(gateway.chains().len(), large().count());
+async fn one_invalid_host_keeps_its_stored_version_until_it_is_deleted() {
+    for has_invalid_certificate in [false, true] {
+        let (gateway, mut model) = stored(Some(0)).await;
+        let hosts = gateway.hosts("edge");
+        let chains = gateway.chains();
+        if has_invalid_certificate {
+            model.insert(CERTS, "b", INVALID);
+        } else {
+            set_rule(&mut model, "b/all", "typo", "b", 1);
+        }
+        gateway.edit(|empty| *empty = model).await;
+        gateway.edit(|model| add_tenant(model, "new", None)).await;
+        assert_eq!(gateway.hosts("edge")[..hosts.len()], hosts);
+        assert_eq!(gateway.hosts("edge").len(), hosts.len() + 1);
+        assert_eq!(gateway.chains(), chains);
+        assert_eq!(gateway.failed("edge").len(), 1);
+
+        gateway.edit(|model| model.remove(HOSTS, "b")).await;
+        assert_eq!(gateway.chains(), chains[1..]);
+        assert!(gateway.failed("edge").is_empty());
+    }
+}
+
+#[tokio::test]
+async fn only_a_call_of_include_last_good_prefers_the_stored_host_to_its_replacement() {
+    const IS_VALID: Table<bool> = Table::new("valid");
+    const SITE: Part<VirtualHost> = Part::new("site", |name, model, _| {
+        model.name_virtual_host(name);
+        if model.get(IS_VALID, "") != Some(&true) {
+            return Err("invalid".into());
+        }
+        Ok(answering(name, 200))
+    });
+    fn answering(name: &str, status: u16) -> VirtualHost {
+        build::virtual_host(name, [name], [build::direct_response("/", status, "")])
+    }
+    let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
+        let kept = model.include_last_good(SITE, "kept");
+        let replaced = model.include_value(SITE, "replaced");
+        out.add(&build::route_configuration(
+            "routes",
+            [
+                kept.unwrap_or_else(|_| answering("kept", 500)),
+                replaced.unwrap_or_else(|_| answering("replaced", 500)),
+            ],
+        ))?;
+        Ok(())
+    });
+    let group = "edge".to_owned();
+    let mut stored = None;
+    for is_valid in [true, false] {
+        let plane = ControlPlane::builder(NodeId::default(), translator.clone()).start();
+        if let Some(stored) = stored {
+            let _ = plane.snapshots().set(&group, stored);
+        }
+        plane.publisher().serve_group(&group);
+        plane
+            .edit(|model| model.insert(IS_VALID, "", is_valid))
+            .await
+            .unwrap();
+        stored = plane.snapshots().get(&group);
+    }
+    let snapshot = stored.unwrap();
+    let routes = snapshot.lookup(&well_known::ROUTE, "routes").present();
+    let routes = RouteConfiguration::decode(routes.unwrap().body()).unwrap();
+    assert_eq!(
+        routes.virtual_hosts,
+        [answering("kept", 200), answering("replaced", 500)]
+    );
 }
 
 #[tokio::test]
