@@ -2,6 +2,8 @@
 
 mod change_times;
 mod compat;
+#[cfg(feature = "store")]
+mod ending;
 mod released;
 mod secrets;
 mod sparse;
