@@ -11,6 +11,47 @@ use crate::{CloseReason, RequestError};
 /// The maximum size of a status message. It can quote the client, and clients limit the size of headers.
 const MAX_TEXT: usize = 1024;
 
+/// Converts a gRPC status to a [`StreamError`], so that an [`Admission`](crate::Admission) check or a node hash can use the
+/// authentication of your other services. The client receives the message.
+///
+/// | code of the status | code that the client receives |
+/// |---|---|
+/// | `INVALID_ARGUMENT`, `UNAUTHENTICATED`, `RESOURCE_EXHAUSTED` | the same |
+/// | `UNAVAILABLE`, `DEADLINE_EXCEEDED`, `CANCELLED`, `ABORTED`, `INTERNAL`, `UNKNOWN`, `DATA_LOSS` | `UNAVAILABLE`, because the check has no verdict |
+/// | any other | `PERMISSION_DENIED` |
+///
+/// ```
+/// use portolan_core::StreamError;
+/// use portolan_server::{Admission, AdmissionRequest, stream_error};
+///
+/// # fn authenticate(_: &http::HeaderMap) -> Result<(), tonic::Status> { Ok(()) }
+/// #[derive(Debug)]
+/// struct Tokens;
+///
+/// impl Admission for Tokens {
+///     async fn admit(&self, request: AdmissionRequest<'_>) -> Result<(), StreamError> {
+///         authenticate(request.headers()).map_err(stream_error)
+///     }
+/// }
+/// ```
+#[must_use]
+pub fn stream_error(status: Status) -> StreamError {
+    let kind = match status.code() {
+        Code::InvalidArgument => StreamErrorKind::Invalid,
+        Code::Unauthenticated => StreamErrorKind::Unauthenticated,
+        Code::ResourceExhausted => StreamErrorKind::Exhausted,
+        Code::Unavailable
+        | Code::DeadlineExceeded
+        | Code::Cancelled
+        | Code::Aborted
+        | Code::Internal
+        | Code::Unknown
+        | Code::DataLoss => StreamErrorKind::Unavailable,
+        _ => StreamErrorKind::Denied,
+    };
+    StreamError::new(kind, status.message())
+}
+
 /// The reason why the server does not open a stream. It answers the call at once, without callbacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub(crate) enum Rejection {
@@ -157,7 +198,16 @@ mod tests {
         for (kind, code) in table {
             let status = CloseReason::NotAdmitted(StreamError::new(kind, "because")).status();
             assert_eq!((status.code(), status.message()), (code, "because"));
+            assert_eq!(stream_error(status), StreamError::new(kind, "because"));
         }
+    }
+
+    #[test]
+    fn a_fault_of_a_check_is_no_denial() {
+        let kind = |code| stream_error(Status::new(code, "")).kind();
+        assert_eq!(kind(Code::Internal), StreamErrorKind::Unavailable);
+        assert_eq!(kind(Code::DeadlineExceeded), StreamErrorKind::Unavailable);
+        assert_eq!(kind(Code::NotFound), StreamErrorKind::Denied);
     }
 
     #[test]

@@ -149,6 +149,7 @@ pub use {http, tonic};
 pub use crate::builder::XdsServerBuilder;
 pub use crate::callbacks::{Callbacks, RequestInfo, ResponseInfo};
 pub use crate::close_reason::CloseReason;
+pub use crate::grpc_status::stream_error;
 #[cfg(feature = "health")]
 pub use crate::health::ServerHealth;
 pub use crate::limits::admission::{Admission, AdmissionRequest};

@@ -29,6 +29,20 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
         self.store.set(group, &snapshot)
     }
 
+    /// Like [`set`](Self::set), but only if the group has no snapshot. Otherwise it changes nothing and returns `None`. The test and the
+    /// write are atomic, so a snapshot that you load for the first node of a group cannot replace a newer one from your watch.
+    ///
+    /// Do not use it to serve an empty snapshot until your source is read: reconnecting clients would delete all their listeners and
+    /// clusters. Without a snapshot, they keep them and wait.
+    pub fn set_if_absent(&self, group: &K, snapshot: Snapshot) -> Option<Published> {
+        let mut was_absent = false;
+        let published = self.store.derive(group, |current| {
+            was_absent = current.is_none();
+            Some(current.unwrap_or(&snapshot).clone())
+        });
+        published.filter(|_| was_absent)
+    }
+
     /// Edits the snapshot of a group and publishes the result like [`set`](Self::set). Returns `None` if the group has
     /// no snapshot, because clients would delete all resources that the edit does not add.
     ///

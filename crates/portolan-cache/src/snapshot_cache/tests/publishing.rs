@@ -326,3 +326,27 @@ fn a_group_key_can_have_any_type_and_a_node_hash_can_return_an_error() {
     let _view = open(Peer::unknown().with_identity("7")).unwrap();
     assert_eq!(writer.groups(), [Tenant(7)]);
 }
+
+#[test]
+fn set_if_absent_publishes_only_while_the_group_has_no_snapshot() {
+    let (writer, reader) = cache();
+    let stream = Stream::open(&reader, "a");
+    assert!(writer.set_if_absent(&key("a"), snapshot("1")).is_some());
+    assert!(writer.set_if_absent(&key("a"), snapshot("2")).is_none());
+    assert_eq!(stream.body().as_deref(), Some("1"));
+    writer.clear(&key("a"));
+    assert!(writer.set_if_absent(&key("a"), snapshot("3")).is_some());
+    assert_eq!(stream.body().as_deref(), Some("3"));
+}
+
+#[test]
+fn set_if_absent_never_replaces_a_concurrent_publication() {
+    for _ in 0..200 {
+        let (writer, reader) = cache();
+        std::thread::scope(|scope| {
+            scope.spawn(|| writer.set_if_absent(&key("a"), snapshot("old")));
+            scope.spawn(|| writer.set(&key("a"), snapshot("new")));
+        });
+        assert_eq!(Stream::open(&reader, "a").body().as_deref(), Some("new"));
+    }
+}
