@@ -10,7 +10,7 @@ use crate::workspace::{Workspace, succeed};
 const TESTS: [&str; 3] = [
     // Its dependency takes long to compile.
     "--package portolan-resources --features envoy-types",
-    "--package portolan-resources --features http-filters",
+    "--package portolan-resources --features http-filters,network-filters",
     // Alone, this package has only tonic's TLS feature, and none of ours.
     "--package portolan-admin --test it operators",
 ];

@@ -39,6 +39,9 @@ mod overlay;
 mod peer;
 mod peer_queue;
 mod pool;
+#[cfg(feature = "metrics")]
+#[doc(hidden)]
+pub mod recording;
 mod references;
 mod resource;
 mod resource_failure;

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use portolan_resources::build::GRPC_SERVER_LISTENER_TEMPLATE;
 use portolan_types::envoy::config::core::v3::Node;
 use serde::Serialize;
@@ -25,6 +27,7 @@ use crate::write::Readable;
 pub struct GrpcBootstrap {
     node: Node,
     servers: Vec<GrpcServer>,
+    certificate_providers: BTreeMap<String, CertificateProvider>,
 }
 
 /// A control plane, and how a gRPC client connects to it.
@@ -45,6 +48,7 @@ impl GrpcBootstrap {
         Self {
             node,
             servers: vec![server],
+            certificate_providers: BTreeMap::new(),
         }
     }
 
@@ -59,6 +63,29 @@ impl GrpcBootstrap {
         self
     }
 
+    /// Adds a certificate provider for mutual TLS with backends, see [`grpc_upstream_tls`](portolan_resources::build::grpc_upstream_tls).
+    /// The arguments after its name are the paths of the client's certificate, of its key, and of the certificate authorities, in PEM
+    /// format. gRPC reads the files again every ten minutes. A provider replaces an earlier one with its name.
+    #[must_use]
+    pub fn with_certificate_provider(
+        mut self,
+        name: impl Into<String>,
+        chain: impl Into<String>,
+        key: impl Into<String>,
+        ca: impl Into<String>,
+    ) -> Self {
+        let provider = CertificateProvider {
+            plugin_name: "file_watcher",
+            config: TlsFiles {
+                ca_certificate_file: Some(ca.into()),
+                certificate_file: Some(chain.into()),
+                private_key_file: Some(key.into()),
+            },
+        };
+        self.certificate_providers.insert(name.into(), provider);
+        self
+    }
+
     /// The bootstrap in the format that gRPC reads.
     ///
     /// # Errors
@@ -68,6 +95,7 @@ impl GrpcBootstrap {
             xds_servers: self.servers.iter().map(GrpcServer::to_serde).collect(),
             node: Readable::new(&self.node)?,
             server_listener_resource_name_template: GRPC_SERVER_LISTENER_TEMPLATE,
+            certificate_providers: self.certificate_providers.clone(),
         };
         serde_json::to_string_pretty(&bootstrap).map_err(|error| WriteError(error.to_string()))
     }
@@ -141,6 +169,14 @@ struct Bootstrap<'a> {
     xds_servers: Vec<Server<'a>>,
     node: Readable,
     server_listener_resource_name_template: &'a str,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    certificate_providers: BTreeMap<String, CertificateProvider>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct CertificateProvider {
+    plugin_name: &'static str,
+    config: TlsFiles,
 }
 
 #[derive(Serialize)]
@@ -166,4 +202,31 @@ struct TlsFiles {
     certificate_file: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     private_key_file: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_resources::build;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn providers(bootstrap: &GrpcBootstrap) -> Option<Value> {
+        let json: Value = serde_json::from_str(&bootstrap.to_json().unwrap()).unwrap();
+        json.get("certificate_providers").cloned()
+    }
+
+    #[test]
+    fn a_certificate_provider_watches_its_three_files() {
+        let bootstrap = GrpcBootstrap::new(build::node("a", "b"), GrpcServer::new("localhost:1"));
+        assert_eq!(providers(&bootstrap), None);
+        let bootstrap = bootstrap.with_certificate_provider("mesh", "tls.crt", "tls.key", "ca.crt");
+        let files = json!({
+            "certificate_file": "tls.crt",
+            "private_key_file": "tls.key",
+            "ca_certificate_file": "ca.crt",
+        });
+        let expected = json!({ "mesh": { "plugin_name": "file_watcher", "config": files } });
+        assert_eq!(providers(&bootstrap), Some(expected));
+    }
 }

@@ -95,6 +95,6 @@ pub(crate) const DECISIONS: &str = "portolan_steering_decisions_total";
 #[cfg(feature = "metrics")]
 pub(crate) fn count(kind: EventKind) {
     if let Ok(serde_json::Value::String(kind)) = serde_json::to_value(kind) {
-        metrics::counter!(DECISIONS, "kind" => kind).increment(1);
+        portolan_core::recording::counter!(DECISIONS, "kind" => kind).increment(1);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Weak;
 use std::time::{Duration, SystemTime};
 
-use metrics::{describe_counter, describe_gauge, gauge};
+use portolan_core::recording::{describe_counter, describe_gauge, gauge};
 
 use crate::event::DECISIONS;
 use crate::groups::Groups;

@@ -2,7 +2,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::OnceLock;
 
 use dashmap::DashMap;
-use metrics::{Histogram, Unit, describe_histogram, histogram};
+use metrics::{Histogram, Unit};
+use portolan_core::recording::{describe_histogram, histogram};
 use portolan_core::{DeliverySink, Generation, GroupKey, Node, Settlement, ViewId};
 use portolan_translator::{Outcome, PublishObserver, PublishReport};
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
-use metrics::{describe_gauge, gauge};
+use portolan_core::recording::{describe_gauge, gauge};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 

@@ -9,8 +9,6 @@ use portolan_types::envoy::config::route::v3::NonForwardingAction;
 use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::extensions::filters::listener::tls_inspector::v3::TlsInspector;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
-use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::TcpProxy;
-use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::tcp_proxy::ClusterSpecifier;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::DownstreamTlsContext;
 
 use super::client_address;
@@ -65,12 +63,7 @@ pub fn tcp_listener(
     cluster: impl Into<String>,
 ) -> Listener {
     let name = name.into();
-    let proxy = TcpProxy {
-        stat_prefix: name.clone(),
-        cluster_specifier: Some(ClusterSpecifier::Cluster(cluster.into())),
-        ..TcpProxy::default()
-    };
-    let proxy = network_filter("envoy.filters.network.tcp_proxy", &proxy);
+    let proxy = super::tcp_proxy(&name, cluster);
     listener(name, address, [filter_chain([proxy])])
 }
 

@@ -7,11 +7,11 @@
 //! Access rules hold by default: listeners normalize paths, and rules by address trust no header. For a proxy behind a load
 //! balancer, see [`TrustedHopsExt`]. For one that faces the internet, see [`EdgeExt`].
 //!
-//! `ext_authz` and `ext_authz_context` need the feature `http-filters`.
+//! `ext_authz` and `ext_authz_context` need the feature `http-filters`, and `network_rbac` the feature `network-filters`.
 //!
 //! The builders are written for Envoy, and proxyless gRPC clients read only a part of its API. For them, use [`api_listener`],
-//! [`eds_cluster`], [`grpc_aggregate_cluster`], endpoints, and forwarding routes with their matchers. They have none of the HTTP
-//! filters, secrets, TLS contexts, access logs, health checks and bootstraps of this module. Each setter that attaches one of these
+//! [`eds_cluster`], [`grpc_aggregate_cluster`], [`grpc_upstream_tls`], endpoints, and forwarding routes with their matchers. They have none of the HTTP
+//! filters, secrets, other TLS contexts, access logs, health checks and bootstraps of this module. Each setter that attaches one of these
 //! states whether gRPC ignores or NACKs it.
 //!
 //! ```
@@ -60,6 +60,8 @@ mod health;
 mod jwt;
 mod listener;
 mod name;
+#[cfg(feature = "network-filters")]
+mod network_rbac;
 mod overload;
 mod rate_limit;
 mod rbac;
@@ -67,6 +69,7 @@ mod route;
 mod route_action;
 mod route_match;
 mod secret;
+mod tcp_proxy;
 mod text;
 mod tls;
 
@@ -105,9 +108,11 @@ pub use listener::{
     grpc_server_listener, http_filter_chain, http_listener, listener, tcp_listener,
 };
 pub use name::NamedExt;
+#[cfg(feature = "network-filters")]
+pub use network_rbac::network_rbac;
 pub use overload::OverloadExt;
 pub use rate_limit::{local_rate_limit, local_rate_limit_per_route};
-pub use rbac::{RbacPolicyExt, authenticated, rbac, rbac_policy, remote_range};
+pub use rbac::{RbacPolicyExt, authenticated, rbac, rbac_per_route, rbac_policy, remote_range};
 pub use route::{
     RouteExt, https_redirect, prefix_redirect, prefix_route, retry_policy, route_configuration,
     virtual_host, weighted_route,
@@ -115,8 +120,10 @@ pub use route::{
 pub use route_action::{RouteActionExt, direct_response, host_redirect};
 pub use route_match::RouteMatchExt;
 pub use secret::{tls_certificate, trusted_ca, watched_tls_certificate};
+pub use tcp_proxy::{tcp_proxy, weighted_tcp_proxy};
 pub use tls::{
-    DownstreamTlsExt, UpstreamTlsExt, downstream_tls, upstream_tls, upstream_tls_from_file,
+    DownstreamTlsExt, UpstreamTlsExt, downstream_tls, grpc_upstream_tls, upstream_tls,
+    upstream_tls_from_file,
 };
 
 /// All setters of this module, for a glob import.

@@ -5,14 +5,15 @@ use portolan_types::envoy::config::core::v3::CidrRange;
 use portolan_types::envoy::config::rbac::v3::permission::Rule;
 use portolan_types::envoy::config::rbac::v3::principal::{Authenticated, Identifier, Set};
 use portolan_types::envoy::config::rbac::v3::{Permission, Policy, Principal, Rbac as Rules, rbac};
-use portolan_types::envoy::extensions::filters::http::rbac::v3::Rbac;
+use portolan_types::envoy::extensions::filters::http::rbac::v3::{Rbac, RbacPerRoute};
 use portolan_types::envoy::r#type::matcher::v3::{PathMatcher, path_matcher};
 
 use super::text::{exactly, with_prefix};
 
 /// An HTTP filter that responds with 403 to requests that no policy allows. Each policy has a name.
 ///
-/// To override it for a route, pack it in an `RbacPerRoute`.
+/// The rules are part of the listener. After a change, open connections keep the old rules until Envoy's drain time has passed. For
+/// rules that you revoke, use [`rbac_per_route`].
 #[must_use]
 pub fn rbac<S: Into<String>>(policies: impl IntoIterator<Item = (S, Policy)>) -> Rbac {
     let policies = policies.into_iter();
@@ -25,6 +26,20 @@ pub fn rbac<S: Into<String>>(policies: impl IntoIterator<Item = (S, Policy)>) ->
             ..Rules::default()
         }),
         ..Rbac::default()
+    }
+}
+
+/// Replaces the policies of an [`rbac`] filter for a route, a virtual host or a route configuration. Pass it to
+/// [`with_filter_config`](super::FilterConfigExt::with_filter_config) with the name of that filter.
+///
+/// A change of routes applies to the next request, also on an open connection. Give the filter itself no policies, so that a route
+/// without this override denies each request. Without the filter, Envoy ignores the override and allows each request.
+#[must_use]
+pub fn rbac_per_route<S: Into<String>>(
+    policies: impl IntoIterator<Item = (S, Policy)>,
+) -> RbacPerRoute {
+    RbacPerRoute {
+        rbac: Some(rbac(policies)),
     }
 }
 

@@ -6,8 +6,9 @@ use portolan_types::envoy::extensions::transport_sockets::tls::v3::common_tls_co
 };
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::subject_alt_name_matcher::SanType;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
-    CertificateValidationContext, CommonTlsContext, DownstreamTlsContext, SdsSecretConfig,
-    SubjectAltNameMatcher, TlsCertificate, UpstreamTlsContext,
+    CertificateProviderPluginInstance, CertificateValidationContext, CommonTlsContext,
+    DownstreamTlsContext, SdsSecretConfig, SubjectAltNameMatcher, TlsCertificate,
+    UpstreamTlsContext,
 };
 use prost::{Message, Name};
 
@@ -76,6 +77,32 @@ pub fn upstream_tls_from_file(
         ..CertificateValidationContext::default()
     };
     verified(dns_name, ValidationContextType::ValidationContext(context))
+}
+
+/// Mutual TLS for the cluster of a proxyless gRPC client. The endpoints need a certificate for `server_name`, which is a DNS name, an IP
+/// address, or a URI such as a SPIFFE ID.
+///
+/// gRPC reads no secrets from the control plane. It takes its certificate and the authority from `provider`, a certificate provider of
+/// its bootstrap (gRFC A29), and NACKs the cluster if there is none. The channel needs xDS credentials, or it ignores these settings.
+/// Envoy does not implement certificate providers.
+#[must_use]
+pub fn grpc_upstream_tls(
+    server_name: impl Into<String>,
+    provider: impl Into<String>,
+) -> UpstreamTlsContext {
+    let provider = CertificateProviderPluginInstance {
+        instance_name: provider.into(),
+        ..CertificateProviderPluginInstance::default()
+    };
+    #[expect(deprecated, reason = "gRPC reads the names only from this field")]
+    let validation = CertificateValidationContext {
+        ca_certificate_provider_instance: Some(provider.clone()),
+        match_subject_alt_names: vec![exactly(server_name)],
+        ..CertificateValidationContext::default()
+    };
+    let mut tls = verified(None, ValidationContextType::ValidationContext(validation));
+    common(&mut tls.common_tls_context).tls_certificate_provider_instance = Some(provider);
+    tls
 }
 
 /// The matchers for an IP address or a URI. A DNS name has none, because Envoy compares the SNI with the DNS names of a

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
+use metrics::Unit;
+use portolan_core::recording::{counter, describe_counter, describe_gauge, gauge};
 
 use crate::{Cause, Outcome, Problem};
 

@@ -1,6 +1,7 @@
 //! All metrics. `docs/reference/metrics.md` has the same table.
 
-use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Unit, with_recorder};
+use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Unit};
+use portolan_core::recording::with_recorder;
 
 /// The name of the user's recorder in the log line of its panic.
 pub(crate) const RECORDER: &str = "a metrics recorder";
