@@ -105,12 +105,25 @@ impl Piece {
 impl fmt::Display for Piece {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.member.as_deref() {
-            Some(chain) if self.type_url == LISTENER => write!(f, "filter chain {chain:?} of ")?,
+            Some(chain) if self.type_url == LISTENER => write_chain(f, chain)?,
             Some(host) => write!(f, "virtual host {host:?} of ")?,
             None => {}
         }
         let kind = self.type_url.as_str().rsplit('.').next();
         write!(f, "{} {:?}", kind.unwrap_or_default(), self.name.as_str())
+    }
+}
+
+/// A filter chain without a name has its server names in parentheses as its member. Stored quarantines have this form too.
+fn write_chain(f: &mut fmt::Formatter<'_>, member: &str) -> fmt::Result {
+    let in_parentheses = member
+        .strip_prefix('(')
+        .and_then(|rest| rest.rsplit_once(')'));
+    match in_parentheses {
+        None => write!(f, "filter chain {member:?} of "),
+        Some(("default", "")) => f.write_str("the default filter chain of "),
+        Some(("", _)) => f.write_str("an unnamed filter chain of "),
+        Some((server_names, _)) => write!(f, "an unnamed filter chain for {server_names:?} of "),
     }
 }
 

@@ -6,6 +6,7 @@ use portolan_core::internal::lock;
 use portolan_core::{GroupKey, References};
 
 use crate::past_denial::Selection;
+use crate::status::first_reasons;
 use crate::tracked::Objection;
 use crate::{GateError, Proposal};
 
@@ -95,14 +96,16 @@ pub(crate) fn first_warning(findings: &Findings) -> Option<(String, usize)> {
     (first.severity() > Severity::Info).then(|| (first.to_string(), report.total()))
 }
 
-/// The first denied finding and the number of the others, if the checks caused the error.
+/// The first denied findings and the number of the others, if the checks caused the error.
 pub(crate) fn summary(error: &GateError) -> Option<String> {
     let Inconsistent(report) = error.reason().downcast_ref()?;
-    Some(match (denied(report).next(), report.total()) {
-        (None, _) => report.to_string(),
-        (Some(first), 1) => first.to_string(),
-        (Some(first), total) => format!("{first}; and {} more", total - 1),
-    })
+    let mut findings = Vec::from_iter(denied(report));
+    if findings.is_empty() {
+        return Some(report.to_string());
+    }
+    // Each user of a missing resource has a finding, and these must not hide an invalid value.
+    findings.sort_by_key(|finding| finding.kind() == FindingKind::Missing);
+    Some(first_reasons(&findings, report.total()))
 }
 
 /// Withholds the resources that the checks denied. Returns whether the selection had any of them.

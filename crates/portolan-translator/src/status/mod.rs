@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex, Weak};
 use portolan_core::internal::lock;
 use portolan_core::{GroupKey, Name, TypeUrl};
 
+#[cfg(feature = "consistency")]
+pub(crate) use self::problem::first_reasons;
 pub use self::problem::{Cause, Problem};
 use crate::consistency::{self, Findings};
 use crate::model_source::ShownFollower;

@@ -3,9 +3,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::LogLimit;
+use portolan_core::internal::text::cut_middle;
 use tokio::time::Instant;
 
 use crate::model_source::with_causes;
+
+/// The number of reasons that a problem names, and their bytes together. A problem keeps 1,024 characters.
+const MAX_REASONS: usize = 3;
+const MAX_REASONS_LEN: usize = 990;
 use crate::{
     DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome,
     PublishReport, consistency,
@@ -140,11 +145,24 @@ impl Problem {
 }
 
 fn first_of(cause: Cause, all: &[impl fmt::Display]) -> Option<(Cause, String)> {
-    let (first, others) = all.split_first()?;
-    Some(match others.len() {
-        0 => (cause, first.to_string()),
-        more => (cause, format!("{first}; and {more} more")),
-    })
+    if all.is_empty() {
+        return None;
+    }
+    Some((cause, first_reasons(all, all.len())))
+}
+
+/// Joins the first of `total` reasons. One alone can be a mere consequence, such as a listener whose invalid secret was left out.
+pub(crate) fn first_reasons(reasons: &[impl fmt::Display], total: usize) -> String {
+    let first = &reasons[..reasons.len().min(MAX_REASONS)];
+    let mut texts = Vec::new();
+    for reason in first {
+        // Each reason keeps its end, which has the error.
+        texts.push(cut_middle(&reason.to_string(), MAX_REASONS_LEN / first.len()).into_owned());
+    }
+    if total > first.len() {
+        texts.push(format!("and {} more", total - first.len()));
+    }
+    texts.join("; ")
 }
 
 /// A guard that the user added as a gate has the same errors as the loop's own guard, but takes no confirmation.
