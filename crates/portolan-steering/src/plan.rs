@@ -187,4 +187,7 @@ pub struct Canary {
     pub others: Vec<String>,
     /// The id of the rollout if groups [share](crate::Sharing) it.
     pub shared: Option<ConfigId>,
+    /// The different sets of clusters that the canaries have.
+    #[doc(hidden)]
+    pub clusters: Vec<portolan_core::ResourceSet>,
 }

@@ -10,15 +10,16 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use portolan_core::Locality;
 use portolan_core::internal::lock;
+use portolan_core::{Locality, ResourceSet};
 use portolan_types::envoy::config::endpoint::v3::ClusterStats;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 
 pub use self::service::LoadService;
 pub use self::sum::Load;
-use crate::shared;
+use crate::text::{MAX_LOGGED, cut};
+use crate::{StatusRegistry, shared};
 
 /// The number of reports that a [`LoadReportReceiver`] can be behind.
 const BACKLOG: usize = 64;
@@ -131,6 +132,27 @@ impl LoadReports {
     #[must_use]
     pub fn subscribe(&self) -> LoadReportReceiver {
         LoadReportReceiver(self.0.news.subscribe())
+    }
+
+    /// Notes that the health check of rollouts reads these reports, so that the status can name the clusters that they lack.
+    #[doc(hidden)]
+    pub fn judge_rollouts(&self) {
+        self.0.server.observatory.status().note_error_rate_check();
+    }
+
+    /// Logs a warning if the canaries of a group have a cluster that is in no report.
+    #[doc(hidden)]
+    pub fn warn_of_unreported(group: &str, clusters: &[ResourceSet]) {
+        let mut unreported = clusters
+            .iter()
+            .flat_map(StatusRegistry::unreported_clusters);
+        if let Some(cluster) = unreported.next() {
+            tracing::warn!(
+                group = cut(group, MAX_LOGGED),
+                cluster = cut(&cluster, MAX_LOGGED),
+                "the check of error rates cannot see an ORIGINAL_DST cluster"
+            );
+        }
     }
 }
 

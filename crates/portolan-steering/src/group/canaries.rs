@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portolan_core::Resource;
 use portolan_core::internal::text::cut;
-use portolan_core::well_known::SECRET;
+use portolan_core::well_known::{CLUSTER, SECRET};
 
 use super::answer::BrokenSecret;
 use super::state::Group;
@@ -222,6 +222,12 @@ impl Group {
                 soaks_since: (outcome != Some(Outcome::Waiting)).then_some(stream.loaded_since),
             };
             tally.add_present(&stream.node, presence);
+            if outcome == Some(Outcome::Acked)
+                && let Some(answer) = &stream.answer
+                && let Some(clusters) = answer.permitted.set(&CLUSTER)
+            {
+                tally.add_clusters(clusters);
+            }
             match outcome {
                 Some(outcome) => tally.add_canary(&subscriber, outcome, name, rollout.to),
                 None => tally.add_other(&subscriber, rollout.rank(&stream.node)),

@@ -1,8 +1,8 @@
 //! Adds up the streams of one group, or of all groups that share a rollout.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use portolan_core::Resource;
+use portolan_core::{Resource, ResourceSet, ValueId};
 
 use super::judge::Observed;
 use super::state::Roll;
@@ -41,6 +41,8 @@ pub(crate) struct Tally {
     pub(crate) nacked: BTreeSet<ConfigId>,
     /// The groups of the canaries that NACKed.
     pub(crate) nacked_in: BTreeSet<String>,
+    /// The different sets of clusters that the canaries have ACKed.
+    clusters: HashMap<ValueId, ResourceSet>,
     labelled: BTreeSet<String>,
     attendance: Attendance,
 }
@@ -168,7 +170,13 @@ impl Tally {
                 .cloned()
                 .collect(),
             shared,
+            clusters: self.clusters.values().cloned().collect(),
         }
+    }
+
+    pub(crate) fn add_clusters(&mut self, clusters: &ResourceSet) {
+        let entry = self.clusters.entry(clusters.id());
+        entry.or_insert_with(|| clusters.clone());
     }
 }
 

@@ -36,7 +36,8 @@ const MAX_BASELINES: usize = 64;
 /// - the number of upstream requests, in proportion to the usual traffic of each node. A response that the proxy creates itself is in
 ///   no report, so a missing route or a cluster without endpoints only lowers this number.
 ///
-/// Reports show neither a status below 500 from a backend, nor a TCP proxy that leads to a closed port.
+/// Reports show neither a status below 500 from a backend, nor a TCP proxy that leads to a closed port. Envoy reports nothing at all for
+/// `ORIGINAL_DST` clusters, so the log and the fleet page have a warning if the nodes have one.
 ///
 /// Each call takes two intervals of the reports, and at most the [longest wait](Self::with_max_wait). Clones share the reports.
 ///
@@ -145,8 +146,10 @@ impl ErrorRateCheck {
     /// Panics outside of a Tokio runtime.
     pub fn follow(&self, loads: &LoadReports) {
         // The server owns the plan with this check, so the check must not own the reports and their server.
-        let (mut reports, shared) = (loads.subscribe(), Arc::clone(&self.shared));
+        let mut reports = loads.subscribe();
+        let shared = Arc::clone(&self.shared);
         self.shared.is_following.store(true, Ordering::Relaxed);
+        loads.judge_rollouts();
         tokio::spawn(async move {
             while let Some(report) = reports.next().await {
                 shared.add(Sample::of(&report));
@@ -172,6 +175,12 @@ impl ErrorRateCheck {
     /// The reason why the canaries are unhealthy.
     pub async fn check(&self, canary: &Canary) -> Result<(), String> {
         let rollout = canary.shared.unwrap_or(canary.config);
+        // The first call of a rollout has no baseline yet.
+        let is_known = |(known, _): &(ConfigId, Sums)| *known == rollout;
+        let is_first_call = !lock(&self.shared.baselines).iter().any(is_known);
+        if is_first_call {
+            LoadReports::warn_of_unreported(&canary.group, &canary.clusters);
+        }
         self.compare(rollout, &canary.nodes, &canary.others).await
     }
 

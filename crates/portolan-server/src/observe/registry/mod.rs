@@ -16,8 +16,10 @@ mod summaries;
 mod tests;
 mod transition_status;
 mod type_status;
+mod unreported;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::task::Waker;
 
 use portolan_core::{Node, ResourceTypes};
@@ -75,6 +77,7 @@ pub struct StatusRegistry {
     ended: Arc<EndedStreams>,
     types: Arc<ResourceTypes>,
     extensions: Arc<Census>,
+    has_error_rate_check: Arc<AtomicBool>,
 }
 
 impl StatusRegistry {
@@ -84,6 +87,7 @@ impl StatusRegistry {
             ended: Arc::default(),
             types: Arc::new(types),
             extensions: Arc::default(),
+            has_error_rate_check: Arc::default(),
         }
     }
 
