@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use axum::extract::{Path, State};
 use http::Uri;
@@ -45,6 +46,9 @@ pub(crate) trait GroupStore: Debug + Send + Sync {
 
     /// Like [`publications`](Self::publications), but only those that changed the configuration. They reach further back.
     fn configurations(&self, name: &str) -> Option<Vec<PastPublication>>;
+
+    /// The names and the [configurations](Self::configurations) of the groups whose configuration has changed since this time.
+    fn configured_since(&self, time: Option<SystemTime>) -> Vec<(String, Vec<PastPublication>)>;
 }
 
 pub(crate) struct StoredGroup {
@@ -105,6 +109,19 @@ impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
 
     fn configurations(&self, name: &str) -> Option<Vec<PastPublication>> {
         Some(Self::configurations(self, &key_of(self, name)?))
+    }
+
+    fn configured_since(&self, time: Option<SystemTime>) -> Vec<(String, Vec<PastPublication>)> {
+        let mut changed = Vec::new();
+        for key in Self::groups(self) {
+            let configurations = Self::configurations(self, &key);
+            if let [.., _, newest] = &configurations[..]
+                && newest.published() > time
+            {
+                changed.push((self.group_name(&key), configurations));
+            }
+        }
+        changed
     }
 }
 
@@ -315,8 +332,8 @@ impl Published {
 /// Whether a node has ACKed this publication or a later one on all of its streams.
 fn has_acked(node: &NodeStatus, number: Generation) -> bool {
     let has_acked = |stream: &StreamStatus| {
-        let settled = stream.group_settlement();
-        settled.is_some_and(|last| last.generation() >= number && !last.is_rejecting())
+        let answer = stream.answer_to(number);
+        answer.is_some_and(|answer| !answer.is_rejecting())
     };
     node.streams().iter().all(has_acked)
 }

@@ -1,9 +1,11 @@
 //! `GET /api/v1/progress`: how far the newest configurations have come, on all replicas.
 //!
 //! Unlike the list of the fleet, the answer is never from before the request, and changes of endpoints do not keep a node waiting.
+//! Neither does a delayed removal: it lasts for the drain time, and requests already follow the new configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use axum::Router;
 use axum::extract::State;
@@ -11,11 +13,11 @@ use axum::routing::get;
 use futures_util::future::join_all;
 use http::{HeaderMap, Uri};
 use portolan_core::{Generation, LogLimit, ResourceTypes};
-use portolan_server::{NodeStatus, StreamStatus, TypeStatus};
+use portolan_server::{NodeStatus, StreamStatus};
 use portolan_steering::{ConfigId, HoldCause, Steering};
 
 use crate::api::{NamedReason, NamedReasons, NodeState, NodeVerdict, ProgressJson};
-use crate::fleet::Fleet;
+use crate::fleet::{Fleet, Note, Notes};
 use crate::groups::group_of;
 use crate::history::{Histories, is_configuration};
 use crate::query::Query;
@@ -78,32 +80,52 @@ async fn read(
 impl ProgressJson {
     fn of(fleet: &Fleet, histories: &Histories, group: Option<&str>, node: Option<&str>) -> Self {
         let is_meant = |name: &str| group.is_none_or(|group| group == name);
-        let (mut progress, mut changed) = (Self::default(), BTreeMap::new());
         let steering = histories.steering.as_ref();
+        let mut progress = Self::default();
+        let mut changed = BTreeMap::new();
         for stored in histories.store.iter().flat_map(|store| store.groups()) {
-            if let Some((id, last)) = stored
-                .configuration(steering)
-                .filter(|_| is_meant(&stored.name))
+            if is_meant(&stored.name)
+                && let Some((id, last)) = stored.configuration(steering)
             {
                 changed.insert(stored.name.clone(), last.generation());
                 progress.served.insert(stored.name.clone(), id);
             }
         }
+
         let status = fleet.xds.status();
-        for status_of_node in status.nodes() {
-            let of_node = group_of(&status_of_node).unwrap_or_default();
-            if is_meant(of_node) && node.is_none_or(|id| id == status_of_node.id()) {
-                progress.count(
-                    &status_of_node,
-                    changed.get(of_node).copied(),
-                    status.resource_types(),
-                    steering,
-                );
+        let types = status.resource_types();
+        let mut notes = Notes::default();
+        let mut groups_with_nodes = BTreeSet::new();
+        for connected in status.nodes() {
+            let own_group = group_of(&connected);
+            let name = own_group.unwrap_or_default();
+            if !is_meant(name) || node.is_some_and(|id| id != connected.id()) {
+                continue;
+            }
+            let changed = changed.get(name).copied().unwrap_or_default();
+            progress.count(&connected, changed, types, steering);
+            groups_with_nodes.insert(name.to_owned());
+            if let Some(removal) = Note::of_removal(&connected, types) {
+                notes.add(own_group, &removal);
+            }
+            let mut of_node = connected.types();
+            if of_node.any(|(stream, ty)| stream.rejects_only_draining(ty.type_url())) {
+                notes.add(own_group, &Note::of_draining_nack());
             }
         }
-        let gaps = node.is_none().then(|| fleet.origins.gaps());
-        let gaps = gaps.iter().flatten();
-        for gap in gaps.filter(|gap| group.is_none_or(|group| gap.concerns(group))) {
+
+        let gaps = fleet.origins.gaps();
+        let has_nodes = |name: &str| groups_with_nodes.contains(name);
+        let now = SystemTime::now();
+        for (name, drain) in fleet.drains.notes(&fleet.origins, &gaps, has_nodes, now) {
+            notes.add(Some(&name), &drain);
+        }
+        progress.notes = notes.into_json();
+        for gap in &gaps {
+            // A command for one node changes no hold.
+            if node.is_some() || group.is_some_and(|group| !gap.concerns(group)) {
+                continue;
+            }
             let name = gap.group.as_deref().or(gap.source.as_deref());
             let name = name.unwrap_or_default();
             if gap.cause == HoldCause::Rollout.name() {
@@ -112,8 +134,9 @@ impl ProgressJson {
                 progress.held.push(name, &gap.reason);
             }
         }
-        let steered = histories.steering.as_ref().zip(group);
-        progress.configuration = steered.and_then(|(it, group)| Some(it.placement(group)?.served));
+        if let Some((steering, group)) = steering.zip(group) {
+            progress.configuration = steering.placement(group).map(|placement| placement.served);
+        }
         progress
     }
 
@@ -121,43 +144,47 @@ impl ProgressJson {
     fn count(
         &mut self,
         node: &NodeStatus,
-        changed: Option<Generation>,
+        changed: Generation,
         types: &ResourceTypes,
         steering: Option<&Steering>,
     ) {
-        let is_open = |(_, ty): &(&StreamStatus, &TypeStatus)| {
-            ty.is_rejecting() || is_configuration(ty.type_url(), steering)
-        };
-        let verdicts = node.types().filter(is_open);
-        let worst = verdicts.map(|(stream, ty)| NodeVerdict::of_type(stream, ty, types));
-        let worst = worst.max_by_key(|verdict| verdict.state);
-        let has_settled = |stream: &StreamStatus| {
-            let settled = stream.group_settlement().map(|last| last.generation());
-            settled.is_some() && settled >= changed
-        };
-        // The answer to a response in flight can end a NACK.
-        let is_resent =
-            |(_, ty): (&StreamStatus, &TypeStatus)| ty.is_rejecting() && ty.is_pending();
-        // With further sources, a stream has numbers of its own, and only its settlement has those of the group.
+        let mut verdicts = Vec::new();
+        let mut is_resent = false;
+        for (stream, ty) in node.types() {
+            // A rollback restores the traffic although the replaced listener keeps its invalid secret for the drain time.
+            let is_rejecting = ty.is_rejecting() && !stream.rejects_only_draining(ty.type_url());
+            // The answer to a response in flight can end a NACK.
+            is_resent |= is_rejecting && ty.is_pending();
+            if is_rejecting || is_configuration(ty.type_url(), steering) {
+                verdicts.push(NodeVerdict::of_type(stream, ty, types));
+            } else {
+                verdicts.extend(NodeVerdict::of_missing_secrets(stream, ty));
+            }
+        }
+        let has_answered = |stream: &StreamStatus| stream.answer_to(changed).is_some();
         let is_sent = |stream: &StreamStatus| {
-            let has_group_numbers = stream.settlement() == stream.group_settlement();
-            has_settled(stream) || (has_group_numbers && stream.generation() >= changed)
+            let has_loaded = !stream.has_own_numbers() && stream.generation() >= Some(changed);
+            has_loaded || has_answered(stream)
         };
-        match worst.and_then(|worst| Some((worst.state, worst.reason?))) {
-            Some((NodeState::Nacking, reason))
-                if node.streams().iter().all(is_sent) && !node.types().any(is_resent) =>
-            {
-                self.nacked.push(node.id(), &reason);
+
+        let worst = verdicts.into_iter().max_by_key(|verdict| verdict.state);
+        if let Some(worst) = worst
+            && let Some(reason) = &worst.reason
+        {
+            let is_final = !is_resent && node.streams().iter().all(is_sent);
+            if worst.state == NodeState::Nacking && is_final {
+                self.nacked.push(node.id(), reason);
+            } else {
+                self.waiting.push(node.id(), reason);
             }
-            Some((_, reason)) => self.waiting.push(node.id(), &reason),
-            None if node.streams().iter().all(has_settled) => self.acked += 1,
-            None => {
-                // The node can also wait for a type that is no part of the configuration, such as secrets.
-                let reason = NodeVerdict::of_node(node, types).reason;
-                let other = "has not completed the transition to the newest configuration";
-                self.waiting
-                    .push(node.id(), reason.as_deref().unwrap_or(other));
-            }
+        } else if node.streams().iter().all(has_answered) {
+            self.acked += 1;
+        } else {
+            // The node can also wait for a type that is no part of the configuration, such as secrets.
+            let reason = NodeVerdict::of_node(node, types).reason;
+            let other = "has not completed the transition to the newest configuration";
+            self.waiting
+                .push(node.id(), reason.as_deref().unwrap_or(other));
         }
     }
 
@@ -172,5 +199,9 @@ impl ProgressJson {
         self.acked = self.acked.saturating_add(other.acked);
         self.nacked.append(other.nacked);
         self.waiting.append(other.waiting);
+        let mut notes = Notes::default();
+        notes.append(std::mem::take(&mut self.notes));
+        notes.append(other.notes);
+        self.notes = notes.into_json();
     }
 }

@@ -7,8 +7,10 @@ use portolan_core::{Name, ResourceTypes};
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
 
 use crate::api::{NodeState, NodeVerdict};
+use crate::type_names::type_name;
 
-const UNPUBLISHED: &str = "nothing is published for its group";
+/// The group has no publication, or only a stored one that may be older than what a running node has.
+const UNPUBLISHED: &str = "gets no response until its group has a configuration for it";
 
 impl NodeVerdict {
     fn latest(since: SystemTime) -> Self {
@@ -110,16 +112,20 @@ impl NodeVerdict {
     fn of_responses(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Self {
         let resource_type = || types.get(ty.type_url().as_str());
         if let Some(rejection) = ty.rejection() {
+            // Envoy ends some messages with a line break, which the engine has escaped.
+            let message = rejection.message().trim_end_matches("\\n");
+            let mut reason = format!("{} NACK: {message}", resource_type().short_name());
+            if stream.rejects_only_draining(ty.type_url()) {
+                reason += "; only a draining listener uses this secret";
+            }
             return Self {
                 state: NodeState::Nacking,
                 since: rejection.since(),
-                reason: Some(format!(
-                    "{} NACK: {}",
-                    resource_type().short_name(),
-                    // Envoy ends some messages with a line break, which the engine has escaped.
-                    rejection.message().trim_end_matches("\\n")
-                )),
+                reason: Some(reason),
             };
+        }
+        if let Some(missing) = Self::of_missing_secrets(stream, ty) {
+            return missing;
         }
         if let Some(sent) = ty.sent().filter(|_| ty.is_pending()) {
             // Without the version, nodes that wait for the same update have the same reason.
@@ -129,6 +135,25 @@ impl NodeVerdict {
         let accepted = ty.accepted().map(|accepted| accepted.at());
         let latest = || Self::latest(accepted.unwrap_or_else(|| stream.connected_since()));
         Self::of_delay(ty, types).unwrap_or_else(latest)
+    }
+
+    /// Envoy ACKs a listener or cluster without its secret, and then fails each handshake.
+    pub(crate) fn of_missing_secrets(stream: &StreamStatus, ty: &TypeStatus) -> Option<Self> {
+        let (secrets, since) = stream.missing_secrets()?;
+        if *ty.type_url() != SECRET {
+            return None;
+        }
+        let (first, others) = secrets.split_first()?;
+        let (user_type, user) = &first.needed_by;
+        let mut reason = format!(
+            "waits for the source of SDS {}, which is not published, but the {} {user} needs it",
+            first.name,
+            type_name(user_type)
+        );
+        if !others.is_empty() {
+            reason += &format!("; and for {} more", others.len());
+        }
+        Some(Self::behind(since, reason))
     }
 
     /// Each type can have its own source, and one without a publication answers nothing. A stream stays settled if it requests such a

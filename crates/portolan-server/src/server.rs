@@ -2,7 +2,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::{Node, Peer, References, Source, StreamError};
-use portolan_engine::SessionConfig;
+use portolan_engine::{SafeTimes, SessionConfig, Transitions};
 use tonic::service::Routes;
 use tonic::transport::Server;
 #[cfg(feature = "health")]
@@ -179,6 +179,16 @@ impl XdsServer {
     #[must_use]
     pub fn references(&self) -> &dyn References {
         self.0.session.references()
+    }
+
+    /// For how long the connections of a replaced listener are assumed to continue, see [`SafeTimes::with_drain_time`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn drain_time(&self) -> Duration {
+        match self.0.session.transitions() {
+            Transitions::Safe(times) => times.drain_time(),
+            _ => SafeTimes::default().drain_time(),
+        }
     }
 
     /// Re-sends NACKed resources that have not changed since, to the nodes for which `is_meant` returns `true`. Returns

@@ -234,6 +234,9 @@ pub struct ProgressJson {
     pub held: NamedReasons,
     /// Replicas that are unreachable, or serve another configuration than this one.
     pub replicas: NamedReasons,
+    /// They concern nodes that count as ACKed too.
+    #[serde(default)]
+    pub notes: Vec<super::NoteJson>,
     /// The configuration that the requested group assigns to its nodes, except to canaries.
     pub configuration: Option<ConfigId>,
     /// The configuration of each group. Only replicas get it.

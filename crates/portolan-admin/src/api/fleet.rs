@@ -20,6 +20,8 @@ pub struct FleetJson {
     pub omitted: usize,
     #[serde(default)]
     pub problems: Vec<ProblemJson>,
+    #[serde(default)]
+    pub notes: Vec<NoteJson>,
     /// It comes last, because the route appends entries that are encoded already.
     pub nodes: Vec<NodeJson<'static>>,
 }
@@ -35,6 +37,7 @@ pub struct ReplicaJson {
 #[derive(Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
 pub struct NodeCounts {
+    /// Includes `disconnected`.
     pub nodes: usize,
     pub latest: usize,
     /// Those of `latest` to which a rollback or a rollout assigns an earlier configuration.
@@ -94,6 +97,41 @@ pub struct NodeJson<'a> {
     pub connected_at: SystemTime,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub assigned: Option<AssignmentJson>,
+}
+
+/// The place of a node in a list, the most urgent first. `page/fleet.js` has the same order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Attention {
+    Nacking,
+    BehindForLong,
+    Denied,
+    Updating,
+    Canary,
+    Latest,
+    /// Most of these nodes were stopped. After a deploy, they outnumber the others.
+    Disconnected,
+}
+
+impl Attention {
+    /// For a node that has been in its state for `age`.
+    #[must_use]
+    pub fn of(
+        state: NodeState,
+        age: Duration,
+        is_denied: bool,
+        assigned: Option<&AssignmentJson>,
+    ) -> Self {
+        let is_canary = assigned.is_some_and(|assigned| assigned.role == NodeRole::Canary);
+        match state {
+            NodeState::Nacking => Self::Nacking,
+            NodeState::Behind if age > PATIENCE => Self::BehindForLong,
+            NodeState::Behind => Self::Updating,
+            NodeState::Disconnected if is_denied => Self::Denied,
+            NodeState::Disconnected => Self::Disconnected,
+            NodeState::Latest if is_canary => Self::Canary,
+            NodeState::Latest => Self::Latest,
+        }
+    }
 }
 
 /// The part of `nodes/{id}` that the command reads.
@@ -212,6 +250,18 @@ pub struct ProblemJson {
     pub commands: Vec<Remedy>,
     /// The replica with the problem, unless it is this one.
     pub replica: Option<String>,
+}
+
+/// Something that an ACK does not cover, and that needs no operator.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct NoteJson {
+    /// `drain`, `removal` or `nack`.
+    pub kind: String,
+    pub text: String,
+    pub groups: Vec<String>,
+    pub group_count: usize,
+    /// The expected end, if it is known.
+    pub until: Option<String>,
 }
 
 /// A group, node or replica, and the reason why it is listed.

@@ -7,6 +7,7 @@ use portolan_core::ResourceTypes;
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus, XdsServer};
 use tonic::Code;
 
+use super::Note;
 use crate::api::{AssignmentJson, NodeDescription, NodeJson, NodeState, NodeVerdict};
 use crate::type_names::type_name;
 
@@ -23,6 +24,8 @@ pub(super) struct ListedNode {
     pub(super) assigned: Option<AssignmentJson>,
     pub(super) state: NodeState,
     pub(super) since: SystemTime,
+    pub(super) is_denied: bool,
+    pub(super) delayed_removal: Option<Box<Note>>,
     connected_at: SystemTime,
     pub(super) json: Vec<u8>,
 }
@@ -45,6 +48,8 @@ impl ListedNode {
             assigned: fields.assigned,
             state: fields.verdict.state,
             since: fields.verdict.since,
+            is_denied: fields.denied,
+            delayed_removal: None,
             connected_at: fields.connected_at,
             json,
         }
@@ -75,7 +80,7 @@ impl ListedNode {
             NodeState::Latest => Vec::new(),
             _ => late_types(node, types),
         };
-        Self::encode(NodeJson {
+        let mut listed = Self::encode(NodeJson {
             id: node.id().into(),
             replica: None,
             description: NodeDescription::of(node),
@@ -86,7 +91,9 @@ impl ListedNode {
             publication: publication(node),
             connected_at: connected.min().expect("a connected node has a stream"),
             assigned: None,
-        })
+        });
+        listed.delayed_removal = Note::of_removal(node, types).map(Box::new);
+        listed
     }
 
     fn of_ended(stream: &EndedStream) -> Self {
@@ -118,10 +125,8 @@ fn late_types(node: &NodeStatus, types: &ResourceTypes) -> Vec<Cow<'static, str>
 
 fn publication(node: &NodeStatus) -> Option<u64> {
     let acked = |stream: &StreamStatus| {
-        let settled = stream
-            .group_settlement()
-            .filter(|last| !last.is_rejecting());
-        settled.map(|last| last.generation().get())
+        let answer = stream.group_answer().filter(|last| !last.is_rejecting());
+        answer.map(|last| last.generation().get())
     };
     // `None` is less than any number.
     node.streams().iter().map(acked).min().flatten()

@@ -1,7 +1,9 @@
 //! `GET /api/v1/fleet`: all nodes with their states.
 
 mod assignments;
+mod drains;
 mod listed_node;
+mod notes;
 mod reading;
 
 use std::sync::Arc;
@@ -16,7 +18,9 @@ use portolan_server::{NodeSummaries, XdsServer};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
+use self::drains::Drains;
 use self::listed_node::ListedNode;
+pub(crate) use self::notes::{Note, Notes};
 use self::reading::Reading;
 use crate::gaps::Origins;
 use crate::query::Query;
@@ -44,6 +48,7 @@ pub(crate) struct Fleet {
     replica: Option<Arc<str>>,
     replicas: Replicas,
     pub(crate) origins: Origins,
+    pub(crate) drains: Drains,
     started: SystemTime,
     connected: Mutex<NodeSummaries<ListedNode>>,
     of_fleet: Newest,
@@ -60,6 +65,7 @@ impl Fleet {
             replica,
             replicas,
             origins,
+            drains: Drains::default(),
             started: SystemTime::now(),
             connected: Mutex::default(),
             of_fleet: Mutex::default(),

@@ -1,6 +1,6 @@
 //! Combines the nodes of all replicas into one encoded list.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::iter::repeat_n;
 use std::time::{Duration, SystemTime};
@@ -9,10 +9,10 @@ use axum::body::Bytes;
 use http::HeaderValue;
 use tokio::time::Instant;
 
-use super::Fleet;
 use super::assignments::Assignments;
 use super::listed_node::ListedNode;
-use crate::api::{FleetJson, NodeCounts, NodeState, PATIENCE, ProblemJson, ReplicaJson};
+use super::{Fleet, Notes};
+use crate::api::{Attention, FleetJson, NodeCounts, NodeState, PATIENCE, ProblemJson, ReplicaJson};
 use crate::gaps::{Gap, GapKind, lines};
 use crate::replica::{Replica, Scope};
 
@@ -31,15 +31,18 @@ pub(crate) struct Reading {
 
 impl Reading {
     pub(super) fn new(fleet: &Fleet, scope: Scope, max: usize, answers: &[Answer]) -> Self {
-        let (at, now) = (Instant::now(), SystemTime::now());
+        let at = Instant::now();
+        let now = SystemTime::now();
         let mut others = ListedNode::of_ended_streams(&fleet.xds, now);
         let gaps = fleet.origins.gaps();
         let mut problems = lines(&gaps);
-        let other_replicas = answers
-            .iter()
-            .map(|answer| add(&mut others, &mut problems, answer));
-        let mut other_replicas: Vec<_> = other_replicas.collect();
-        let (status, mut connected) = (fleet.xds.status(), fleet.connected.blocking_lock());
+        let mut notes = Notes::default();
+        let mut other_replicas = Vec::new();
+        for answer in answers {
+            other_replicas.push(add(&mut others, &mut problems, &mut notes, answer));
+        }
+        let status = fleet.xds.status();
+        let mut connected = fleet.connected.blocking_lock();
         let connected =
             connected.update(status, |node| ListedNode::of(node, status.resource_types()));
         let mut nodes = current_entries(connected.chain(&others));
@@ -57,19 +60,13 @@ impl Reading {
         }
         let steering = fleet.origins.steering.as_ref();
         let assignments = steering.map(|steering| Assignments::new(&gaps, steering));
-        let (assignments, mut summary) = (assignments.unwrap_or_default(), NodeCounts::default());
+        let assignments = assignments.unwrap_or_default();
+        let mut summary = NodeCounts::default();
         for node in &nodes {
             summary.add(node.state, age(node.since, now), assignments.of(node));
         }
-        if nodes.len() > max {
-            let by_attention = |a: &&ListedNode, b: &&ListedNode| {
-                let by_name = || padded(&a.id).cmp(padded(&b.id));
-                urgency(a, now).cmp(&urgency(b, now)).then_with(by_name)
-            };
-            nodes.select_nth_unstable_by(max, by_attention);
-            nodes.truncate(max);
-            nodes.sort_unstable_by_key(|node| &node.id);
-        }
+        add_own_notes(&mut notes, fleet, &gaps, &nodes, now);
+        keep_most_urgent(&mut nodes, max, &assignments, now);
         let listed = FleetJson {
             generated_at: now,
             replica: fleet.replica.as_deref().map(str::to_owned),
@@ -77,6 +74,7 @@ impl Reading {
             omitted: summary.nodes - nodes.len(),
             summary,
             problems,
+            notes: notes.into_json(),
             nodes: Vec::new(),
         };
         let body = encode(&listed, &nodes, &assignments);
@@ -94,15 +92,52 @@ impl Reading {
     }
 }
 
-/// The order of the page: by state, and then the problem that has lasted longest.
-fn urgency(node: &ListedNode, now: SystemTime) -> (u8, SystemTime) {
-    match node.state {
-        NodeState::Nacking => (0, node.since),
-        NodeState::Behind if age(node.since, now) > PATIENCE => (1, node.since),
-        NodeState::Disconnected => (2, node.since),
-        NodeState::Behind => (3, node.since),
-        NodeState::Latest => (4, now),
+fn add_own_notes(
+    notes: &mut Notes,
+    fleet: &Fleet,
+    gaps: &[Gap],
+    nodes: &[&ListedNode],
+    now: SystemTime,
+) {
+    let mut groups = HashSet::new();
+    for node in nodes {
+        if node.replica.is_none() && node.state != NodeState::Disconnected {
+            groups.extend(node.group.as_deref());
+        }
+        if let Some(removal) = &node.delayed_removal {
+            notes.add(node.group.as_deref(), removal);
+        }
     }
+    let has_nodes = |group: &str| groups.contains(group);
+    for (group, drain) in fleet.drains.notes(&fleet.origins, gaps, has_nodes, now) {
+        notes.add(Some(&group), &drain);
+    }
+}
+
+/// Keeps the nodes that the page lists first: by attention, and then the problem that has lasted longest. They stay ordered by id.
+fn keep_most_urgent(
+    nodes: &mut Vec<&ListedNode>,
+    max: usize,
+    assignments: &Assignments<'_>,
+    now: SystemTime,
+) {
+    if nodes.len() <= max {
+        return;
+    }
+    let urgency = |node: &ListedNode| {
+        let age = age(node.since, now);
+        let attention = Attention::of(node.state, age, node.is_denied, assignments.of(node));
+        match node.state {
+            NodeState::Latest => (attention, now),
+            _ => (attention, node.since),
+        }
+    };
+    nodes.select_nth_unstable_by(max, |a, b| {
+        let by_name = || padded(&a.id).cmp(padded(&b.id));
+        urgency(a).cmp(&urgency(b)).then_with(by_name)
+    });
+    nodes.truncate(max);
+    nodes.sort_unstable_by_key(|node| &node.id);
 }
 
 fn age(since: SystemTime, now: SystemTime) -> Duration {
@@ -128,10 +163,11 @@ fn current_entries<'a>(entries: impl Iterator<Item = &'a ListedNode>) -> Vec<&'a
     entries.into_iter().map(|(_, node)| node).collect()
 }
 
-/// Adds the nodes and the problems of another replica.
+/// Adds the nodes, problems and notes of another replica.
 fn add(
     nodes: &mut Vec<ListedNode>,
     problems: &mut Vec<ProblemJson>,
+    notes: &mut Notes,
     (replica, body): &Answer,
 ) -> ReplicaJson {
     let name = replica.name();
@@ -144,6 +180,7 @@ fn add(
             problem.replica = Some(name.to_owned());
             problems.push(problem);
         }
+        notes.append(list.notes);
         Ok(())
     });
     ReplicaJson {

@@ -26,6 +26,7 @@ pub(crate) enum GapKind {
     Expired,
     Expiring,
     MissingExtension,
+    UnreportedLoad,
     NoNodes,
     Unknown,
 }
@@ -72,6 +73,7 @@ impl GapKind {
                 | Self::Settings
                 | Self::Expiring
                 | Self::MissingExtension
+                | Self::UnreportedLoad
         )
     }
 
@@ -102,7 +104,7 @@ impl GapKind {
     }
 }
 
-const ADVICE: [(GapKind, &str, &str); 20] = [
+const ADVICE: [(GapKind, &str, &str); 21] = [
     (
         GapKind::Unavailable,
         "The source is unavailable",
@@ -190,13 +192,18 @@ const ADVICE: [(GapKind, &str, &str); 20] = [
     ),
     (
         GapKind::Expiring,
-        "A certificate expires soon",
+        "A certificate is due for renewal",
         "Check why the certificate was not renewed. It is in the last tenth of its life.",
     ),
     (
         GapKind::MissingExtension,
         "Nodes lack an extension",
         "Run an Envoy that has the extension, or remove it from the source. These nodes NACK each resource that uses it.",
+    ),
+    (
+        GapKind::UnreportedLoad,
+        "Rollouts cannot see the errors of a cluster",
+        "A change that makes these requests fail passes the check of error rates. Watch the proxies' own metrics during a rollout, or add a health check that reads them.",
     ),
     (
         GapKind::NoNodes,

@@ -33,6 +33,35 @@ pub fn drains_between(old: &Snapshot, new: &Snapshot) -> Vec<Value> {
     drains.iter().map(|drain| json!(drain)).collect()
 }
 
+/// The first listeners and filter chains that drain between two snapshots, each as a phrase.
+pub(crate) fn drained_listeners(old: &Snapshot, new: &Snapshot, max: usize) -> Vec<String> {
+    let mut drained = Vec::new();
+    for (type_url, noun) in [(LISTENER, "listener"), (FILTER_CHAIN, "filter chain")] {
+        let Some(set) = old.set(&type_url) else {
+            continue;
+        };
+        for before in set.iter() {
+            let after = new.lookup(&type_url, before.name()).present();
+            if after.is_some_and(|after| after.same_content(before)) {
+                continue;
+            }
+            let change = ChangedResource {
+                type_url: type_url.clone(),
+                name: before.name().to_string(),
+                before: Some(before.clone()),
+                after: after.cloned(),
+            };
+            if !DrainJson::all(&change).is_empty() {
+                drained.push(format!("the {noun} {:?}", change.name));
+            }
+            if drained.len() == max {
+                return drained;
+            }
+        }
+    }
+    drained
+}
+
 impl DrainJson {
     pub(super) fn all(change: &ChangedResource) -> Vec<Self> {
         let Some(before) = &change.before else {

@@ -19,6 +19,7 @@ use portolan_core::Snapshot;
 use portolan_steering::{ConfigId, GroupStatus, QuarantineStatus, Reception, Steering};
 
 pub(crate) use self::difference::{Types, is_configuration};
+pub(crate) use self::drains::drained_listeners;
 pub use self::drains::drains_between;
 use self::updates::{describe_updates, published_updates, steered_updates};
 use crate::api::{

@@ -5,20 +5,24 @@ const PATIENCE = 30_000;
 
 /**
  * The states of nodes, in the order of attention. A node that was behind for a short time is `updating`. During a
- * rollback or a rollout, a node that has ACKed everything is `shown` with its role.
+ * rollback or a rollout, a node that has ACKed everything is `shown` with its role. Most disconnected nodes were stopped,
+ * and after a deploy they outnumber the others.
  */
 export const STATES = new Map([
   ["nacking", "NACK"],
   ["behind", "Behind"],
-  ["disconnected", "Disconnected"],
   ["updating", "Updating"],
   ["canary", "Canary"],
   ["rolled_back", "Rolled back"],
   ["waiting", "Waiting"],
   ["latest", "Latest"],
+  ["disconnected", "Disconnected"],
 ]);
 
 const RANKS = new Map([...STATES.keys()].map((state, rank) => [state, rank]));
+
+/** A node whose stream was denied is disconnected, but needs attention. */
+const DENIED_RANK = RANKS.get("behind") + 0.5;
 
 /** The state of a node or of one of its types at the time `now`. */
 export function stateAt(state, since, now) {
@@ -64,7 +68,7 @@ export function sort(nodes, now) {
     node.state =
       node.reported === "behind" && now - node.start < PATIENCE ? "updating" : node.reported;
     node.shown = (node.state === "latest" && node.assigned?.role) || node.state;
-    node.rank = RANKS.get(node.shown) ?? 0;
+    node.rank = node.denied ? DENIED_RANK : (RANKS.get(node.shown) ?? 0);
   }
   return nodes.sort(
     (a, b) =>
@@ -107,8 +111,11 @@ export function select(nodes, { state, replica, group, type, publication, text }
 /** The reasons that several nodes share, the most frequent first. */
 export function sharedReasons(nodes) {
   const reasons = new Map();
-  for (const { state, reason } of nodes) {
+  // Stopped pods must not push the reasons of running ones out of sight.
+  const hasConnected = nodes.some(({ state }) => state !== "disconnected");
+  for (const { state, reason, denied } of nodes) {
     if (state === "latest" || state === "updating" || !reason) continue;
+    if (state === "disconnected" && hasConnected && !denied) continue;
     const entry = reasons.get(reason) ?? { state, reason, nodes: 0 };
     entry.nodes += 1;
     reasons.set(reason, entry);

@@ -20,26 +20,28 @@ export function noteRollout(isInProgress) {
 }
 
 /**
- * Shows how many nodes are in each state, as one sentence. Its parts are filters. While a problem or a rollout holds changes
+ * Shows how many connected nodes are in each state, as one sentence. Its parts are filters. While a problem or a rollout holds changes
  * back, the sentence starts with it, because the last publication is then not the latest model.
  */
 export function showHeadline(summary, problems) {
   shown = [summary, problems];
-  const nodes = Object.values(summary).reduce((sum, n) => sum + n, 0);
+  const nodes = Object.values(summary).reduce((sum, n) => sum + n, 0) - summary.disconnected;
   const late = summary.nacking + summary.behind;
   const problem = problemsHeadline(problems);
   const rollout = hasRollout ? "A rollout is in progress" : null;
   const calm = rollout ?? "Fleet: all on the latest";
   document.title =
     problem ?? (late ? `${number(late)} of ${number(nodes)} not on the latest` : calm);
+  const part = (state, text) =>
+    summary[state] > 0 && h(`a.${state}`, { href: address.link({ state }) }, text);
+  const others = nodes > 0 ? "more " : "";
+  const disconnected = part("disconnected", `${number(summary.disconnected)} ${others}disconnected`);
   if (summary.latest === nodes && !problem && !rollout) {
-    render(headline, allOnLatest(nodes));
+    render(headline, allOnLatest(nodes), disconnected && ["; ", disconnected]);
     return;
   }
   const latest = problem ? "on the last publication" : "on the latest";
   const isSteered = summary.canary + summary.earlier > 0;
-  const part = (state, text) =>
-    summary[state] > 0 && h(`a.${state}`, { href: address.link({ state }) }, text);
   const parts = [
     problem && h("span.nacking", problem),
     rollout,
@@ -53,8 +55,8 @@ export function showHeadline(summary, problems) {
     summary.earlier > 0 && `${number(summary.earlier)} on an earlier configuration`,
     part("nacking", `${number(summary.nacking)} NACK`),
     part("behind", `${number(summary.behind)} behind for more than 30 s`),
-    part("disconnected", `${number(summary.disconnected)} disconnected`),
     part("updating", `${number(summary.updating)} updating`),
+    disconnected,
   ];
   render(
     headline,

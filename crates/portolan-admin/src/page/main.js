@@ -5,7 +5,7 @@ import { prepare, sort, summarize } from "./fleet.js";
 import { showConnection, showHeadline, showReplicas } from "./head.js";
 import { listenToKeys } from "./keys.js";
 import { showNodes } from "./nodes_view.js";
-import { showProblems } from "./problems.js";
+import { showNotes, showProblems } from "./problems.js";
 import { follow } from "./service.js";
 import { clock, updateTimes } from "./text.js";
 
@@ -48,7 +48,7 @@ for (const event of ["hashchange", "popstate", "addresschange"]) {
 listenToKeys();
 setInterval(tick, 1000);
 
-function changed({ generated_at, replica, other_replicas, summary, problems, nodes }) {
+function changed({ generated_at, replica, other_replicas, summary, problems, notes, nodes }) {
   clock.set(generated_at);
   const elsewhere = other_replicas.reduce((sum, other) => sum + other.nodes, 0);
   const own = { name: replica ?? "this replica", nodes: summary.nodes - elsewhere };
@@ -56,6 +56,7 @@ function changed({ generated_at, replica, other_replicas, summary, problems, nod
     nodes: prepare(nodes, other_replicas.length > 0 ? own.name : ""),
     summary,
     problems,
+    notes,
     replica,
     replicas: [own, ...other_replicas],
     confirmedAt: Date.now(),
@@ -80,6 +81,7 @@ function show({ isNew }) {
   sort(fleet.nodes, clock.now());
   showHeadline(summarize(fleet.nodes, fleet.summary), fleet.problems);
   showProblems(fleet.problems);
+  showNotes(fleet.notes);
   showReplicas(fleet.replicas, current);
   for (const link of document.querySelectorAll("nav a")) {
     link.setAttribute(

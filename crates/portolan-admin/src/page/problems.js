@@ -51,6 +51,30 @@ export function showProblems(problems) {
 }
 
 /**
+ * Shows what an ACK does not cover, such as connections that drain.
+ * @param {{ text: string, groups: string[], group_count: number, until: string | null }[]} notes
+ */
+export function showNotes(notes) {
+  const list = /** @type {HTMLElement} */ (document.getElementById("notes"));
+  list.hidden = notes.length === 0;
+  const entries = notes.map(({ text, groups, group_count, until }) => {
+    const named = groups.slice(0, MAX_GROUPS);
+    const more = group_count - named.length;
+    return h(
+      "li",
+      { "data-key": text },
+      "Note",
+      named.length > 0 && ` for ${named.join(", ")}`,
+      more > 0 && ` and ${count(more, "more group")}`,
+      `: ${text}`,
+      until !== null && `, until about ${new Date(until).toLocaleTimeString()}`,
+      ".",
+    );
+  });
+  render(list, entries);
+}
+
+/**
  * The start of the headline, or `null` if nothing is held back.
  * @param {Problem[]} problems
  */

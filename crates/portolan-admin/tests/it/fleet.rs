@@ -85,7 +85,10 @@ async fn a_node_that_disconnected_has_a_reason() {
     let node = bed
         .json_when("/api/v1/nodes/n", |node| node["state"] == "behind")
         .await;
-    assert_eq!(node["reason"], "nothing is published for its group");
+    assert_eq!(
+        node["reason"],
+        "gets no response until its group has a configuration for it"
+    );
     bed.xds.drain();
     let is_over = |node: &serde_json::Value| node["state"] == "disconnected";
     let node = bed.json_when("/api/v1/nodes/n", is_over).await;

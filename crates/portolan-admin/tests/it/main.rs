@@ -13,6 +13,8 @@ mod fleet;
 mod groups;
 mod history;
 mod incidents;
+mod missing_secrets;
+mod notes;
 mod on_call;
 mod operators;
 mod page;

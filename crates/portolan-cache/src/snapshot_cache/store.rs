@@ -147,9 +147,10 @@ impl<K: GroupKey> Store<K> {
     }
 
     pub(super) fn close(&self, group: &Arc<Group<K>>, place: &Place) {
+        // A sink can read how far the stream has come only while the stream is in the group.
+        self.notify_sinks(|sink| sink.closed(group.key(), place.view()));
         group.leave(place);
         self.streams.fetch_sub(1, Ordering::Relaxed);
-        self.notify_sinks(|sink| sink.closed(group.key(), place.view()));
         self.settle(group);
     }
 

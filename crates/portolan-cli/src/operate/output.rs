@@ -1,8 +1,9 @@
 //! Lines and tables from the JSON of a control plane. Each line is escaped as a whole, so no field can be forgotten.
 
 use std::fmt::Display;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use portolan::admin::api::NoteJson;
 use portolan::core::internal::text::abbreviate;
 use serde::Serialize;
 
@@ -11,6 +12,8 @@ use crate::terminal::escape;
 
 /// The number of characters of a cell, except in the last column.
 const MAX_CELL: usize = 80;
+/// The number of groups that a note names.
+const MAX_NOTED_GROUPS: usize = 3;
 /// The number of characters of a line.
 const MAX_LINE: usize = 2_000;
 
@@ -61,6 +64,30 @@ impl Lines {
         }
     }
 
+    /// Adds a paragraph with what an ACK does not cover.
+    pub(super) fn notes(&mut self, notes: &[NoteJson]) {
+        if !notes.is_empty() {
+            self.gap();
+        }
+        for note in notes {
+            let named = &note.groups[..note.groups.len().min(MAX_NOTED_GROUPS)];
+            let mut line = "Note".to_owned();
+            if !named.is_empty() {
+                line += &format!(" for {}", named.join(", "));
+            }
+            let more = note.group_count.saturating_sub(named.len()) as u64;
+            if more > 0 {
+                line += &format!(" and {}", count(more, "more group"));
+            }
+            line += &format!(": {}", note.text);
+            let end = note.until.as_deref().and_then(parse_time);
+            if let Some(left) = end.and_then(|end| end.duration_since(SystemTime::now()).ok()) {
+                line += &format!(", for about {} more", in_largest_unit(left));
+            }
+            self.add(line + ".");
+        }
+    }
+
     /// Counts the entries that a list leaves out.
     pub(super) fn omitted(&mut self, number: u64, noun: &str) {
         if number > 0 {
@@ -91,7 +118,11 @@ pub(super) fn print_json(value: &impl Serialize) {
 
 /// The time that has passed, in its largest unit.
 pub(super) fn age(time: SystemTime) -> String {
-    match time.elapsed().unwrap_or_default().as_secs() {
+    in_largest_unit(time.elapsed().unwrap_or_default())
+}
+
+fn in_largest_unit(time: Duration) -> String {
+    match time.as_secs() {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),
         seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),

@@ -113,6 +113,7 @@ impl Watch<'_> {
                 items.map(move |item| [&item.name, state, &item.reason].map(str::to_owned))
             });
             lines.table(["NAME", "STATE", "REASON"], rows);
+            lines.notes(&progress.notes);
             lines.gap();
             lines.add(verdict);
         });

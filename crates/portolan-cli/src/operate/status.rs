@@ -5,7 +5,7 @@ use std::time::Duration;
 use portolan::admin::api::{
     CommandRecord, CommandsJson, FleetJson, GroupJson, GroupProblemsJson, GroupRolloutJson,
     GroupsJson, NodeCounts, NodeJson, NodeState, NodeStreamsJson, PATIENCE, ProblemJson,
-    SharedRolloutJson, SteeredGroupJson, SteeringJson, TypeVerdictJson,
+    ProgressJson, SharedRolloutJson, SteeredGroupJson, SteeringJson, TypeVerdictJson,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -78,6 +78,12 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
         status.narrow(group, details.problems);
         let steering = remote.read(&format!("steering/{}", encode(group))).await;
         status.rollouts = steering.into_iter().filter_map(own_rollout).collect();
+        // The notes of the fleet name only some of their groups. An earlier release lacks this route.
+        let progress = remote
+            .read(&format!("progress?group={}", encode(group)))
+            .await;
+        let progress: ProgressJson = progress.unwrap_or_default();
+        status.fleet.notes = progress.notes;
     }
     let exit = status.judge();
     status.state = match exit {
@@ -145,7 +151,7 @@ impl FleetOverview {
     }
 
     /// The time since a node entered its state, by the clock of the control plane.
-    fn age(&self, node: &NodeJson<'_>) -> Duration {
+    pub(super) fn age(&self, node: &NodeJson<'_>) -> Duration {
         let age = self.fleet.generated_at.duration_since(node.verdict.since);
         age.unwrap_or_default()
     }

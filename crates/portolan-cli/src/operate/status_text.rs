@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::time::SystemTime;
 
 use portolan::admin::api::{
-    NodeCounts, NodeJson, NodeRole, NodeState, ProblemJson, Remedy, StageJson, TypeVerdictJson,
+    Attention, NodeCounts, NodeJson, NodeRole, NodeState, ProblemJson, Remedy, StageJson,
+    TypeVerdictJson,
 };
 
 use super::Exit;
@@ -12,6 +13,8 @@ use super::output::{Lines, age, count, parse_time, quote};
 use super::status::{FleetOverview, ListedRollout};
 
 const MAX_COMMANDS: usize = 5;
+/// The number of disconnected nodes that are listed without `--long`.
+const MAX_DISCONNECTED: usize = 5;
 
 /// Lists at most `max` nodes, groups and rollouts.
 pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, url: Option<&str>) -> Lines {
@@ -36,7 +39,8 @@ pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, url: Opti
             lines.add(format_args!("    {line}"));
         }
     }
-    describe_nodes(&status.fleet.nodes, max, &mut lines);
+    lines.notes(&status.fleet.notes);
+    describe_nodes(status, max, &mut lines);
     describe_types(&status.types, &mut lines);
     describe_changes(status, max, &mut lines);
     lines
@@ -55,15 +59,17 @@ fn headline(counts: &NodeCounts, exit: Exit) -> String {
         disconnected,
         ..
     } = *counts;
-    let (nodes, latest) = (
-        count(counts.nodes as u64, "node"),
-        counts.latest.saturating_sub(earlier),
-    );
-    let earlier = (earlier > 0).then(|| format!(" {earlier} on an earlier configuration,"));
-    let earlier = earlier.unwrap_or_default();
-    format!(
-        "{verdict}. {nodes}: {latest} on the latest publication,{earlier} {nacking} NACKing, {behind} behind, {disconnected} disconnected."
-    )
+    let connected = count(counts.nodes.saturating_sub(disconnected) as u64, "node");
+    let latest = counts.latest.saturating_sub(earlier);
+    let mut line = format!("{verdict}. {connected}: {latest} on the latest publication,");
+    if earlier > 0 {
+        line += &format!(" {earlier} on an earlier configuration,");
+    }
+    line += &format!(" {nacking} NACKing, {behind} behind");
+    if disconnected == 0 {
+        return line + ", 0 disconnected.";
+    }
+    format!("{line}. Not counted: {disconnected} disconnected.")
 }
 
 /// The rollouts, the groups that changed last, and the last commands.
@@ -142,21 +148,37 @@ fn canaries(stage: &StageJson) -> String {
     text
 }
 
-fn describe_nodes(nodes: &[NodeJson<'_>], max: usize, lines: &mut Lines) {
-    let is_listed = |node: &&NodeJson<'_>| {
-        let is_canary = node.assigned.is_some_and(|it| it.role == NodeRole::Canary);
-        max == usize::MAX || node.verdict.state != NodeState::Latest || is_canary
+fn describe_nodes(status: &FleetOverview, max: usize, lines: &mut Lines) {
+    let is_long = max == usize::MAX;
+    let mut nodes = Vec::new();
+    for node in &status.fleet.nodes {
+        let age = status.age(node);
+        let attention = Attention::of(node.verdict.state, age, node.denied, node.assigned.as_ref());
+        if is_long || attention != Attention::Latest {
+            nodes.push((attention, node));
+        }
+    }
+    // Of the disconnected nodes, the last ones are the most likely to run still.
+    let ended = |attention, node: &NodeJson<'_>| {
+        Some(Reverse(node.verdict.since)).filter(|_| attention == Attention::Disconnected)
     };
-    let mut nodes: Vec<_> = nodes.iter().filter(is_listed).collect();
-    nodes.sort_by_key(|node| Reverse(node.verdict.state));
-    let rows = nodes.iter().take(max).map(|node| {
-        let state = match (node.verdict.state, node.assigned.map(|it| it.role)) {
+    nodes.sort_by_key(|&(attention, node)| (attention, ended(attention, node)));
+    let mut listed = nodes.len();
+    if !is_long {
+        let others = nodes.partition_point(|(attention, _)| *attention < Attention::Disconnected);
+        listed = listed.min(max).min(others + MAX_DISCONNECTED);
+    }
+    let rows = nodes[..listed].iter().map(|(_, node)| {
+        let state = match (
+            node.verdict.state,
+            node.assigned.map(|assigned| assigned.role),
+        ) {
             (NodeState::Latest, Some(NodeRole::Canary)) => "canary",
             (NodeState::Latest, Some(NodeRole::Waiting)) => "waiting",
             (NodeState::Latest, Some(NodeRole::RolledBack)) => "rolled back",
             (state, _) => state_name(state),
         };
-        let has = || node.assigned.map(|it| format!("has {}", it.configuration));
+        let has = || Some(format!("has {}", node.assigned?.configuration));
         [
             node.id.to_string(),
             node.description
@@ -170,7 +192,7 @@ fn describe_nodes(nodes: &[NodeJson<'_>], max: usize, lines: &mut Lines) {
         ]
     });
     lines.table(["NODE", "GROUP", "STATE", "FOR", "REASON"], rows);
-    lines.omitted(nodes.len().saturating_sub(max) as u64, "node");
+    lines.omitted((nodes.len() - listed) as u64, "node");
 }
 
 fn state_name(state: NodeState) -> &'static str {

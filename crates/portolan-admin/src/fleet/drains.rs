@@ -1,0 +1,190 @@
+//! The listeners whose connections drain.
+//!
+//! Say a publication at 10:00 changes the RBAC filter of the listener `in`. Envoy ACKs it at once, but its open connections keep the old
+//! filter until they close. No client reports the end of that, so the group has a note until the drain time has passed, at 10:10.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Mutex;
+use std::time::{Duration, SystemTime};
+
+use portolan_cache::PastPublication;
+use portolan_core::internal::lock;
+use portolan_core::well_known::{FILTER_CHAIN, LISTENER};
+use portolan_core::{Generation, LogLimit, ResourceSet, Snapshot, Version};
+use portolan_steering::{ConfigId, Steering};
+
+use super::notes::Note;
+use crate::gaps::{Gap, GapKind, Origins};
+use crate::history::drained_listeners;
+
+/// The number of listeners that a note names.
+const MAX_NAMED: usize = 3;
+
+/// By group. A drain stays known after the cache has forgotten its publication, and each change is decoded once.
+#[derive(Debug, Default)]
+pub(crate) struct Drains(Mutex<BTreeMap<String, GroupDrains>>);
+
+#[derive(Debug, Default)]
+struct GroupDrains {
+    /// The newest publication that was compared with the one before it.
+    examined: Generation,
+    /// The target of a running rollout, and the listeners that it drains on the canaries.
+    rollout: Option<(ConfigId, Vec<String>)>,
+    /// The end of each drain. One more than a note names shows that there are others.
+    listeners: BTreeMap<String, SystemTime>,
+    /// When the entry is of no use any more.
+    expires: Option<SystemTime>,
+}
+
+/// The results for the changes in one call. Many groups have the same listeners.
+#[derive(Default)]
+struct Comparisons(HashMap<[Option<Version>; 4], Vec<String>>);
+
+impl Drains {
+    /// The note of each group with a drain. Without connected nodes, a group has none.
+    pub(crate) fn notes(
+        &self,
+        origins: &Origins,
+        gaps: &[Gap],
+        has_nodes: impl Fn(&str) -> bool,
+        now: SystemTime,
+    ) -> Vec<(String, Note)> {
+        let drain_time = origins.xds.drain_time();
+        let mut groups = lock(&self.0);
+        let mut comparisons = Comparisons::default();
+        let since = now.checked_sub(drain_time);
+        if let Some(store) = &origins.groups {
+            for (name, publications) in store.configured_since(since) {
+                if has_nodes(&name) {
+                    let group = groups.entry(name).or_default();
+                    group.examine(&publications, drain_time, &mut comparisons);
+                }
+            }
+        }
+
+        // The cache has no publication for the canaries.
+        if let Some(steering) = &origins.steering {
+            let mut rolling_out = BTreeSet::new();
+            for gap in gaps.iter().filter(|gap| gap.kind == GapKind::Progress) {
+                rolling_out.extend(gap.group.clone());
+            }
+            for (name, group) in groups.iter() {
+                // This rollout may have ended since the last call.
+                if group.rollout.is_some() {
+                    rolling_out.insert(name.clone());
+                }
+            }
+            for name in rolling_out {
+                let group = groups.entry(name.clone()).or_default();
+                group.follow_rollout(steering, &name, end_of(now, drain_time), &mut comparisons);
+            }
+        }
+
+        groups.retain(|_, group| {
+            group.listeners.retain(|_, until| *until > now);
+            group.rollout.is_some() || group.expires > Some(now)
+        });
+        let with_nodes = groups.iter().filter(|(name, _)| has_nodes(name));
+        with_nodes
+            .filter_map(|(name, group)| Some((name.clone(), group.note()?)))
+            .collect()
+    }
+}
+
+impl GroupDrains {
+    /// Compares the new publications, which are ordered oldest first, with their predecessors.
+    fn examine(
+        &mut self,
+        publications: &[PastPublication],
+        drain_time: Duration,
+        comparisons: &mut Comparisons,
+    ) {
+        for pair in publications.windows(2) {
+            let [old, new] = pair else {
+                continue;
+            };
+            if let Some(published) = new.published()
+                && new.generation() > self.examined
+            {
+                self.examined = new.generation();
+                let drained = comparisons.drained(old.snapshot(), new.snapshot());
+                self.add(&drained, end_of(published, drain_time));
+            }
+        }
+    }
+
+    /// Canaries drain when a rollout reaches them, and again when it fails or gets another target.
+    fn follow_rollout(
+        &mut self,
+        steering: &Steering,
+        name: &str,
+        until: SystemTime,
+        comparisons: &mut Comparisons,
+    ) {
+        let placement = steering.placement(name);
+        let target = placement.and_then(|placement| placement.canaries);
+        if target == self.rollout.as_ref().map(|(known, _)| *known) {
+            return;
+        }
+        if let Some((_, drained)) = self.rollout.take() {
+            self.add(&drained, until);
+        }
+        if let Some((placement, target)) = placement.zip(target)
+            && let Some(old) = steering.configuration(name, placement.served)
+            && let Some(new) = steering.configuration(name, target)
+        {
+            let drained = comparisons.drained(&old, &new);
+            self.add(&drained, until);
+            self.rollout = Some((target, drained));
+        }
+    }
+
+    fn add(&mut self, drained: &[String], until: SystemTime) {
+        self.expires = self.expires.max(Some(until));
+        for listener in drained {
+            let known = self.listeners.entry(listener.clone()).or_insert(until);
+            *known = until.max(*known);
+        }
+        while self.listeners.len() > MAX_NAMED + 1
+            && let Some((first_to_end, _)) = self.listeners.iter().min_by_key(|(_, until)| **until)
+        {
+            let first_to_end = first_to_end.clone();
+            self.listeners.remove(&first_to_end);
+        }
+    }
+
+    fn note(&self) -> Option<Note> {
+        let until = self.listeners.values().max()?;
+        let named = self.listeners.keys().take(MAX_NAMED);
+        let mut names = Vec::from_iter(named.map(String::as_str)).join(", ");
+        if self.listeners.len() > MAX_NAMED {
+            names += " and others";
+        }
+        Some(Note {
+            kind: "drain",
+            text: LogLimit::cut(format_args!(
+                "open connections of {names} drain with the old rules"
+            )),
+            until: Some(*until),
+        })
+    }
+}
+
+impl Comparisons {
+    fn drained(&mut self, old: &Snapshot, new: &Snapshot) -> Vec<String> {
+        let sets = [
+            old.set(&LISTENER),
+            old.set(&FILTER_CHAIN),
+            new.set(&LISTENER),
+            new.set(&FILTER_CHAIN),
+        ];
+        let versions = sets.map(|set| set.map(ResourceSet::version).cloned());
+        let compare = || drained_listeners(old, new, MAX_NAMED + 1);
+        self.0.entry(versions).or_insert_with(compare).clone()
+    }
+}
+
+/// A drain time can be `Duration::MAX`, and a year fits into each clock.
+fn end_of(start: SystemTime, drain_time: Duration) -> SystemTime {
+    start + drain_time.min(Duration::from_secs(365 * 86_400))
+}

@@ -1,0 +1,115 @@
+//! What an ACK does not cover: connections that drain, and removals that are delayed. A note needs no operator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use portolan_core::{LogLimit, ResourceTypes};
+use portolan_server::{NodeStatus, RemovalDelay};
+
+use crate::api::NoteJson;
+
+/// The numbers of notes of each kind, and of groups in a note.
+const MAX_NOTES: usize = 5;
+const MAX_GROUPS: usize = 20;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Note {
+    /// The name in JSON.
+    pub(super) kind: &'static str,
+    /// A clause. It has no time and no group, so that equal notes can be combined.
+    pub(super) text: String,
+    pub(super) until: Option<SystemTime>,
+}
+
+impl Note {
+    /// The first delayed removal of a node. Clusters come first, because their endpoints and routes only follow them.
+    pub(crate) fn of_removal(node: &NodeStatus, types: &ResourceTypes) -> Option<Self> {
+        let mut candidates = Vec::new();
+        for (_, ty) in node.types() {
+            if let Some(removal) = ty.transition().delayed_removals().first() {
+                candidates.push((types.get(ty.type_url().as_str()), ty, removal));
+            }
+        }
+        let (resource_type, ty, removal) = candidates
+            .into_iter()
+            .min_by_key(|(resource_type, ..)| resource_type.rank())?;
+        let mut names = format!("{} {}", resource_type.short_name(), removal.name());
+        let more = ty.transition().delayed_removals_len().saturating_sub(1);
+        if more > 0 {
+            names += &format!(" and {more} more");
+        }
+        let reason = match removal.reason() {
+            RemovalDelay::ReferencesNacked => "a NACKed resource keeps its earlier version",
+            _ => "earlier requests and connections finish",
+        };
+        Some(Self {
+            kind: "removal",
+            text: LogLimit::cut(format_args!(
+                "the removal of {names} is delayed while {reason}"
+            )),
+            until: removal.until(),
+        })
+    }
+
+    pub(crate) fn of_draining_nack() -> Self {
+        Self {
+            kind: "nack",
+            text: "nodes NACK a secret that only a draining listener uses".to_owned(),
+            until: None,
+        }
+    }
+}
+
+/// Combines equal notes of nodes, groups and replicas.
+#[derive(Debug, Default)]
+pub(crate) struct Notes(BTreeMap<(String, String), Combined>);
+
+#[derive(Debug, Default)]
+struct Combined {
+    groups: BTreeSet<String>,
+    /// Another replica names only some of its groups.
+    groups_elsewhere: usize,
+    until: Option<SystemTime>,
+}
+
+impl Notes {
+    pub(crate) fn add(&mut self, group: Option<&str>, note: &Note) {
+        let key = (note.kind.to_owned(), note.text.clone());
+        let combined = self.0.entry(key).or_default();
+        combined.groups.extend(group.map(str::to_owned));
+        combined.until = combined.until.max(note.until);
+    }
+
+    /// Adds the notes of another replica.
+    pub(crate) fn append(&mut self, notes: Vec<NoteJson>) {
+        for note in notes {
+            let until = note.until.as_deref().map(humantime::parse_rfc3339);
+            let combined = self.0.entry((note.kind, note.text)).or_default();
+            combined.groups.extend(note.groups);
+            combined.groups_elsewhere = combined.groups_elsewhere.max(note.group_count);
+            combined.until = combined.until.max(until.and_then(Result::ok));
+        }
+    }
+
+    /// The notes of each kind that last longest, which are those of the newest changes.
+    pub(crate) fn into_json(self) -> Vec<NoteJson> {
+        let mut all = Vec::from_iter(self.0);
+        all.sort_by(|((a_kind, _), a), ((b_kind, _), b)| {
+            a_kind.cmp(b_kind).then(b.until.cmp(&a.until))
+        });
+        let mut listed = Vec::<NoteJson>::new();
+        for ((kind, text), combined) in all {
+            if listed.iter().filter(|note| note.kind == kind).count() == MAX_NOTES {
+                continue;
+            }
+            listed.push(NoteJson {
+                kind,
+                text,
+                group_count: combined.groups.len().max(combined.groups_elsewhere),
+                groups: combined.groups.into_iter().take(MAX_GROUPS).collect(),
+                until: combined.until.map(crate::time::text),
+            });
+        }
+        listed
+    }
+}

@@ -1,0 +1,63 @@
+//! The clusters whose errors the health check of rollouts cannot see.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::SystemTime;
+
+use portolan_core::internal::lock;
+use portolan_core::well_known::CLUSTER;
+use portolan_core::{Name, ValueId};
+use portolan_server::StatusRegistry;
+
+use super::{Gap, GapKind, Origins};
+
+#[derive(Debug, Default)]
+pub(super) struct UnreportedClusters(Mutex<Known>);
+
+/// The result of the last call, so that only a changed set is read.
+#[derive(Debug, Default)]
+struct Known {
+    by_set: HashMap<ValueId, Vec<Name>>,
+    /// Since when each group has such clusters.
+    since: HashMap<String, SystemTime>,
+}
+
+impl UnreportedClusters {
+    pub(super) fn gaps(&self, origins: &Origins, now: SystemTime) -> Vec<Gap> {
+        let Some(store) = &origins.groups else {
+            return Vec::new();
+        };
+        if !origins.xds.status().has_error_rate_check() {
+            return Vec::new();
+        }
+        let snapshots = store.snapshots();
+        let mut known = lock(&self.0);
+        let mut seen = Known::default();
+        let mut gaps = Vec::new();
+        for (group, snapshot) in snapshots {
+            let Some(clusters) = snapshot.set(&CLUSTER) else {
+                continue;
+            };
+            let names = seen.by_set.entry(clusters.id()).or_insert_with(|| {
+                let earlier = known.by_set.remove(&clusters.id());
+                earlier.unwrap_or_else(|| StatusRegistry::unreported_clusters(clusters))
+            });
+            let mut reason = match names.first() {
+                Some(first) => format!(
+                    "Envoy reports no load for the ORIGINAL_DST cluster {:?}",
+                    first.as_str()
+                ),
+                None => continue,
+            };
+            if names.len() > 1 {
+                reason += &format!(" and {} more", names.len() - 1);
+            }
+            let since = known.since.get(&group).copied().unwrap_or(now);
+            let gap = Gap::new(GapKind::UnreportedLoad, "unreported_load", &reason, since);
+            gaps.push(gap.in_group(&group));
+            seen.since.insert(group, since);
+        }
+        *known = seen;
+        gaps
+    }
+}

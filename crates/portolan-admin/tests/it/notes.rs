@@ -1,0 +1,142 @@
+//! An ACK covers neither draining connections nor delayed removals, and disconnected nodes do not hide connected ones.
+
+use std::time::Duration;
+
+use portolan_core::ResourceBuilder;
+use portolan_core::well_known::{CLUSTER, LISTENER};
+use portolan_harness::Delta;
+use portolan_resources::{TypedResource as _, build};
+use portolan_types::envoy::config::cluster::v3::Cluster;
+use portolan_types::envoy::config::cluster::v3::cluster::{ClusterDiscoveryType, DiscoveryType};
+use portolan_types::envoy::config::listener::v3::Listener;
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use crate::bed::{Bed, connect};
+
+fn listener_to(cluster: &str) -> Listener {
+    build::tcp_listener("db", ([127, 0, 0, 1], 1).into(), cluster)
+}
+
+fn proxy_to(cluster: &str) -> [ResourceBuilder; 2] {
+    [
+        listener_to(cluster).to_resource(),
+        build::static_cluster(cluster, []).to_resource(),
+    ]
+}
+
+/// ACKs responses until there is none for two seconds. The next reading of the fleet is then a new one.
+pub(crate) async fn ack_all(client: &mut Delta) {
+    while let Ok(response) = timeout(Duration::from_secs(2), client.accept()).await {
+        response.unwrap();
+    }
+}
+
+pub(crate) async fn proxy(bed: &Bed, id: &str) -> Delta {
+    let mut client = connect(&bed.xds, id, "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    client.subscribe(&LISTENER, &["*"]);
+    ack_all(&mut client).await;
+    client
+}
+
+pub(crate) fn notes(answer: &Value) -> Vec<&str> {
+    let notes = answer["notes"].as_array().unwrap().iter();
+    notes.map(|note| note["text"].as_str().unwrap()).collect()
+}
+
+const DRAIN: &str = "open connections of the listener \"db\" drain with the old rules";
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_only_awaits_a_removal_has_acked_and_the_notes_name_the_rest() {
+    let bed = Bed::new();
+    bed.publish("edge", proxy_to("blue"));
+    let mut client = proxy(&bed, "n").await;
+    assert_eq!(notes(&bed.json("/api/v1/fleet").await), [""; 0]);
+
+    bed.publish("edge", proxy_to("green"));
+    client.accept().await.unwrap();
+    let listeners = client.next().await.unwrap();
+    let progress = bed.json("/api/v1/progress").await;
+    assert_eq!(progress["acked"], 0, "{progress}");
+
+    client.ack(&listeners);
+    ack_all(&mut client).await;
+    let removal =
+        "the removal of CDS blue is delayed while earlier requests and connections finish";
+    let progress = bed.json("/api/v1/progress?group=edge").await;
+    assert_eq!(progress["acked"], 1, "{progress}");
+    assert_eq!(notes(&progress), [DRAIN, removal]);
+    let fleet = bed.json("/api/v1/fleet").await;
+    assert_eq!(notes(&fleet), [DRAIN, removal]);
+    assert_eq!(fleet["problems"], json!([]));
+    let group = bed.json("/api/v1/groups/edge").await;
+    assert_eq!(group["publications"][0]["acked_by"], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_note_of_a_drain_outlasts_the_stored_publications() {
+    let bed = Bed::new();
+    bed.publish("edge", [listener_to("a").to_resource()]);
+    let mut client = proxy(&bed, "n").await;
+    bed.publish("edge", [listener_to("b").to_resource()]);
+    ack_all(&mut client).await;
+    assert_eq!(notes(&bed.json("/api/v1/fleet").await), [DRAIN]);
+    for number in 0..5 {
+        let mut cluster = build::static_cluster("other", []);
+        cluster.alt_stat_name = number.to_string();
+        bed.publish(
+            "edge",
+            [listener_to("b").to_resource(), cluster.to_resource()],
+        );
+    }
+    ack_all(&mut client).await;
+    assert_eq!(notes(&bed.json("/api/v1/fleet").await), [DRAIN]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_filter_chain_has_no_note() {
+    let bed = Bed::new();
+    let mut listener = listener_to("a");
+    bed.publish("edge", [listener.to_resource()]);
+    let mut client = proxy(&bed, "n").await;
+    listener.filter_chains.push(build::filter_chain([]));
+    bed.publish("edge", [listener.to_resource()]);
+    ack_all(&mut client).await;
+    assert_eq!(notes(&bed.json("/api/v1/fleet").await), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_view_of_the_page_has_connected_nodes_before_disconnected_ones() {
+    let bed = Bed::new();
+    bed.publish("edge", proxy_to("blue"));
+    for number in 0..120 {
+        drop(proxy(&bed, &format!("old-{number}")).await);
+    }
+    let _running = proxy(&bed, "running").await;
+    let fleet = bed.json("/api/v1/fleet?top").await;
+    assert_eq!(fleet["summary"]["disconnected"], 120);
+    let nodes = fleet["nodes"].as_array().unwrap();
+    assert!(nodes.iter().any(|node| node["id"] == "running"), "{fleet}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_original_dst_cluster_is_a_warning_only_if_rollouts_check_error_rates() {
+    let bed = Bed::new();
+    let cluster = Cluster {
+        name: "passthrough".to_owned(),
+        cluster_discovery_type: Some(ClusterDiscoveryType::Type(
+            DiscoveryType::OriginalDst.into(),
+        )),
+        ..Cluster::default()
+    };
+    bed.publish("edge", [cluster.to_resource()]);
+    assert_eq!(bed.json("/api/v1/fleet").await["problems"], json!([]));
+
+    bed.xds.status().note_error_rate_check();
+    sleep(Duration::from_secs(2)).await;
+    let problem = &bed.json("/api/v1/fleet").await["problems"][0];
+    assert_eq!(problem["cause"], "unreported_load");
+    assert_eq!(problem["warning"], true);
+    assert!(problem["reason"].as_str().unwrap().contains("passthrough"));
+}
