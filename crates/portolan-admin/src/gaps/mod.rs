@@ -9,6 +9,7 @@ mod kind;
 mod lines;
 #[cfg(feature = "metrics")]
 mod metrics;
+mod unreported;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use self::certificates::Certificates;
 use self::extensions::ExtensionGaps;
 pub(crate) use self::kind::GapKind;
 pub(crate) use self::lines::{lines, titles};
+use self::unreported::UnreportedClusters;
 use crate::api::Remedy;
 use crate::groups::GroupStore;
 
@@ -140,6 +142,7 @@ pub(crate) struct Origins {
     pub(crate) steering: Option<Steering>,
     certificates: Arc<Certificates>,
     extensions: Arc<ExtensionGaps>,
+    unreported: Arc<UnreportedClusters>,
 }
 
 impl Origins {
@@ -151,6 +154,7 @@ impl Origins {
             steering: None,
             certificates: Arc::default(),
             extensions: Arc::default(),
+            unreported: Arc::default(),
         }
     }
 
@@ -174,6 +178,7 @@ impl Origins {
         }
         gaps.extend(self.certificates.gaps(self, SystemTime::now()));
         gaps.extend(self.extensions.gaps(self));
+        gaps.extend(self.unreported.gaps(self, SystemTime::now()));
         if let Some(refused) = self.xds.refused_connections() {
             let cause = "connections_refused";
             gaps.push(Gap::new(
