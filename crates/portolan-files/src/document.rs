@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use portolan_core::internal::text::abbreviate;
 use portolan_core::well_known::{LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, ResourceError, ResourceTypes, TypeUrl};
 use portolan_resources::{bound_addresses, inner_name};
@@ -12,8 +13,10 @@ use portolan_types::envoy::service::discovery::v3::Resource as Wrapper;
 use prost::{Message as _, Name as _};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
+use crate::egctl;
 use crate::encode::Encoder;
 use crate::place::Position;
+use crate::problem::MAX_PROBLEMS;
 use crate::schema::Schema;
 use crate::tree::{Entry, Node};
 
@@ -81,6 +84,12 @@ const PASSED_OVER: &[&str] = &[
     "envoy.admin.v3.UpdateFailureState.failed_configuration",
 ];
 
+/// The message in which a dump has an update that its client rejected.
+const UPDATE_FAILURE: &str = "envoy.admin.v3.UpdateFailureState";
+
+/// The length to which the client's reason for a rejection is cut.
+const MAX_DETAILS: usize = 300;
+
 /// Collects the resources of a file.
 pub(crate) struct Finder<'a> {
     pub(crate) encoder: Encoder<'a>,
@@ -90,6 +99,8 @@ pub(crate) struct Finder<'a> {
     pub(crate) found: Vec<(Position, Resource)>,
     /// The encoded sections of a bootstrap, except `static_resources`. `None` if the file is no bootstrap.
     pub(crate) sections: Option<Vec<u8>>,
+    /// The updates that the client of a dump has rejected, each with a sentence.
+    pub(crate) rejections: Vec<(Position, String)>,
     /// The resources from dumps.
     dumped: BTreeSet<(TypeUrl, Name)>,
 }
@@ -102,6 +113,7 @@ impl<'a> Finder<'a> {
             types: ResourceTypes::well_known(),
             found: Vec::new(),
             sections: None,
+            rejections: Vec::new(),
             dumped: BTreeSet::new(),
         }
     }
@@ -123,7 +135,11 @@ impl<'a> Finder<'a> {
             self.encoder.problems.warning(second.at, reason.to_owned());
         }
         for document in documents {
-            document.for_each_element(&mut |node| self.object(node));
+            match egctl::dump_in(document) {
+                Ok(Some(dump)) => self.object(dump),
+                Ok(None) => document.for_each_element(&mut |node| self.object(node)),
+                Err(reason) => self.encoder.problems.error(document.at, reason),
+            }
         }
     }
 
@@ -188,6 +204,9 @@ impl<'a> Finder<'a> {
         self.encoder.is_dump |=
             ["envoy.admin.v3", "envoy.service.status.v3"].contains(&message.package_name());
         self.encoder.expect_object(message.name(), node);
+        if message.full_name() == UPDATE_FAILURE {
+            self.note_rejection(node);
+        }
         if message.full_name() == BOOTSTRAP && !self.encoder.is_dump {
             self.sections.get_or_insert_default();
         }
@@ -206,6 +225,23 @@ impl<'a> Finder<'a> {
             }
         }
         self.encoder.is_dump = outside;
+    }
+
+    fn note_rejection(&mut self, failure: &Node<'_>) {
+        if self.rejections.len() >= MAX_PROBLEMS {
+            return;
+        }
+        let resource = failure.field("failed_configuration");
+        let subject = match resource.and_then(|entry| entry.node.get("name")?.text()) {
+            Some(name) => format!("an update of {:?}", abbreviate(name, MAX_DETAILS)),
+            None => "an update".to_owned(),
+        };
+        let details = failure.get("details").and_then(Node::text);
+        let details = abbreviate(details.unwrap_or("no reason"), MAX_DETAILS);
+        let reason =
+            format!("the proxy has rejected {subject}, so that version is not read: {details}");
+        self.encoder.problems.warning(failure.at, reason.clone());
+        self.rejections.push((failure.at, reason));
     }
 
     /// A section of a bootstrap that xDS cannot carry. A message in it is no resource, even if it has the type of one.

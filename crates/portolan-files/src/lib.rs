@@ -10,7 +10,7 @@
 //! | the same without `@type` | these messages, if [`Reader::with_default_type`] sets their type |
 //! | a discovery response, SotW or delta | its `resources` |
 //! | a bootstrap | its `static_resources` |
-//! | a config dump, or a client status response (CSDS) | the active resources |
+//! | a config dump, also as `egctl` prints it, or a client status response (CSDS) | the active resources |
 //!
 //! A file that Envoy accepts has the values that Envoy reads from it, or it gets an error or a warning with the place and
 //! the cause. In YAML, for instance, `0644` is octal, `on` is true, and `1.10` is a string. A file can also have several
@@ -33,6 +33,7 @@
 
 mod config_sources;
 mod document;
+mod egctl;
 mod encode;
 mod extensions;
 mod grpc_bootstrap;

@@ -47,6 +47,7 @@ pub struct Content {
     warnings: Vec<Problem>,
     local: Vec<(Place, LocalReference)>,
     placeholders: Vec<Problem>,
+    rejections: Vec<Problem>,
     sections: Option<Vec<u8>>,
     is_dump: bool,
     is_blank: bool,
@@ -198,15 +199,26 @@ impl Reader {
         let mut finder = Finder::new(encoder, self.default_type.as_ref());
         finder.documents(&documents);
         let is_dump = finder.has_dumped_resources();
-        let (found, sections) = (finder.found, finder.sections);
-        let (local, placeholders) = (finder.encoder.local.0, finder.encoder.placeholders.found);
+        let Finder {
+            found,
+            sections,
+            rejections,
+            encoder,
+            ..
+        } = finder;
+        let Encoder {
+            local,
+            placeholders,
+            ..
+        } = encoder;
         if !problems.errors.is_empty() {
             return Err(ReadError::Invalid(problems.errors));
         }
         let place = |at| Place::new(&problems.file, at);
         let resources = found.into_iter().map(|(at, it)| (place(at), it));
-        let local = local.into_iter().map(|(it, at)| (place(at), it));
+        let local = local.0.into_iter().map(|(it, at)| (place(at), it));
         let placeholders = placeholders
+            .found
             .into_iter()
             .take(MAX_PROBLEMS)
             .map(|(at, field)| {
@@ -215,7 +227,11 @@ impl Reader {
                 );
                 Problem::new(place(at), reason)
             });
+        let rejections = rejections.into_iter();
         Ok(Content {
+            rejections: rejections
+                .map(|(at, reason)| Problem::new(place(at), reason))
+                .collect(),
             placeholders: placeholders.collect(),
             sections,
             is_dump,
@@ -255,6 +271,13 @@ impl Content {
     #[must_use]
     pub fn placeholders(&self) -> &[Problem] {
         &self.placeholders
+    }
+
+    /// Those [warnings](Self::warnings) that are about an update which the client of a dump has rejected.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rejections(&self) -> &[Problem] {
+        &self.rejections
     }
 
     /// Whether the resources are from a config dump or a client status response.

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use prost_reflect::MessageDescriptor;
 use strsim::osa_distance;
 
-use crate::schema::Schema;
+use crate::schema::{ENVOY_VERSION, Schema};
 use crate::tree::is_same_name;
 
 /// The number of unknown types in a file that are compared with all known ones.
@@ -43,9 +43,18 @@ pub(crate) fn field(message: &MessageDescriptor, key: &str) -> String {
         None if key.starts_with("x-") || key.starts_with(['.', '_']) => {
             "; write `!ignore` before a key that only holds anchors".to_owned()
         }
-        None => String::new(),
+        None => "; if it is from a newer API, --descriptors can add it".to_owned(),
     };
-    format!("{} has no field {key:?}{hint}", message.full_name())
+    let is_of_envoy = Schema::pool() == message.parent_pool();
+    let version = if is_of_envoy {
+        format!(" in Envoy {ENVOY_VERSION}")
+    } else {
+        String::new()
+    };
+    format!(
+        "{} has no field {key:?}{version}{hint}",
+        message.full_name()
+    )
 }
 
 /// Tells mistakes from the types of other schemas, and remembers the results for one file.

@@ -53,7 +53,7 @@ static_resources:
     assert_eq!(
         errors(&Reader::new(), typo.as_bytes()),
         [
-            "f:3:10: envoy.config.bootstrap.v3.Admin has no field \"adress\"; did you mean \"address\"?"
+            "f:3:10: envoy.config.bootstrap.v3.Admin has no field \"adress\" in Envoy 1.40; did you mean \"address\"?"
         ]
     );
 }
