@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use glob::{Pattern, PatternError};
+use portolan::consistency::FindingKind;
 use portolan::core::{ResourceTypes, TypeUrl};
 use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan_files::Reader;
@@ -13,6 +14,9 @@ use crate::proxies::{Proxies, read_bootstrap};
 
 /// A resource that clients get from elsewhere. Without a name: all resources of the type.
 pub(crate) type External = (TypeUrl, Option<String>);
+
+/// A kind of finding that the operator has turned off. With a name: only at the fields of this name.
+pub(crate) type SkippedCheck = (FindingKind, Option<String>);
 
 /// How files are read.
 #[derive(Clone, Debug, clap::Args)]
@@ -32,6 +36,10 @@ pub(crate) struct FileOptions {
     /// expressions.
     #[arg(long, value_name = "FILE", value_parser = |path: &str| read_bootstrap(path).map(|(_, it)| Arc::new(it)))]
     bootstrap: Option<Arc<Bootstrap>>,
+    /// Turn off a check that reports an error for a valid configuration: structure=cipher_suites. KIND is the word in brackets,
+    /// and FIELD the last field in the message. Without a field: all checks of this kind.
+    #[arg(long, value_name = "KIND[=FIELD]", value_parser = skipped_check)]
+    skip_check: Vec<SkippedCheck>,
     /// Ignore the files and folders whose name, or whose path in the directory, matches this glob: 'kustomization.yaml',
     /// 'drafts', 'edge/*.old.yaml'.
     #[arg(long, value_name = "GLOB", value_parser = pattern)]
@@ -41,6 +49,7 @@ pub(crate) struct FileOptions {
 impl FileOptions {
     pub(crate) fn proxies(&self) -> Proxies {
         Proxies::new(self.external.clone(), self.bootstrap.clone())
+            .with_skipped_checks(self.skip_check.clone())
     }
 
     pub(crate) fn reader(&self) -> Result<Reader, String> {
@@ -93,6 +102,32 @@ fn external(text: &str) -> Result<External, String> {
                 "unknown type {given:?}; use one of {}",
                 names.join(", ")
             ))
+        }
+    }
+}
+
+/// Parses `KIND` or `KIND=FIELD`.
+fn skipped_check(text: &str) -> Result<SkippedCheck, String> {
+    let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+    let (given, field) = match text.split_once('=') {
+        Some((_, field)) if field.is_empty() || !field.chars().all(is_in_name) => {
+            return Err(
+                "FIELD must be the name of one field, without a path or an index".to_owned(),
+            );
+        }
+        Some((given, field)) => (given, Some(field.to_owned())),
+        None => (text, None),
+    };
+    // `unreferenced` never stops a deployment, and the folders set its policy.
+    let all = FindingKind::ALL.into_iter().chain([FindingKind::Shadowed]);
+    let kinds: Vec<_> = all
+        .filter(|kind| *kind != FindingKind::Unreferenced)
+        .collect();
+    match kinds.iter().find(|kind| kind.to_string() == given) {
+        Some(kind) => Ok((*kind, field)),
+        None => {
+            let names: Vec<_> = kinds.iter().map(ToString::to_string).collect();
+            Err(format!("the kind must be one of {}", names.join(", ")))
         }
     }
 }

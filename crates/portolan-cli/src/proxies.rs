@@ -1,10 +1,10 @@
-//! The resources and limits that the proxies have from elsewhere: `--external` and `--bootstrap`.
+//! The resources and limits that the proxies have from elsewhere: `--external` and `--bootstrap`. They decide about the checks.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use portolan::consistency::Checks;
 use portolan::consistency::schema::{RegexLimit, Validator};
+use portolan::consistency::{Checks, Policy};
 use portolan::core::TypeUrl;
 use portolan::core::well_known::{CLUSTER, SECRET};
 use portolan::envoy_gate::EnvoyGate;
@@ -16,7 +16,7 @@ use portolan::types::prost_types::Struct;
 use portolan::types::prost_types::value::Kind;
 use portolan_files::{Content, Reader};
 
-use crate::files::External;
+use crate::files::{External, SkippedCheck};
 use crate::terminal::escape;
 
 /// The name of the control plane's cluster in the output of `portolan bootstrap`.
@@ -31,6 +31,7 @@ pub(crate) struct Proxies {
     bootstrap: Option<Arc<Bootstrap>>,
     /// The sections of a checked file. Its static resources are the served ones.
     sections: Option<Bootstrap>,
+    skipped_checks: Vec<SkippedCheck>,
 }
 
 impl Proxies {
@@ -48,7 +49,13 @@ impl Proxies {
             external,
             bootstrap,
             sections: None,
+            skipped_checks: Vec::new(),
         }
+    }
+
+    pub(crate) fn with_skipped_checks(mut self, checks: Vec<SkippedCheck>) -> Self {
+        self.skipped_checks = checks;
+        self
     }
 
     /// Without `--bootstrap`, takes the settings of the first file that is a bootstrap.
@@ -97,19 +104,30 @@ impl Proxies {
             Some(bootstrap) => regex_limit(bootstrap, Some(RegexLimit::ENVOY_DEFAULT)),
             None => self.sections.as_ref().and_then(|it| regex_limit(it, None)),
         };
-        let checks = Checks::new(EnvoyReferences::default())
-            .with_schema(
-                limit
-                    .into_iter()
-                    .fold(Validator::new(), Validator::with_regex_limit),
-            )
+        let mut validator = Validator::new();
+        if let Some(limit) = limit {
+            validator = validator.with_regex_limit(limit);
+        }
+        if !self.skipped_checks.is_empty() {
+            // Otherwise the skipped violations could use up the limit of a resource, and hide a real one.
+            validator = validator.with_most(usize::MAX);
+        }
+        let mut checks = Checks::new(EnvoyReferences::default())
+            .with_schema(validator)
             .with_most_shown(usize::MAX);
-        self.external
-            .iter()
-            .fold(checks, |checks, (url, name)| match name {
+        for (url, name) in &self.external {
+            checks = match name {
                 Some(name) => checks.with_external(url.clone(), [name.as_str()]),
                 None => checks.with_external_type(url.clone()),
-            })
+            };
+        }
+        for (kind, field) in &self.skipped_checks {
+            checks = match field {
+                Some(field) => checks.with_ignored_field(*kind, field),
+                None => checks.with_policy(*kind, Policy::Ignore),
+            };
+        }
+        checks
     }
 
     pub(crate) fn gate(&self, binary: &Path) -> EnvoyGate {

@@ -34,6 +34,19 @@ impl StaticConfig {
         own.listeners.clear();
         own.clusters
             .retain(|cluster| needed.contains(&cluster.name));
+        for cluster in &own.clusters {
+            // The generated message drops the few fields that only files have.
+            let mut resources = content.resources().iter().map(|(_, resource)| resource);
+            let read = resources.find(|resource| {
+                *resource.type_url() == CLUSTER && resource.name().as_str() == cluster.name
+            });
+            if read.is_some_and(|resource| resource.body().len() > cluster.encoded_len()) {
+                return Err(format!(
+                    "the static cluster {:?} has name or use_alpn_protocol in a health check, which this command cannot copy; add that field to the output instead",
+                    cluster.name
+                ));
+            }
+        }
         bootstrap.static_resources = Some(own);
         Ok(Self(Box::new(bootstrap)))
     }

@@ -157,7 +157,7 @@ impl Checker {
                 Policy::Deny if violation.is_warning() => Policy::Warn,
                 policy => policy,
             };
-            if policy != Policy::Ignore {
+            if policy != Policy::Ignore && !self.checks.ignores_field(kind, violation.path()) {
                 let key = FindingKey {
                     nth,
                     ..key(resource, kind, "")
@@ -432,7 +432,7 @@ impl Checker {
 
     fn put(&mut self, key: FindingKey, severity: Severity, path: &str, says: &str) {
         let policy = self.checks.policy_of(key.kind, severity);
-        if policy != Policy::Ignore {
+        if policy != Policy::Ignore && !self.checks.ignores_field(key.kind, path) {
             self.store.put(Finding {
                 key,
                 severity,

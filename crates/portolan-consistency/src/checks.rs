@@ -4,6 +4,7 @@ use std::sync::Arc;
 use portolan_core::{References, Snapshot, TypeUrl};
 use portolan_references::EnvoyReferences;
 
+use crate::finding::last_field;
 use crate::{Checker, FindingKind, Policy, Report, Severity};
 
 /// Configures the checks: a policy per kind of finding, and resources that proxies get from elsewhere.
@@ -39,6 +40,7 @@ pub struct Checks {
     policies: BTreeMap<FindingKind, Policy>,
     /// The policy for errors of the kinds without one of their own.
     errors: Policy,
+    ignored_fields: Vec<(FindingKind, String)>,
     pub(crate) external_types: BTreeSet<TypeUrl>,
     external: BTreeMap<TypeUrl, BTreeSet<String>>,
     pub(crate) most_shown: usize,
@@ -54,6 +56,7 @@ impl Checks {
             references: Arc::new(references),
             policies: BTreeMap::new(),
             errors: Policy::Warn,
+            ignored_fields: Vec::new(),
             external_types: BTreeSet::new(),
             external: BTreeMap::new(),
             most_shown: 100,
@@ -105,6 +108,14 @@ impl Checks {
     #[must_use]
     pub fn with_policy(mut self, kind: FindingKind, policy: Policy) -> Self {
         self.policies.insert(kind, policy);
+        self
+    }
+
+    /// Leaves out the findings of a kind whose path ends at a field of this name. The command has a flag for it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_ignored_field(mut self, kind: FindingKind, field: impl Into<String>) -> Self {
+        self.ignored_fields.push((kind, field.into()));
         self
     }
 
@@ -190,6 +201,11 @@ impl Checks {
     #[must_use]
     pub fn check(&self, snapshot: &Snapshot) -> Report {
         Checker::new(Arc::new(self.clone())).check(snapshot)
+    }
+
+    pub(crate) fn ignores_field(&self, kind: FindingKind, path: &str) -> bool {
+        let mut ignored = self.ignored_fields.iter();
+        ignored.any(|(own_kind, field)| *own_kind == kind && field == last_field(path))
     }
 
     pub(crate) fn is_external(&self, type_url: &TypeUrl, name: &str) -> bool {

@@ -243,6 +243,12 @@ pub(crate) fn short(type_url: &TypeUrl) -> &str {
     name.rsplit_once('.').map_or(name, |(_, short)| short)
 }
 
+/// The name of the last field of a path, without its index or key.
+pub(crate) fn last_field(path: &str) -> &str {
+    let step = steps(path).last().unwrap_or_default();
+    step.split('[').next().unwrap_or_default()
+}
+
 /// Splits a path at its dots, except inside quoted map keys.
 fn steps(path: &str) -> impl Iterator<Item = &str> {
     let (mut quoted, mut escaped) = (false, false);

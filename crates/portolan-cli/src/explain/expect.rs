@@ -45,19 +45,11 @@ impl ExpectationFile {
                 invalid(None, "a file of expectations has at most 1 MiB".to_owned()).into(),
             );
         }
-        let position =
-            |at: serde_saphyr::Location| at.line().try_into().ok().zip(at.column().try_into().ok());
+        // The first pass finds the errors of syntax, which a row would report as errors of its fields.
         let rows: Vec<Spanned<serde_json::Value>> =
             serde_saphyr::from_str(&text).map_err(|error| {
-                invalid(
-                    error.location().and_then(position),
-                    format!(
-                        "expected a list of expectations: {}",
-                        error
-                            .without_snippet()
-                            .render_with_formatter(&UserMessageFormatter)
-                    ),
-                )
+                let cause = format!("expected a list of expectations: {}", describe(&error));
+                invalid(error.location().and_then(position), cause)
             })?;
         // A file is also empty while a program writes it anew.
         if rows.is_empty() && !text.contains("[]") {
@@ -67,17 +59,18 @@ impl ExpectationFile {
             )
             .into());
         }
-        let mut file = Self {
+        // The second pass knows which values are texts, and keeps these as they are written.
+        let rows: Vec<Spanned<Expectation>> = serde_saphyr::from_str(&text).map_err(|error| {
+            let at = error.location().and_then(position);
+            let starts = rows.iter().filter_map(|row| position(row.referenced));
+            let row = starts.take_while(|start| Some(*start) <= at).last();
+            invalid(row, describe(&error))
+        })?;
+        let located = |row: Spanned<_>| (position(row.referenced).unwrap_or((1, 1)), row.value);
+        Ok(Self {
             path: path.to_owned(),
-            rows: Vec::new(),
-        };
-        for row in rows {
-            let at = position(row.referenced);
-            let expectation = serde_json::from_value(row.value)
-                .map_err(|error| invalid(at, error.to_string()))?;
-            file.rows.push((at.unwrap_or((1, 1)), expectation));
-        }
-        Ok(file)
+            rows: rows.into_iter().map(located).collect(),
+        })
     }
 
     /// The broken expectations of a directory. A row without a group is for each folder.
@@ -166,5 +159,16 @@ impl Gate<String> for ExpectationFileGate {
 
     fn lets_endpoints_pass(&self) -> bool {
         true
+    }
+}
+
+fn position(at: serde_saphyr::Location) -> Option<(u32, u32)> {
+    Some((at.line().try_into().ok()?, at.column().try_into().ok()?))
+}
+
+fn describe(error: &serde_saphyr::Error) -> String {
+    match error.without_snippet() {
+        serde_saphyr::Error::Message { msg, .. } => msg.clone(),
+        other => other.render_with_formatter(&UserMessageFormatter),
     }
 }

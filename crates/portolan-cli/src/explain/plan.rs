@@ -17,11 +17,16 @@ const MAX_CHANGES: usize = 200;
 /// The exit code if no change fails the plan, but the search has gaps.
 const INCOMPLETE: u8 = 3;
 
+const CHANGED_CLUSTERS: &str =
+    "These clusters have changed, so their requests can end differently:";
+
 /// Lists the requests that two configurations treat differently, the worst first, each with a curl command.
 ///
 /// The search derives requests from the domains and matchers of both configurations, so an empty list is no proof. It lists at
 /// most 200 requests. For each group, it stops after two billion steps, which are some seconds, or 64 MiB of regular
 /// expressions, and reports that.
+///
+/// It also names the clusters whose settings or endpoints have changed. These do not affect the exit code.
 ///
 /// Exit code: 0 if no change was found, 1 for a change, 2 if the files are invalid, 3 if no change was found but the search has
 /// left something out.
@@ -74,6 +79,7 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
         (_, true) => say(markdown(&plan)),
         _ => say([
             describe_requests(&plan, MAX_CHANGES),
+            describe_clusters(&plan),
             describe_drains(&plan),
         ]
         .concat()
@@ -107,8 +113,11 @@ fn compare(args: &PlanArgs) -> Result<Value, String> {
     } else if groups.is_empty() || old.serves_without_folder() || new.serves_without_folder() {
         groups.insert(None);
     }
-    let (mut changes, mut drains, mut gaps, mut omitted) =
-        (Vec::new(), Vec::new(), BTreeSet::new(), 0);
+    let mut changes = Vec::new();
+    let mut drains = Vec::new();
+    let mut gaps = BTreeSet::new();
+    let mut changed_clusters = Vec::new();
+    let mut omitted = 0;
     for &group in &groups {
         let [before, after] =
             [&old, &new].map(|it| it.evaluator(group, args.options.proxies().external()));
@@ -131,6 +140,11 @@ fn compare(args: &PlanArgs) -> Result<Value, String> {
         omitted += impact.omitted() + changes.len().saturating_sub(MAX_CHANGES);
         changes.truncate(MAX_CHANGES);
         gaps.extend(impact.gaps().iter().cloned());
+        for line in impact.changed_clusters() {
+            if changed_clusters.len() < MAX_CHANGES && !changed_clusters.contains(line) {
+                changed_clusters.push(line.clone());
+            }
+        }
         let is_same = |one: &Value, other: &Value| {
             ["listener", "filter_chain"]
                 .iter()
@@ -140,7 +154,9 @@ fn compare(args: &PlanArgs) -> Result<Value, String> {
             add(&mut drains, drain, group_name, is_same);
         }
     }
-    Ok(json!({"changes": changes, "omitted": omitted, "gaps": gaps, "drains": drains}))
+    Ok(
+        json!({"changes": changes, "omitted": omitted, "gaps": gaps, "changed_clusters": changed_clusters, "drains": drains}),
+    )
 }
 
 /// Adds the entry, or its group to an equal entry. The group `null` has the nodes without a folder.
@@ -186,6 +202,16 @@ pub(crate) fn describe_requests(impact: &Value, max: usize) -> Vec<String> {
     lines
 }
 
+fn describe_clusters(plan: &Value) -> Vec<String> {
+    let clusters = list(plan, "changed_clusters");
+    if clusters.is_empty() {
+        return Vec::new();
+    }
+    let mut lines = vec![CHANGED_CLUSTERS.to_owned()];
+    lines.extend(clusters.iter().map(|line| format!("  {}", text(line))));
+    lines
+}
+
 fn describe_drains(plan: &Value) -> Vec<String> {
     let drains: Vec<_> = list(plan, "drains")
         .iter()
@@ -213,7 +239,9 @@ fn markdown(plan: &Value) -> String {
     );
     let gaps = list(plan, "gaps").iter().map(text).collect::<Vec<_>>();
     let drains = list(plan, "drains").iter().map(drain).collect();
+    let clusters = list(plan, "changed_clusters").iter().map(text).collect();
     for (title, items) in [
+        (CHANGED_CLUSTERS, clusters),
         ("The search is incomplete:", gaps),
         ("Envoy drains the connections of:", drains),
     ] {

@@ -51,6 +51,9 @@ impl ConfigFiles {
             false => reader.read_file(path),
         };
         let content = content.map_err(|error| lines(&findings::of_unreadable(&error)))?;
+        for rejection in content.rejections() {
+            complain(format_args!("warning: {}", escape(&rejection.to_string())));
+        }
         let merged = merge(std::slice::from_ref(&content));
         match merged.conflicts().first() {
             Some(conflict) => Err(escape(&conflict.to_string())),

@@ -261,3 +261,75 @@ async fn a_running_control_plane_explains_a_request_and_its_last_change() {
         "{diff}"
     );
 }
+
+#[test]
+fn unquoted_values_of_an_expectation_are_read_as_written() {
+    let matcher = "prefix: /cart, headers: [{ name: x-version, exact_match: '1.10' }, { name: x-beta, exact_match: 'yes' }]";
+    let root = gateway("prefix: /cart", matcher);
+    let check = |fields: &str| {
+        let table = format!("{EXPECTED_API}- url: http://shop.example/cart\n  {fields}\n");
+        fs::write(root.path().join("expect.yaml"), table).unwrap();
+        run(&root, "check new --expect expect.yaml")
+    };
+    const EXPECTED_API: &str = "- { url: 'http://shop.example/api/', clusters: [api] }\n";
+    let (code, text) = check("headers: { x-version: 1.10, x-beta: yes }\n  clusters: web");
+    assert_eq!(code, 0, "{text}");
+    for (fields, error) in [
+        ("outcome: forward\n  clusters:", "clusters has no value"),
+        (
+            "clusters: [web]\n  filters: { a: b }",
+            "filters must be a name or a list",
+        ),
+        (
+            "clusters: [web]\n  headers:\n    x-beta:",
+            r#"the header "x-beta" must"#,
+        ),
+        ("clusters: [web]\n  headers:", "headers must have"),
+        (
+            "clusters: [web]\n  status: 200",
+            "the outcome forward has no status",
+        ),
+    ] {
+        let (code, text) = check(fields);
+        assert!(
+            code == 2 && text.contains(&format!("expect.yaml:2:3: {error}")),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn plan_names_a_changed_cluster_and_does_not_fail_for_it() {
+    let root = gateway("", "");
+    let moved = CLUSTERS.replace("10.0.0.1", "10.0.0.2");
+    fs::write(root.path().join("new/clusters.yaml"), moved).unwrap();
+    for line in [
+        "plan old new",
+        "plan old new --markdown",
+        "plan old new --json",
+    ] {
+        let (code, text) = run(&root, line);
+        assert!(code == 0 && text.contains("web: load_assignment"), "{text}");
+    }
+}
+
+#[test]
+fn a_skipped_check_hides_no_other_error() {
+    let root = gateway(
+        "cluster: web",
+        "cluster: web, timeout: -1s, idle_timeout: -1s",
+    );
+    let check = |flags: &str| run(&root, &format!("check new --skip-check {flags}"));
+    let (code, text) = check("structure=timeout");
+    assert!(
+        code == 1 && text.contains("idle_timeout") && text.contains("1 error"),
+        "{text}"
+    );
+    assert_eq!(
+        check("structure=timeout --skip-check structure=idle_timeout").0,
+        0
+    );
+    assert_eq!(check("structure").0, 0);
+    assert_eq!(check("missing").0, 1);
+    assert_eq!(check("structur").0, 2);
+}
