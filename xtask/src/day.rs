@@ -8,7 +8,7 @@ use crate::interop;
 use crate::program::{self, Profile};
 use crate::workspace::{Workspace, succeed};
 
-/// Each incident once. The machine can be busy, so each time limit is five times the stated one.
+/// Each incident once. The machine can be busy, so each time limit is up to five times the stated one.
 pub(crate) fn short(workspace: &Workspace) -> Result<String> {
     run_with(workspace, &["--slack", "5", "--test-threads", "2"])?;
     Ok(String::new())

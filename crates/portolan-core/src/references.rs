@@ -1,6 +1,7 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::hash::{DefaultHasher, Hasher};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -42,6 +43,8 @@ pub struct Facts {
     references: Box<[Reference]>,
     ready_when: ReadyWhen,
     empty: bool,
+    /// Zero without a lease. Milliseconds fit into the padding of the struct, of which each resource has one.
+    lease_millis: u32,
 }
 
 impl Facts {
@@ -52,6 +55,7 @@ impl Facts {
             references: references.into(),
             ready_when,
             empty: false,
+            lease_millis: 0,
         }
     }
 
@@ -67,6 +71,24 @@ impl Facts {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.empty
+    }
+
+    /// Sets the [`lease`](Self::lease), in whole milliseconds and at most 49 days. Default: zero, which is no lease.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_lease(mut self, lease: Duration) -> Self {
+        self.lease_millis = u32::try_from(lease.as_millis()).unwrap_or(u32::MAX);
+        self
+    }
+
+    /// The time after which a client discards the endpoints of a load assignment, unless the server re-sends it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lease(&self) -> Option<Duration> {
+        match self.lease_millis {
+            0 => None,
+            millis => Some(Duration::from_millis(millis.into())),
+        }
     }
 
     /// All references.

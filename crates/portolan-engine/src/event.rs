@@ -240,8 +240,8 @@ pub enum Event {
         /// Why the delay ended.
         reason: RemovalDelayEnd,
     },
-    /// Clusters of the client have no endpoints, so that their requests fail. The session does not delay anything because of
-    /// that. There is one event per change. See [`Transitions::Safe`](crate::Transitions::Safe).
+    /// Clusters of the client have no endpoints, so that their requests fail. The session delays only a move from a working
+    /// backend to such a cluster. There is one event per change. See [`Transitions::Safe`](crate::Transitions::Safe).
     EmptyClusters {
         /// The cluster type.
         type_url: TypeUrl,

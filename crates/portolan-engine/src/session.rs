@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use portolan_core::View;
 
-use crate::client::{Client, ReplyReason, TypeState};
+use crate::client::{Client, ExpectedReports, Fit, ReplyReason, TypeState};
 use crate::response::Turns;
 use crate::transition::{Claim, Planner};
 use crate::{
@@ -60,6 +60,10 @@ pub struct Session {
     client: Client,
     planner: Planner,
     turns: Turns,
+    /// The versions with which the client of the previous stream can start this one.
+    expected: ExpectedReports,
+    /// Whether the client has reported one of these versions, and no other.
+    is_same_process: bool,
     failed: Option<ProtocolError>,
 }
 
@@ -71,6 +75,8 @@ impl Session {
             planner: Planner::new(&config, &scope),
             client: Client::new(variant, scope, config),
             turns: Turns::default(),
+            expected: ExpectedReports::default(),
+            is_same_process: false,
             failed: None,
         }
     }
@@ -84,15 +90,19 @@ impl Session {
     /// reconnecting client names the versions that it ACKed last, though it may have applied a part of later responses. Call
     /// this before the first request.
     ///
-    /// The time limits of delays continue as well, if the times of both sessions count from the same moment.
+    /// The transition of that stream continues as well, unless the client's versions contradict it. The times of both sessions
+    /// must count from the same moment.
     #[doc(hidden)]
     pub fn restore_unacked(&mut self, unacked: impl IntoIterator<Item = UnackedResources>) {
         let all = &mut self.client.unacked;
         all.extend(unacked);
+        if let Some(first) = all.first_mut() {
+            self.expected = core::mem::take(&mut first.expected);
+        }
         self.planner
-            .restore_routes(all.iter().find_map(|of| of.routes.clone()));
+            .restore_routes(all.iter().find_map(|entry| entry.routes.clone()));
         self.planner
-            .restore_clocks(all.iter_mut().find_map(|of| of.clocks.take()));
+            .restore_clocks(all.iter_mut().find_map(|entry| entry.clocks.take()));
         all.retain(UnackedResources::has_names);
     }
 
@@ -104,7 +114,11 @@ impl Session {
         let read = self.client.read_progress.read();
         let routes = self.planner.permitted_routes(&self.client.types, read);
         let clocks = self.planner.clocks(&self.client.types, read);
-        self.client.unacked(routes.as_ref(), clocks)
+        let mut all = self.client.unacked(routes.as_ref(), clocks);
+        if !all.is_empty() {
+            all[0].expected = self.expected.after(&self.client, &all);
+        }
+        all
     }
 
     /// Handles a request.
@@ -116,6 +130,11 @@ impl Session {
             return Err(error.clone());
         }
         self.client.needs_turn = true;
+        match self.expected.compare(&self.client, &request) {
+            Fit::Confirms => self.is_same_process = true,
+            Fit::Contradicts => self.forget_previous_stream(),
+            Fit::Open => {}
+        }
         let handled = self.client.handle(request, self.turns.recent());
         let new_type = handled.inspect_err(|error| {
             self.failed = Some(error.clone());
@@ -128,25 +147,47 @@ impl Session {
         Ok(())
     }
 
+    /// Continues as if the client came from another replica, except that the unACKed resources are still re-sent.
+    fn forget_previous_stream(&mut self) {
+        self.expected = ExpectedReports::default();
+        self.is_same_process = false;
+        for unacked in &mut self.client.unacked {
+            unacked.mark_outdated();
+        }
+        self.planner.forget_previous_stream();
+    }
+
     /// A SotW client reports the version that it ACKed last, but applies the valid clusters and listeners of a NACKed response.
     /// A transition from the reported version would delete them, or restore removed ones.
     fn correct_claim(&mut self, at: usize, claim: Claim) -> Claim {
+        let is_cluster = self.client.types[at].resource_type.resent_child().is_some();
+        if claim == Claim::Nothing && is_cluster {
+            // The client may be a new process, even if it had no version on the previous stream either.
+            self.forget_previous_stream();
+        } else if claim == Claim::Nothing && self.is_same_process {
+            // Envoy has NACKed the first response of this type, and would ACK the same bytes now.
+            self.client.restore_doubts(at);
+        }
         let state = &mut self.client.types[at];
-        if claim == Claim::Versions && state.subscription.is_wildcard() {
+        if !state.subscription.is_wildcard() {
+            return claim;
+        }
+        if claim == Claim::Versions {
             // A delta client does not list the valid resources of a NACKed response.
             for name in self.planner.restored_removals(&state.url().clone()) {
                 state.delivered.assume_claim(name);
             }
         }
-        let mut unacked = self.client.unacked.iter();
-        let unacked = unacked.find(|of| of.type_url() == state.url());
-        let Some(unacked) = unacked.filter(|_| state.subscription.is_wildcard()) else {
+        let mut entries = self.client.unacked.iter();
+        let Some(unacked) = entries.find(|entry| entry.type_url() == state.url()) else {
             return claim;
         };
         let applied = unacked.applied(&claim);
-        // The next stream has to know it too, if this one ends without an ACK.
-        state.nacked.applied = applied.as_ref().map(|_| "".into());
-        if state.resource_type.resent_child().is_some() {
+        if applied.is_some() {
+            // The next stream has to know it too, if this one ends without an ACK.
+            state.nacked.applied = Some("".into());
+        }
+        if is_cluster {
             return applied.unwrap_or(claim);
         }
         if matches!(&claim, Claim::Version(version) if !unacked.trusts_response(version)) {
@@ -157,10 +198,10 @@ impl Session {
             return claim;
         }
         self.planner.note_earlier_nack();
-        match state.is_full_state() {
-            true => Claim::Unknown,
-            false => claim,
+        if state.is_full_state() {
+            return Claim::Unknown;
         }
+        claim
     }
 
     /// Handles a wake-up of the view, which may have a new publication.
@@ -175,6 +216,7 @@ impl Session {
         client.needs_turn |= self.planner.expire(now);
         for state in &mut client.types {
             client.needs_turn |= state.ttls.expire(now);
+            client.needs_turn |= state.leases.expire(now);
             client.needs_turn |= state.nacked.suspects.expire(now);
             if let Some(nonce) = state.in_flight.pacing.expire(now, wait) {
                 client.needs_turn = true;
@@ -261,6 +303,7 @@ impl Session {
             [
                 state.in_flight.pacing.deadline(wait),
                 state.ttls.deadline(),
+                state.leases.deadline(),
                 state.nacked.suspects.deadline(),
                 state.nacked.retry.deadline(),
             ]

@@ -8,6 +8,7 @@
 //! This crate neither validates resources nor checks whether the referenced ones exist.
 
 mod addresses;
+mod moves;
 mod names;
 #[doc(hidden)]
 pub mod pieces;
@@ -16,6 +17,8 @@ mod subsets;
 mod walk;
 mod wire;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SECRET};
@@ -23,6 +26,8 @@ use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 
 #[doc(hidden)]
 pub use self::addresses::{bound_addresses, has_socket};
+#[doc(hidden)]
+pub use self::moves::former_clusters;
 #[doc(hidden)]
 pub use self::names::inner_name;
 #[doc(hidden)]
@@ -108,8 +113,13 @@ impl References for EnvoyReferences {
             return Facts::default();
         };
         let ready_when = ready_when(type_url, body, &references);
-        let empty = *type_url == ENDPOINT && has_endpoints(body) == Ok(false);
-        Facts::new(references, ready_when).with_empty(empty)
+        let facts = Facts::new(references, ready_when);
+        if *type_url != ENDPOINT {
+            return facts;
+        }
+        facts
+            .with_empty(has_endpoints(body) == Ok(false))
+            .with_lease(stale_after(body).unwrap_or_default())
     }
 
     /// A listener's address is its port without the IP address, because a wildcard address overlaps all others.
@@ -135,6 +145,15 @@ fn has_endpoints(assignment: &[u8]) -> Result<bool, wire::Malformed> {
         }
     }
     Ok(false)
+}
+
+/// The `policy.endpoint_stale_after` of an assignment, unless it is missing or invalid.
+fn stale_after(assignment: &[u8]) -> Option<Duration> {
+    let policy = wire::get_bytes(assignment, schema::ASSIGNMENT_POLICY.1).ok()??;
+    let duration = wire::get_bytes(policy, schema::STALE_AFTER.1).ok()??;
+    let seconds = wire::get_varint(duration, 1).ok()?.unwrap_or(0);
+    let nanos = wire::get_varint(duration, 2).ok()?.unwrap_or(0);
+    Duration::from_secs(seconds).checked_add(Duration::from_nanos(nanos))
 }
 
 fn ready_when(type_url: &TypeUrl, body: &[u8], references: &[Reference]) -> ReadyWhen {

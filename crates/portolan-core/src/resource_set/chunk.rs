@@ -113,11 +113,13 @@ impl Chunk {
         lock(&self.stored)
     }
 
-    /// Whether a resource in this chunk has a reference, or is [empty](crate::Facts::is_empty).
+    /// Whether a resource in this chunk has a reference or a lease, or is [empty](crate::Facts::is_empty).
     pub(super) fn has_references_or_empty(&self, references: &dyn References) -> bool {
         *self.has_references_or_empty.get_or_init(|| {
             let mut facts = self.resources.iter().map(|r| r.facts(references));
-            facts.any(|facts| facts.is_empty() || !facts.references().is_empty())
+            facts.any(|facts| {
+                facts.is_empty() || facts.lease().is_some() || !facts.references().is_empty()
+            })
         })
     }
 

@@ -58,8 +58,8 @@ impl Selection {
         self.iter_in(|_| true)
     }
 
-    /// Like [`iter`](Self::iter), but can skip resources that have no references and are not [empty](crate::Facts::is_empty).
-    /// For most endpoints, all streams after the first one skip whole chunks without reading them.
+    /// Like [`iter`](Self::iter), but can skip resources that have neither references nor a lease, and are not
+    /// [empty](crate::Facts::is_empty). For most endpoints, all streams after the first one skip whole chunks without reading them.
     #[doc(hidden)]
     pub fn iter_referring_or_empty<'a>(
         &'a self,

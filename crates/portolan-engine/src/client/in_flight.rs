@@ -109,6 +109,11 @@ impl InFlight {
         Some(&newest.id.version)
     }
 
+    /// The versions of the responses that the client may still ACK, heartbeats included.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
+        self.responses.iter().map(|response| &response.id.version)
+    }
+
     /// The oldest response with neither an ACK nor a NACK.
     pub(crate) fn oldest_awaited(&self) -> Option<Nonce> {
         Some(self.responses.iter().find(|r| r.needs_ack())?.id.nonce)

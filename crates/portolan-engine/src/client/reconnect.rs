@@ -5,11 +5,11 @@ use alloc::vec::Vec;
 use portolan_core::{Name, ResourceSet, TypeUrl, Version};
 
 use super::doubts::Doubt;
-use super::{Client, ResponseNames, TypeState};
+use super::{Client, ExpectedReports, ResponseNames, TypeState};
 use crate::transition::{Claim, Clocks};
 
 /// Most names that are remembered one by one. If there are more, no version of the type is trusted.
-const MAX_NAMES: usize = 64;
+pub(super) const MAX_NAMES: usize = 64;
 
 /// Resources of one type that a client was sent and has neither ACKed nor unsubscribed when its stream ends.
 ///
@@ -32,6 +32,10 @@ pub struct UnackedResources {
     pub(crate) routes: Option<Version>,
     /// The clocks of the stream's delays, in one of its entries.
     pub(crate) clocks: Option<Box<Clocks>>,
+    /// The versions by which the next stream recognises the client, in one of the entries.
+    pub(crate) expected: ExpectedReports,
+    /// The client's versions contradict the stream. The entry then only causes re-sends, which harm no client.
+    is_outdated: bool,
 }
 
 impl UnackedResources {
@@ -46,35 +50,25 @@ impl UnackedResources {
         if names.is_empty() {
             return None;
         }
-        let newest = |name: &Name| {
-            let newest = state.delivered.newest_version(name);
-            newest
-                .filter(|_| {
-                    !nacked.is_suspect(name)
-                        && !nacked.doubts.as_ref().is_some_and(|it| it.contains(name))
-                })
-                .cloned()
-        };
-        let is_few = names.len() <= MAX_NAMES;
+        let mut unacked = Self::none(state.url().clone());
+        unacked.names = newest_versions(state, &names);
         let newest_response = state.in_flight.newest_awaited();
-        Some(Self {
-            type_url: state.url().clone(),
-            names: is_few.then(|| names.iter().map(|n| ((*n).clone(), newest(n))).collect()),
-            newest: newest_response
-                .filter(|_| nacked.is_empty() && nacked.doubted().next().is_none())
-                .cloned(),
-            applied: nacked.applied.as_ref().map(|version| {
-                let rejected = Vec::from_iter(nacked.unreplaced.names());
-                // The client may also have applied a part of a response that it has not answered.
-                match newest_response.is_none() && rejected.len() <= MAX_NAMES {
-                    true => Claim::Applied(version.as_str().into(), rejected),
-                    false => Claim::Unknown,
-                }
-            }),
-            doubts: nacked.doubts.iter().flat_map(|it| it.all()).collect(),
-            routes: None,
-            clocks: None,
-        })
+        if nacked.is_empty() && nacked.doubted().next().is_none() {
+            unacked.newest = newest_response.cloned();
+        }
+        if let Some(version) = &nacked.applied {
+            let rejected = Vec::from_iter(nacked.unreplaced.names());
+            // The client may also have applied a part of a response that it has not answered.
+            if newest_response.is_none() && rejected.len() <= MAX_NAMES {
+                unacked.applied = Some(Claim::Applied(version.as_str().into(), rejected));
+            } else {
+                unacked.applied = Some(Claim::Unknown);
+            }
+        }
+        if let Some(doubts) = &nacked.doubts {
+            unacked.doubts = doubts.all();
+        }
+        Some(unacked)
     }
 
     /// An entry without resources.
@@ -87,11 +81,24 @@ impl UnackedResources {
             doubts: Vec::new(),
             routes: None,
             clocks: None,
+            expected: ExpectedReports::default(),
+            is_outdated: false,
         }
     }
 
+    /// Keeps only the names to re-send and the doubts about ACKs, because the client is not where the stream left it.
+    pub(crate) fn mark_outdated(&mut self) {
+        self.applied = None;
+        self.is_outdated = true;
+    }
+
     pub(crate) fn may_be_nacked(&self) -> bool {
-        self.newest.is_none() || self.applied.is_some()
+        !self.is_outdated && (self.newest.is_none() || self.applied.is_some())
+    }
+
+    /// The names whose versions are not trusted, or `None` for all.
+    pub(super) fn names(&self) -> Option<impl Iterator<Item = &Name>> {
+        self.names.as_ref().map(BTreeMap::keys)
     }
 
     /// The resources of a client that reconnects with `claim`, if they differ from it.
@@ -132,6 +139,7 @@ impl UnackedResources {
         };
         size_of::<Self>()
             + clocks
+            + self.expected.size()
             + doubted.sum::<usize>()
             + applied
             + self.type_url.as_str().len()
@@ -145,14 +153,13 @@ impl UnackedResources {
             names.is_none_or(|names| names.contains_key(*name))
         });
         let names: BTreeMap<_, _> = pending.map(|name| (name.clone(), None)).collect();
-        (!names.is_empty()).then(|| Self {
-            type_url: self.type_url.clone(),
+        if names.is_empty() {
+            return None;
+        }
+        Some(Self {
             names: Some(names),
-            newest: None,
-            applied: None,
-            doubts: Vec::new(),
-            routes: None,
-            clocks: None,
+            is_outdated: self.is_outdated,
+            ..Self::none(self.type_url.clone())
         })
     }
 
@@ -195,8 +202,30 @@ impl UnackedResources {
     }
 }
 
+/// The newest version of each name, unless the client NACKed it. Returns `None` if there are too many names.
+fn newest_versions(
+    state: &TypeState,
+    names: &BTreeSet<&Name>,
+) -> Option<BTreeMap<Name, Option<Version>>> {
+    if names.len() > MAX_NAMES {
+        return None;
+    }
+    let mut versions = BTreeMap::new();
+    for &name in names {
+        let is_doubted = state
+            .nacked
+            .doubts
+            .as_ref()
+            .is_some_and(|doubts| doubts.contains(name));
+        let is_nacked = is_doubted || state.nacked.is_suspect(name);
+        let newest = state.delivered.newest_version(name).filter(|_| !is_nacked);
+        versions.insert(name.clone(), newest.cloned());
+    }
+    Some(versions)
+}
+
 impl Client {
-    /// For the first request of a type from a client that has resources. A new process validates each resource anew.
+    /// For the first request of a type from the process that had the previous stream. A new process validates each resource anew.
     pub(crate) fn restore_doubts(&mut self, at: usize) {
         let state = &mut self.types[at];
         let unacked = self.unacked.iter().find(|of| of.type_url == *state.url());
@@ -213,13 +242,8 @@ mod tests {
     #[test]
     fn the_size_includes_all_texts() {
         let unacked = UnackedResources {
-            type_url: "type".into(),
             names: Some([("abc".into(), Some("12345".into()))].into()),
-            newest: None,
-            applied: None,
-            doubts: Vec::new(),
-            routes: None,
-            clocks: None,
+            ..UnackedResources::none("type".into())
         };
         let fixed = size_of::<UnackedResources>() + size_of::<(Name, Option<Version>)>();
         assert_eq!(unacked.size(), fixed + 12);

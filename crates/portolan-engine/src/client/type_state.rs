@@ -3,7 +3,7 @@ use alloc::vec::Vec;
 use portolan_core::{Name, OnInvalid, ResourceSet, ResourceType, Snapshot, SotwMode, TypeUrl};
 
 use super::{
-    Delivered, InFlight, NackedBatches, NackedResources, PendingReplies, ReplyReason,
+    Delivered, InFlight, Leases, NackedBatches, NackedResources, PendingReplies, ReplyReason,
     ResponseNames, ttl::Ttls,
 };
 use crate::subscription::Subscription;
@@ -20,6 +20,9 @@ pub(crate) struct TypeState {
     pub(crate) in_flight: InFlight,
     pub(crate) nacked: NackedResources,
     pub(crate) ttls: Ttls,
+    pub(crate) leases: Leases,
+    /// The [hash](super::hash_version) of the version in the last request of a SotW client.
+    pub(crate) reported_version: u64,
     /// Whether resources were left unsent because the client named their versions from an earlier stream.
     pub(crate) is_resumed: bool,
     /// The names in the last [`Event::AwaitsPending`].
@@ -36,6 +39,8 @@ impl TypeState {
             in_flight: InFlight::new(max_unacked),
             nacked: NackedResources::new(max_unacked),
             ttls: Ttls::default(),
+            leases: Leases::default(),
+            reported_version: 0,
             is_resumed: false,
             awaited: Vec::new(),
         }

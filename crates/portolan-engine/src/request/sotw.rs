@@ -3,7 +3,7 @@ use alloc::string::String;
 use portolan_core::Snapshot;
 
 use super::NewType;
-use crate::client::{Client, InitialReply, ReplyReason, TypeState, UnackedResources};
+use crate::client::{Client, InitialReply, ReplyReason, TypeState, UnackedResources, hash_version};
 use crate::subscription::SubscriptionUpdate;
 use crate::transition::Claim;
 use crate::{ProtocolError, SotwRequest};
@@ -29,6 +29,7 @@ pub(super) fn handle(
         client.check_sotw_names(at, names)?;
     }
 
+    client.types[at].reported_version = hash_version(&request.version);
     if is_first && !request.version.is_empty() {
         client.restore_doubts(at);
         if let Some(doubts) = &mut client.types[at].nacked.doubts {

@@ -9,6 +9,7 @@ mod mark_doubts;
 mod partial;
 mod record;
 mod refresh;
+mod renew_leases;
 mod resend_endpoints;
 mod resend_for_config_source;
 mod resend_hosts;

@@ -28,26 +28,32 @@ enum Published<'a> {
 }
 
 impl Turn {
-    /// The next refresh, after everything else of the turn.
+    /// The next refresh of TTLs or renewal of leases, after everything else of the turn.
     pub(super) fn send_refresh(&self, client: &mut Client, now: Duration) -> Option<Response> {
-        (0..client.types.len()).find_map(|at| {
-            let max = client.max_payload(at);
-            let encoding = client.stream.encoding();
-            let accepts_heartbeats =
-                client.stream.variant == Variant::Delta || client.stream.features.sotw_heartbeats();
-            let state = &mut client.types[at];
+        let encoding = client.stream.encoding();
+        let accepts_heartbeats =
+            client.stream.variant == Variant::Delta || client.stream.features.sotw_heartbeats();
+        for at in 0..client.types.len() {
+            let state = &client.types[at];
             if !state.ttls.is_due(now) || state.is_whole() {
-                return None;
+                continue;
             }
-            let set = self.snapshot().set(state.url())?;
-            let payload = state.refresh(set, accepts_heartbeats, (encoding, max), now)?;
-            Some(client.send(at, payload, self, now))
-        })
+            let Some(set) = self.snapshot().set(state.url()) else {
+                continue;
+            };
+            let max = client.max_payload(at);
+            if let Some(payload) =
+                client.types[at].refresh(set, accepts_heartbeats, (encoding, max), now)
+            {
+                return Some(client.send(at, payload, self, now));
+            }
+        }
+        self.send_renewals(client, now)
     }
 }
 
 impl Payload {
-    fn refresh(mut resources: Vec<Resource>, mut heartbeats: Vec<Heartbeat>) -> Self {
+    pub(super) fn refresh(mut resources: Vec<Resource>, mut heartbeats: Vec<Heartbeat>) -> Self {
         resources.sort_unstable_by(|a, b| a.name().cmp(b.name()));
         heartbeats.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         let names = resources.iter().map(|r| r.name().clone()).collect();

@@ -39,6 +39,7 @@ impl Client {
                 nonce: forgotten.nonce,
             });
         }
+        self.note_leases(at, &payload.resources, now);
         self.resend_endpoints(at, &payload.fresh);
         self.note_introduced(&payload.fresh, nonce);
 

@@ -4,10 +4,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Name, ReadyWhen};
+use portolan_core::{Name, ReadyWhen, Resource, ResourceSet, TypeUrl};
 
 use super::changes::TypeChange;
 use super::context::Context;
+use super::empty_clusters::{lacks_endpoints, leaves_working_backend};
 use super::ground::Obstacle;
 use super::plan::{Key, Plan};
 use super::times::Limit;
@@ -30,6 +31,9 @@ pub(super) struct DelayedUpdates {
     pub(super) has_given_up: bool,
     /// Whether units have waited without a pause since the client reconnected.
     pub(super) spans_reconnect: bool,
+    /// The sets that a reconnected SotW client ACKed last, while units wait. The server must not send them, but they show where
+    /// the client's routes lead.
+    pub(super) acked_sets: Vec<(TypeUrl, ResourceSet)>,
 }
 
 #[derive(Debug)]
@@ -44,6 +48,28 @@ struct Report {
 struct Needs {
     clusters: BTreeMap<Name, Need>,
     by_referrer: BTreeMap<Key, Vec<Name>>,
+    /// The resources that move requests from a working backend to a cluster without endpoints, with that cluster.
+    moves_to_empty: BTreeSet<(Key, Name)>,
+}
+
+impl Needs {
+    /// The clusters to which a unit newly refers.
+    fn of_unit(&self, unit: &Unit) -> BTreeMap<Name, Need> {
+        let mut needs = BTreeMap::new();
+        for key in unit.keys() {
+            for name in self.by_referrer.get(key).into_iter().flatten() {
+                let Some(need) = self.clusters.get(name) else {
+                    continue;
+                };
+                let need = needs.entry(name.clone()).or_insert(*need);
+                if self.moves_to_empty.contains(&(key.clone(), name.clone())) {
+                    // The cluster may be active, but the unit waits as if its endpoints had not been sent.
+                    need.status = need.status.min(Status::Unsent);
+                }
+            }
+        }
+        needs
+    }
 }
 
 impl DelayedUpdates {
@@ -72,15 +98,21 @@ impl DelayedUpdates {
             self.warming.assume();
             self.has_given_up = true;
         }
-        (self.waits, self.deadline, self.spans_reconnect) = Default::default();
+        self.waits = Waits::default();
+        self.deadline = None;
+        self.spans_reconnect = false;
+        self.acked_sets = Vec::new();
         let mut units = BTreeSet::new();
         for (key, report) in core::mem::take(&mut self.reported) {
             let (unit, cluster, _) = report.shown.clone();
-            let reason = reason.filter(|_| units.insert(unit));
-            let event = reason.map(|of| Obstacle::from(of).event(key.clone(), Some(cluster)));
-            plan.events.extend(event);
+            if let Some(reason) = reason
+                && units.insert(unit)
+            {
+                plan.events
+                    .push(Obstacle::from(reason).event(key.clone(), Some(cluster)));
+            }
             plan.events
-                .push(report.ended(key, cx.now, units.is_empty()));
+                .push(report.ended(key, cx.now, reason.is_none()));
         }
     }
 
@@ -89,52 +121,54 @@ impl DelayedUpdates {
     pub(super) fn plan(
         &mut self,
         cx: &Context<'_>,
-        changes: &[TypeChange<'_>],
+        (clusters, changes): (&TypeChange<'_>, &[TypeChange<'_>]),
         (resumes, restored): (bool, &Clocks),
-        units: impl FnOnce(&mut BTreeMap<Name, Need>) -> Vec<Unit>,
+        units: impl FnOnce(&mut BTreeMap<Name, Need>, &Warming) -> Vec<Unit>,
         plan: &mut Plan,
     ) {
-        let Some(mut needs) = self.needs(cx, changes, resumes, restored) else {
+        let Some(mut needs) = self.needs(cx, clusters, changes, resumes, restored) else {
             return self.clear(cx, None, plan);
         };
-        let (mut last, mut restored) = (core::mem::take(&mut self.waits), restored.waits.clone());
+        let mut last = core::mem::take(&mut self.waits);
         last.note_changes(cx);
+        let mut restored = restored.waits.clone();
         restored.note_changes(cx);
         self.deadline = None;
-        // One more than all units need is enough to find a cluster of another change for each.
-        let warming = match needs.clusters.values().any(|need| need.awaits_ack()) {
-            true => self
+        let mut warming = BTreeSet::new();
+        if needs.clusters.values().any(|need| need.awaits_ack()) {
+            // One more than all units need is enough to find a cluster of another change for each.
+            warming = self
                 .warming
-                .unfinished(cx, resumes, needs.clusters.len() + 1),
-            false => BTreeSet::new(),
-        };
-        for unit in units(&mut needs.clusters) {
-            let names = unit.keys().filter_map(|key| needs.by_referrer.remove(key));
-            let need = |name: Name| Some((name.clone(), *needs.clusters.get(&name)?));
-            let clusters = names.flatten().filter_map(need).collect();
-            let mut wait = Wait::of(cx, &unit, &last, &restored);
-            let dues = wait.update(cx, &unit, &clusters, &warming);
+                .unfinished(cx, resumes, needs.clusters.len() + 1);
+        }
+        for unit in units(&mut needs.clusters, &self.warming) {
+            let needed = needs.of_unit(&unit);
+            let mut wait = Wait::of(cx, &unit, &needed, &last, &restored);
+            let dues = wait.update(cx, &unit, &needed, &warming);
             // The unit waits for its slowest cluster. A unit that is not added to `waits` again is committed.
-            match dues.iter().max_by_key(|due| due.at) {
-                None => {}
-                Some(due) if cx.now < due.at && unit.obstacle.is_none() => {
-                    self.report(cx, changes, &unit, due, plan);
-                    self.waits.add(cx, unit, wait);
-                }
-                Some(_) => {
-                    plan.events
-                        .extend(stepped_aside(changes, &unit, &clusters, &dues));
-                    let is_ready = dues.iter().all(|due| due.limit == Limit::Nack);
-                    self.commit_early(cx, &unit, is_ready, plan);
-                }
+            let Some(due) = dues.iter().max_by_key(|due| due.at) else {
+                continue;
+            };
+            if cx.now < due.at && unit.obstacle.is_none() {
+                self.report(cx, changes, &unit, due, plan);
+                self.waits.add(cx, unit, wait);
+            } else {
+                plan.events
+                    .extend(stepped_aside(changes, &unit, &needed, &dues));
+                let is_ready = dues.iter().all(|due| due.limit == Limit::Nack);
+                self.commit_early(cx, &unit, is_ready, plan);
             }
         }
         self.reported.retain(|key, report| {
-            let waits = self.waits.contains(key);
-            plan.events
-                .extend((!waits).then(|| report.ended(key.clone(), cx.now, true)));
-            waits
+            let still_waits = self.waits.contains(key);
+            if !still_waits {
+                plan.events.push(report.ended(key.clone(), cx.now, true));
+            }
+            still_waits
         });
+        if self.waits.is_empty() {
+            self.acked_sets = Vec::new();
+        }
     }
 
     /// Ends the delay of a unit without the ACK of its clusters.
@@ -148,50 +182,89 @@ impl DelayedUpdates {
         }
     }
 
-    /// The clusters to which resources newly refer, or `None` if all of them are active.
+    /// The clusters to which resources newly refer, or `None` if no resource has to wait for one.
     fn needs(
         &mut self,
         cx: &Context<'_>,
+        clusters: &TypeChange<'_>,
         changes: &[TypeChange<'_>],
         resumes: bool,
         restored: &Clocks,
     ) -> Option<Needs> {
         self.warming.begin(cx);
-        let clusters = cx.target.set(cx.cluster_type.url());
-        let clusters = clusters.filter(|_| !subscribes_by_name(cx))?;
+        if subscribes_by_name(cx) {
+            return None;
+        }
         let mut needs = Needs::default();
         for change in changes {
             change.new_references(cx, |reference| {
-                let (url, name) = (reference.target(), reference.name());
-                if url != cx.cluster_type.url() {
+                if reference.target() != clusters.url() {
                     return;
                 }
-                if !needs.clusters.contains_key(name) {
-                    let (status, ready_when) = match clusters.get(name) {
-                        Some(cluster) => (
-                            self.warming.status(cx, cluster, resumes),
-                            cx.facts(cluster).ready_when(),
-                        ),
-                        None if awaits_removal(cx, name, restored) => {
-                            (Status::Unsent, ReadyWhen::Acked)
-                        }
-                        // The cluster is in the client's bootstrap, or nowhere. No wait would change that.
-                        None => return,
-                    };
-                    let need = Need {
-                        status,
-                        ready_when,
-                        is_inherited: false,
-                    };
-                    needs.clusters.insert(name.clone(), need);
+                let name = reference.name();
+                let cluster = clusters.to.get(name);
+                if cluster.is_none() && !awaits_removal(cx, name, restored) {
+                    // The cluster is in the client's bootstrap, or nowhere. No wait would change that.
+                    return;
                 }
-                let of_referrer = needs.by_referrer.entry(change.key(reference.referrer()));
-                of_referrer.or_default().push(name.clone());
+                needs
+                    .clusters
+                    .entry(name.clone())
+                    .or_insert_with(|| self.need(cx, cluster, resumes));
+                let referrer = reference.referrer();
+                needs
+                    .by_referrer
+                    .entry(change.key(referrer))
+                    .or_default()
+                    .push(name.clone());
+                if cluster.is_some_and(|cluster| lacks_endpoints(cx, cluster))
+                    && let Some(old) = self.old_version(change, referrer)
+                    && let Some(new) = change.to.get(referrer)
+                    // With an unknown version in `change.from`, all references count as new.
+                    && cx.facts(old).references_to(clusters.url()).all(|former| former != name)
+                    && leaves_working_backend(cx, clusters, old, new, name)
+                {
+                    needs
+                        .moves_to_empty
+                        .insert((change.key(referrer), name.clone()));
+                }
             });
         }
         self.warming.end(cx, &needs.clusters);
-        let waits = needs.clusters.values().any(|of| of.status != Status::Acked);
-        waits.then_some(needs)
+        let are_active = needs
+            .clusters
+            .values()
+            .all(|need| need.status == Status::Acked);
+        if are_active && needs.moves_to_empty.is_empty() {
+            return None;
+        }
+        Some(needs)
+    }
+
+    /// The state of a published cluster, or with `None` of one that [awaits its removal](awaits_removal).
+    fn need(&self, cx: &Context<'_>, cluster: Option<&Resource>, resumes: bool) -> Need {
+        let mut need = Need {
+            status: Status::Unsent,
+            ready_when: ReadyWhen::Acked,
+            is_inherited: false,
+        };
+        if let Some(cluster) = cluster {
+            need.status = self.warming.status(cx, cluster, resumes);
+            need.ready_when = cx.facts(cluster).ready_when();
+        }
+        need
+    }
+
+    /// The version of a changed resource that the client most likely uses.
+    fn old_version<'a>(&'a self, change: &'a TypeChange<'_>, name: &Name) -> Option<&'a Resource> {
+        if !change.from.is_pending(name) {
+            return change.from.get(name);
+        }
+        let (_, acked) = self
+            .acked_sets
+            .iter()
+            .find(|(url, _)| url == change.url())?;
+        acked.get(name)
     }
 
     /// Notes the end of a unit's wait, and reports what is new about it.

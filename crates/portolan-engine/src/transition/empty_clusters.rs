@@ -1,9 +1,10 @@
-//! Reports clusters without endpoints. The server delays nothing because of them: a publication without endpoints counts as
-//! intended.
+//! Finds the clusters without endpoints. The server reports all of them, and delays only a move away from a working backend: an empty
+//! assignment can be a service whose pods are starting, but also one that was scaled to zero.
 
 use alloc::collections::BTreeSet;
 
 use portolan_core::{Name, References, Resource, Selection, Snapshot, TypeUrl};
+use portolan_references::former_clusters;
 
 use super::ClientState;
 use super::changes::TypeChange;
@@ -57,6 +58,41 @@ pub(super) fn is_empty(cx: &Context<'_>, cluster: &Resource) -> bool {
     let names = cx.facts(cluster).references_to(cx.endpoint_type);
     let mut assignments = names.filter_map(|name| cx.target.set(cx.endpoint_type)?.get(name));
     assignments.any(|assignment| cx.facts(assignment).is_empty())
+}
+
+/// Whether the change of a referrer from `old` to `new` takes requests from a working backend to a cluster that
+/// [lacks endpoints](lacks_endpoints).
+pub(super) fn leaves_working_backend(
+    cx: &Context<'_>,
+    clusters: &TypeChange<'_>,
+    old: &Resource,
+    new: &Resource,
+    cluster: &Name,
+) -> bool {
+    let works = |name: &Name| match clusters.to.get(name).or_else(|| clusters.from.get(name)) {
+        Some(former) => !lacks_endpoints(cx, former),
+        // A reconnected client can have a removed cluster whose content the server does not know.
+        None => clusters.from.is_pending(name),
+    };
+    former_clusters(old, new, cluster, cx.config.references())
+        .iter()
+        .any(works)
+}
+
+/// Whether the published load assignment of a cluster is empty, or the client's is because the newer one is not sent yet.
+pub(super) fn lacks_endpoints(cx: &Context<'_>, cluster: &Resource) -> bool {
+    if is_empty(cx, cluster) {
+        return true;
+    }
+    let Some(client) = cx.endpoints() else {
+        return false;
+    };
+    let names = cx.facts(cluster).references_to(cx.endpoint_type);
+    let mut sent = names.filter_map(|name| client.delivered().base()?.get(name));
+    sent.any(|assignment| {
+        cx.facts(assignment).is_empty()
+            && client.delivered().holds(assignment, client.subscription())
+    })
 }
 
 fn event(url: &TypeUrl, names: BTreeSet<Name>, reason: EmptyClusterReason) -> Option<Event> {

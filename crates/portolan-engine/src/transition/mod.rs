@@ -16,6 +16,7 @@ mod backends;
 mod baseline;
 mod changes;
 mod client_state;
+mod cluster_stream;
 mod context;
 mod delayed_removals;
 mod delayed_updates;

@@ -40,6 +40,16 @@ pub(super) enum Delayable {
     Nothing,
 }
 
+/// The resources of one type that a reconnecting client has.
+pub(super) struct Resumed<'a> {
+    pub(super) client: &'a dyn ClientState,
+    pub(super) reports_version: bool,
+    /// `None` if the resources are unknown.
+    pub(super) set: Option<ResourceSet>,
+    /// The set that a SotW client ACKed last, if `set` has resources in an unknown version.
+    pub(super) acked: Option<ResourceSet>,
+}
+
 /// The progress of a reconnect.
 #[derive(Debug, Default)]
 pub(super) struct Resume {
@@ -64,6 +74,11 @@ impl Resume {
         self.claims.reserve_exact(1);
         self.claims.push((url.clone(), claim));
         self.has_new_claim = true;
+    }
+
+    /// Treats the client as a new one.
+    pub(super) fn forget_claims(&mut self) {
+        self.claims = Vec::new();
     }
 
     pub(super) fn has_new_claim(&self) -> bool {
@@ -140,52 +155,67 @@ impl Resume {
         first.any(|client| self.claim(client).is_some_and(|of| *of != Claim::Nothing))
     }
 
-    /// Returns the client's resources of the types that were not sent on this stream yet, or `None` where they are unknown.
-    /// The flag is set if the client claims to have any.
+    /// Returns the client's resources of the types that were not sent on this stream yet.
     pub(super) fn read_claims<'a>(
         &mut self,
         cx: &Context<'a>,
         view: &dyn View,
-    ) -> Vec<(&'a dyn ClientState, bool, Option<ResourceSet>)> {
+    ) -> Vec<Resumed<'a>> {
         self.has_new_claim = false;
         let paused_until = self.paused_until.take();
-        let (is_final, expects_clusters) = (cx.clusters().is_some(), self.expects_clusters(cx));
+        let is_final = cx.clusters().is_some();
+        let expects_clusters = self.expects_clusters(cx);
         let mut read = Vec::new();
-        for &client in cx.types.iter().filter(|of| of.delivered().base().is_none()) {
+        for &client in &cx.types {
             let Some(at) = self.claims.iter().position(|(url, _)| url == client.url()) else {
                 continue;
             };
-            let (claim, of) = (&self.claims[at].1, client.resource_type());
-            let matters = match is_final {
-                true if is_cluster(of) => *claim != Claim::Nothing && client.is_wildcard(),
-                true => self.has_clusters && (*claim != Claim::Nothing || self.is_running(cx.now)),
-                false => expects_clusters && cx.is_referrer(of),
+            let claim = &self.claims[at].1;
+            let has_version = *claim != Claim::Nothing;
+            let is_clusters = is_cluster(client.resource_type());
+            let is_referrer = cx.is_referrer(client.resource_type());
+            let matters = if !is_final {
+                expects_clusters && is_referrer
+            } else if is_clusters {
+                has_version && client.is_wildcard()
+            } else {
+                self.has_clusters && (has_version || self.is_running(cx.now))
             };
-            if !matters {
+            if !matters || client.delivered().base().is_some() {
                 continue;
             }
             let new = || self.with_new_clusters(cx, client.url());
             let mut set =
                 resumed_resources::reconstruct(cx, client, claim, view, self.routes.as_ref(), new);
-            if set.is_none() && is_cluster(of) && matches!(claim, Claim::Version(_)) {
+            let mut acked = None;
+            if is_referrer && set.as_ref().is_some_and(ResourceSet::has_pending) {
+                acked = resumed_resources::acked_set(cx, client, claim, view);
+            }
+            if set.is_none() && is_clusters && matches!(claim, Claim::Version(_)) {
                 set = self.infer_clusters(cx, view, paused_until);
             }
             match &set {
-                None if is_cluster(of) && self.is_paused() => continue,
-                None if is_cluster(of) => {}
-                None => self.claims[at].1 = Claim::Unknown,
-                Some(_) if is_cluster(of) => {
-                    (self.has_clusters, self.clusters) = (true, set.clone())
+                None if is_clusters && self.is_paused() => continue,
+                None if !is_clusters => self.claims[at].1 = Claim::Unknown,
+                Some(clusters) if is_clusters => {
+                    self.has_clusters = true;
+                    self.clusters = Some(clusters.clone());
                 }
-                Some(_) => {}
+                _ => {}
             }
-            if is_final && (cx.is_referrer(of) || (is_cluster(of) && set.is_some())) {
+            if is_final && (is_referrer || (is_clusters && set.is_some())) {
                 self.until = Some(cx.now.saturating_add(RESUME_TIME));
             }
-            read.push((client, self.claims[at].1 != Claim::Nothing, set));
+            let reports_version = self.claims[at].1 != Claim::Nothing;
+            read.push(Resumed {
+                client,
+                reports_version,
+                set,
+                acked,
+            });
         }
         if is_final && !self.is_paused() {
-            self.claims = Vec::new();
+            self.forget_claims();
         }
         read
     }

@@ -83,6 +83,21 @@ pub(super) fn reconstruct(
     Some(same.cloned().unwrap_or(had))
 }
 
+/// The set that a SotW client ACKed last, if the server knows its version.
+pub(super) fn acked_set(
+    cx: &Context<'_>,
+    client: &dyn ClientState,
+    claim: &Claim,
+    view: &dyn View,
+) -> Option<ResourceSet> {
+    let Claim::Version(text) = claim else {
+        return None;
+    };
+    let earlier = view.history(client.url());
+    let mut known = cx.target.set(client.url()).into_iter().chain(&earlier);
+    known.find_map(|set| set.of_version(version::of_set(text)))
+}
+
 /// Delays the removal of the load assignments that a delta client has, before it requests clusters. One of its clusters is
 /// warming, and would become active without endpoints while delayed units still use it.
 ///

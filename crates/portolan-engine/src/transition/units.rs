@@ -31,6 +31,8 @@ pub(super) struct Unit {
     pub(super) nacked: Vec<Key>,
     /// The unit contains all changes, because the references of a previous version are unknown.
     pub(super) is_guessed: bool,
+    /// The unit opens an address on which the client refuses connections meanwhile.
+    pub(super) adds_listener: bool,
 }
 
 /// The server's knowledge of the client's previous resources.
@@ -96,6 +98,32 @@ fn is_internal(cx: &Context<'_>, changes: &[TypeChange<'_>], piece: &Piece) -> b
     versions.any(|of| cx.addresses(of).is_some_and(|all| all.is_empty()) && !has_socket(&of.body()))
 }
 
+/// Whether the pieces include a new listener with a socket, which does not take over the addresses of a removed one.
+fn adds_listener(cx: &Context<'_>, changes: &[TypeChange<'_>], pieces: &[Piece]) -> bool {
+    let Some(listeners) = changes
+        .iter()
+        .find(|change| Some(change.url()) == cx.listener_type())
+    else {
+        return false;
+    };
+    let mut added = Vec::new();
+    let mut removed = Vec::new();
+    for piece in pieces
+        .iter()
+        .filter(|piece| piece.type_url == *listeners.url())
+    {
+        match (
+            listeners.from.held(&piece.name),
+            listeners.to.get(&piece.name),
+        ) {
+            (None, Some(new)) if !is_internal(cx, changes, piece) => added.push(cx.addresses(new)),
+            (Some(old), None) => removed.push(cx.addresses(old)),
+            _ => {}
+        }
+    }
+    added.iter().any(|addresses| !removed.contains(addresses))
+}
+
 impl Unit {
     fn new(
         cx: &Context<'_>,
@@ -122,6 +150,7 @@ impl Unit {
             pressure: None,
             nacked: resources.iter().filter(is_nacked).cloned().collect(),
             is_guessed,
+            adds_listener: adds_listener(cx, changes, pieces),
             resources,
         })
     }

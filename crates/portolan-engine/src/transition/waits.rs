@@ -7,6 +7,7 @@ use core::time::Duration;
 use portolan_core::{Name, Resource, TypeUrl, Version};
 
 use super::Status;
+use super::cluster_stream::ClusterStream;
 use super::context::Context;
 use super::plan::Key;
 use super::times::{BRIEF, Limit};
@@ -21,8 +22,10 @@ pub(crate) struct Clocks {
     /// A unit was sent before its clusters were active, and they may still be warming. The client's version of it may not work,
     /// so no unit waits while the client reconnects.
     pub(super) has_given_up: bool,
-    /// Whether the client requested clusters on an earlier stream. One with all its clusters in the bootstrap never does.
-    pub(super) had_clusters: bool,
+    /// Whether the next stream can expect a request for clusters.
+    pub(super) cluster_stream: ClusterStream,
+    /// The client has not answered a response with clusters. If one of them is warming, the next stream starts without clusters.
+    pub(super) may_be_warming: bool,
 }
 
 /// The times of one delayed removal.
@@ -78,8 +81,14 @@ pub(super) struct Due {
 }
 
 impl Clocks {
+    /// Whether the next stream needs none of this.
     pub(crate) fn is_empty(&self) -> bool {
-        self.waits.is_empty() && self.removals.is_empty() && !self.has_given_up
+        let may_start_without_clusters =
+            self.may_be_warming || self.cluster_stream == ClusterStream::Elsewhere;
+        self.waits.is_empty()
+            && self.removals.is_empty()
+            && !self.has_given_up
+            && !may_start_without_clusters
     }
 
     /// The approximate size in memory, in bytes.
@@ -172,34 +181,56 @@ impl Waits {
 
 impl Wait {
     /// The clocks of a unit continue from the earliest ones of its resources, in the last plan or on the previous stream.
-    pub(super) fn of(cx: &Context<'_>, unit: &Unit, last: &Waits, restored: &Waits) -> Self {
+    pub(super) fn of(
+        cx: &Context<'_>,
+        unit: &Unit,
+        needs: &BTreeMap<Name, Need>,
+        last: &Waits,
+        restored: &Waits,
+    ) -> Self {
         let mut wait = Self {
             since: cx.now,
             is_restored: false,
             clusters: BTreeMap::new(),
         };
         for (waits, is_restored) in [(last, false), (restored, true)] {
-            let members = unit.members.iter();
-            let places: BTreeSet<_> = members
-                .filter_map(|(key, _)| Some(waits.members.get(key)?.0))
-                .collect();
+            let members = unit.keys().filter_map(|key| waits.members.get(key));
+            let places: BTreeSet<_> = members.map(|(place, _)| *place).collect();
             let is_changed = !places.is_empty() && waits.is_joined(cx, unit);
             let is_first = wait.clusters.is_empty();
-            for earlier in places.into_iter().map(|at| &waits.units[at]) {
+            for place in places {
+                let earlier = &waits.units[place];
+                if is_restored && earlier.is_over(cx, needs) {
+                    continue;
+                }
                 if is_first {
                     wait.since = wait.since.min(earlier.since);
                 }
                 wait.is_restored |= is_restored || earlier.is_restored;
                 for (name, clock) in &earlier.clusters {
                     let own = wait.clusters.entry(name.clone()).or_insert(*clock);
-                    let changes = [own.changed, clock.changed, is_changed.then_some(cx.now)];
-                    own.changed = changes.into_iter().flatten().min();
+                    own.changed = [own.changed, clock.changed].into_iter().flatten().min();
+                    if is_changed {
+                        own.changed = Some(own.changed.unwrap_or(cx.now).min(cx.now));
+                    }
                     // The clock of an earlier stream can be ahead if the caller's time starts again.
                     own.since = own.since.min(cx.now);
                 }
             }
         }
         wait
+    }
+
+    /// Whether this wait of an earlier stream has expired, and was for other clusters than the unit `needs` now. The client may
+    /// have finished that move at another replica, and the next move needs its own time.
+    fn is_over(&self, cx: &Context<'_>, needs: &BTreeMap<Name, Need>) -> bool {
+        let is_needed = |name: &Name| {
+            needs
+                .get(name)
+                .is_some_and(|need| need.status != Status::Acked)
+        };
+        cx.has_passed(self.since, cx.times.max_update_delay())
+            && !self.clusters.keys().any(is_needed)
     }
 
     /// Returns until when the unit waits for each of its new clusters that is not active. `warming` has clusters that may keep
@@ -212,40 +243,45 @@ impl Wait {
         warming: &BTreeSet<Name>,
     ) -> Vec<Due> {
         self.clusters.retain(|name, _| clusters.contains_key(name));
+        // After a NACK, a unit keeps its old version without a limit. But a guessed unit may contain changes that do not need the
+        // cluster, and an added listener has no old version.
+        let can_outlast_nack = !unit.is_guessed && !unit.adds_listener;
         for (name, need) in clusters {
-            let clock = self.clusters.entry(name.clone()).or_insert_with(|| Clock {
-                began: cx.now,
-                since: cx.now,
-                changed: need.is_inherited.then_some(cx.now),
-                hidden: None,
-                is_stopped: false,
-            });
+            let clock = self
+                .clusters
+                .entry(name.clone())
+                .or_insert_with(|| Clock::start(cx.now, *need));
             if unit.pressure.is_some() {
                 clock.changed.get_or_insert(cx.now);
             }
             // A repaired cluster gets the full time, unless a later change of the unit has already used up its own.
-            if clock.is_stopped && clock.changed.is_none_or(|at| !cx.has_passed(at, BRIEF)) {
-                (clock.since, self.since) = (cx.now, cx.now);
+            let is_used_up = clock.changed.is_some_and(|at| cx.has_passed(at, BRIEF));
+            if clock.is_stopped && !is_used_up {
+                clock.since = cx.now;
+                self.since = cx.now;
             }
-            // A guessed unit may contain changes that do not need the cluster.
-            clock.is_stopped = need.status == Status::Nacked && !unit.is_guessed;
+            clock.is_stopped = need.status == Status::Nacked && can_outlast_nack;
         }
         if self.holds_finished_change(clusters) {
             for clock in self.clusters.values_mut() {
                 clock.changed.get_or_insert(cx.now);
             }
         }
-        let is_foreign = |name| {
+        let is_of_other_change = |name| {
             self.clusters
                 .get(name)
-                .is_none_or(|of: &Clock| of.changed.is_some())
+                .is_none_or(|clock: &Clock| clock.changed.is_some())
         };
-        let is_hidden = warming.iter().any(is_foreign);
+        let is_hidden = warming.iter().any(is_of_other_change);
         // The limit of the unit also bounds clusters that join later. Constant changes could otherwise delay it forever.
         let latest = self.since.saturating_add(cx.times.max_update_delay());
         let mut dues = Vec::new();
         for ((name, need), clock) in clusters.iter().zip(self.clusters.values_mut()) {
-            clock.hidden = (is_hidden && need.awaits_ack()).then(|| clock.hidden.unwrap_or(cx.now));
+            if is_hidden && need.awaits_ack() {
+                clock.hidden.get_or_insert(cx.now);
+            } else {
+                clock.hidden = None;
+            }
             if need.status != Status::Acked {
                 dues.push(clock.due(cx, name, need.limit(), latest));
             }
@@ -263,6 +299,16 @@ impl Wait {
 }
 
 impl Clock {
+    fn start(now: Duration, need: Need) -> Self {
+        Self {
+            began: now,
+            since: now,
+            changed: if need.is_inherited { Some(now) } else { None },
+            hidden: None,
+            is_stopped: false,
+        }
+    }
+
     fn due(&self, cx: &Context<'_>, cluster: &Name, limit: Limit, latest: Duration) -> Due {
         let own = match self.is_stopped {
             true => Duration::MAX,

@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use portolan_core::{Name, ReadyWhen, Reference, Resource};
+use portolan_core::{Name, ReadyWhen, Reference, Resource, ResourceSet};
 
 use super::context::{Context, clusters_of};
 use super::times::Limit;
@@ -21,6 +21,9 @@ pub(super) struct Warming {
     assumed: Option<Nonce>,
     /// The last plan ended such a delay. Its turn may send clusters, so `assumed` is not final yet.
     is_assuming: bool,
+    /// The clusters that a SotW client reported and that have not changed since, until it has answered. The first response of a
+    /// stream repeats them, but they stay active: Envoy requests clusters only while none is warming.
+    resumed: Option<ResourceSet>,
 }
 
 impl Warming {
@@ -30,6 +33,38 @@ impl Warming {
         if core::mem::take(&mut self.is_assuming) {
             self.assumed = self.planned;
         }
+        let sent = cx.clusters().and_then(|client| client.delivered().base());
+        if let (Some(resumed), Some(sent)) = (&mut self.resumed, sent) {
+            let mut unchanged = resumed.edit();
+            for name in sent.diff_from(resumed).names() {
+                unchanged.remove(name);
+            }
+            *resumed = unchanged.finish();
+        }
+    }
+
+    /// Notes the clusters with which a SotW client reconnects.
+    pub(super) fn resume(&mut self, clusters: ResourceSet) {
+        self.resumed = Some(clusters);
+    }
+
+    /// Forgets the resumed clusters when the client has answered the response that repeats them.
+    pub(super) fn end_turn(&mut self, client: &[impl ClientState]) {
+        if self.resumed.is_some()
+            && let Some(clusters) = clusters_of(client)
+            && clusters.delivered().base().is_some()
+            && clusters.oldest_in_flight().is_none()
+        {
+            self.resumed = None;
+        }
+    }
+
+    fn is_resumed(&self, cluster: &Resource) -> bool {
+        let resumed = self
+            .resumed
+            .as_ref()
+            .and_then(|set| set.get(cluster.name()));
+        resumed.is_some_and(|resumed| resumed.same_content(cluster))
     }
 
     /// Ends a plan in which resources waited for these clusters.
@@ -77,42 +112,51 @@ impl Warming {
     ///
     /// The server re-sends endpoints after their cluster changed, so their ACK proves that the client has the cluster.
     pub(super) fn status(&self, cx: &Context<'_>, cluster: &Resource, resumes: bool) -> Status {
-        let (facts, through) = (cx.facts(cluster), self.sent_by.get(cluster.name()).copied());
-        let own = cx.clusters().map(|of| of.status(cluster.name(), through));
-        let client = cx.endpoints();
-        let of_endpoints = |name| match client {
+        let through = self.sent_by.get(cluster.name()).copied();
+        let own = cx
+            .clusters()
+            .map(|client| client.status(cluster.name(), through));
+        let endpoints = self.endpoints_status(cx, cluster, resumes);
+        let has_endpoints_here = cx.endpoints().is_some();
+        let endpoints_suffice =
+            has_endpoints_here && cx.facts(cluster).ready_when() == ReadyWhen::ChildAcked;
+        match own {
+            // While other clusters are warming, the client does not ACK this one, but it can NACK it. A client that
+            // reconnects in the meantime requests the endpoints of its clusters, but no clusters.
+            None | Some(Status::InFlight) if endpoints_suffice => endpoints,
+            None => Status::Unsent,
+            Some(Status::InFlight) if self.is_resumed(cluster) => endpoints,
+            // The NACK may concern another cluster of the response. A client requests only the endpoints of clusters that it took.
+            Some(Status::Nacked)
+                if has_endpoints_here
+                    && endpoints == Status::Acked
+                    && assignments_here(cx, cluster).any(|name| has_one_user(cx, name)) =>
+            {
+                Status::Acked
+            }
+            Some(own) => own.min(endpoints),
+        }
+    }
+
+    /// The status of the cluster's endpoints, as far as this stream delivers them.
+    pub(super) fn endpoints_status(
+        &self,
+        cx: &Context<'_>,
+        cluster: &Resource,
+        resumes: bool,
+    ) -> Status {
+        let through = self.sent_by.get(cluster.name()).copied();
+        let status = |name| match cx.endpoints() {
             // Only the NACK of the cluster itself removes the time limit.
             Some(client) => client.status(name, through).max(Status::Unsent),
             // The endpoints of a reconnecting client are unknown until it requests them.
             None if resumes => Status::Unsent,
             None => Status::Acked,
         };
-        // This stream does not show the ACK of endpoints on another one.
-        let is_here = |of: &&Reference| of.target() == cx.endpoint_type && !of.is_on_own_stream();
-        let names = || {
-            facts
-                .references()
-                .iter()
-                .filter(is_here)
-                .map(Reference::name)
-        };
-        let endpoints = names().map(of_endpoints).min().unwrap_or(Status::Acked);
-        let endpoints_suffice = client.is_some() && facts.ready_when() == ReadyWhen::ChildAcked;
-        match own {
-            // While other clusters are warming, the client does not ACK this one, but it can NACK it. A client that
-            // reconnects in the meantime requests the endpoints of its clusters, but no clusters.
-            None | Some(Status::InFlight) if endpoints_suffice => endpoints,
-            None => Status::Unsent,
-            // The NACK may concern another cluster of the response. A client requests only the endpoints of clusters that it took.
-            Some(Status::Nacked)
-                if client.is_some()
-                    && endpoints == Status::Acked
-                    && names().any(|name| has_one_user(cx, name)) =>
-            {
-                Status::Acked
-            }
-            Some(own) => own.min(endpoints),
-        }
+        assignments_here(cx, cluster)
+            .map(status)
+            .min()
+            .unwrap_or(Status::Acked)
     }
 
     /// Up to `max` clusters that may be warming. Envoy ACKs no clusters while one of them is.
@@ -124,18 +168,31 @@ impl Warming {
         let sent = |name: &Name| client.delivered().base()?.get(name);
         for cluster in client.awaited().into_iter().filter_map(sent) {
             let may_warm = match cx.facts(cluster).ready_when() {
+                _ if self.is_resumed(cluster) => false,
                 ReadyWhen::Sent => false,
                 // Endpoints that are in flight end the warming within a round trip.
                 ReadyWhen::ChildAcked => self.status(cx, cluster, resumes) == Status::Unsent,
                 _ => true,
             };
-            found.extend(may_warm.then(|| cluster.name().clone()));
+            if may_warm {
+                found.insert(cluster.name().clone());
+            }
             if found.len() >= max {
                 break;
             }
         }
         found
     }
+}
+
+/// The names of the cluster's load assignments on this stream. It does not show the ACK of those on another one.
+fn assignments_here<'a>(cx: &Context<'a>, cluster: &'a Resource) -> impl Iterator<Item = &'a Name> {
+    let endpoint_type = cx.endpoint_type;
+    let references = cx.facts(cluster).references().iter();
+    let here = references.filter(move |reference| {
+        reference.target() == endpoint_type && !reference.is_on_own_stream()
+    });
+    here.map(Reference::name)
 }
 
 /// A cluster to which a resource newly refers.

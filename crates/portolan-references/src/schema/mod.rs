@@ -230,6 +230,7 @@ pub(super) const INLINE_HOSTS: At = At("virtual_hosts", 2);
 pub(super) const HOST_NAME: At = At("name", 1);
 pub(super) const DOMAINS: At = At("domains", 2);
 pub(super) const ROUTES: At = At("routes", 3);
+pub(super) const ROUTE_MATCH: At = At("match", 1);
 pub(super) const ROUTE_ACTION_FIELD: At = At("route", 2);
 
 /// The fields of a `RouteAction` that name its clusters, and those that choose one at run time.
@@ -256,6 +257,10 @@ pub(super) const CLUSTER_TYPE: At = At("cluster_type", 38);
 /// `lb_endpoints`, `load_balancer_endpoints` and `leds_cluster_locality_config`.
 pub(super) const LOCALITIES: u32 = 2;
 pub(super) const LOCALITY_MEMBERS: [u32; 3] = [2, 7, 8];
+
+/// `ClusterLoadAssignment.policy`, and its time after which Envoy discards the endpoints.
+pub(super) const ASSIGNMENT_POLICY: At = At("policy", 4);
+pub(super) const STALE_AFTER: At = At("endpoint_stale_after", 4);
 
 /// The messages of resource types with references.
 const ROOTS: &[(TypeUrl, &Message)] = &[

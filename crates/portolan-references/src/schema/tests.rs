@@ -177,7 +177,9 @@ fn the_fields_that_pieces_read_match_the_schema() {
         SERVER_NAMES,
         TRANSPORT_PROTOCOL,
     ];
-    let messages: [(&str, &[At]); 11] = [
+    let messages: [(&str, &[At]); 13] = [
+        ("endpoint.v3.ClusterLoadAssignment", &[ASSIGNMENT_POLICY]),
+        ("endpoint.v3.ClusterLoadAssignment.Policy", &[STALE_AFTER]),
         ("listener.v3.Listener", &LISTENER_TUNING),
         (
             "listener.v3.Listener",
@@ -187,7 +189,7 @@ fn the_fields_that_pieces_read_match_the_schema() {
         ("listener.v3.FilterChainMatch", &matchers),
         ("route.v3.RouteConfiguration", &[INLINE_HOSTS]),
         ("route.v3.VirtualHost", &[HOST_NAME, DOMAINS, ROUTES]),
-        ("route.v3.Route", &[ROUTE_ACTION_FIELD]),
+        ("route.v3.Route", &[ROUTE_MATCH, ROUTE_ACTION_FIELD]),
         ("route.v3.RouteAction", &NAMED_CLUSTERS),
         ("route.v3.RouteAction", &CHOSEN_CLUSTERS),
         ("route.v3.WeightedCluster", &[CLUSTER_WEIGHTS]),

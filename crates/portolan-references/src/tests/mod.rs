@@ -5,6 +5,7 @@ mod cluster;
 mod filters;
 mod limits;
 mod listener;
+mod moves;
 mod pieces;
 mod proxies;
 mod route;

@@ -11,8 +11,9 @@ use super::socket_address;
 
 /// The endpoints of an EDS cluster, all in one locality.
 ///
-/// Without endpoints, the cluster becomes active, but its requests fail. To remove all endpoints of a cluster, publish
-/// an empty assignment: if you remove the assignment instead, clients keep the previous endpoints.
+/// Publish an empty assignment for a service without endpoints: if you remove the assignment instead, clients keep the
+/// previous endpoints. Requests to an empty cluster fail, so safe transitions delay a route that moves there from a
+/// working backend, by default for up to 20 s.
 #[must_use]
 pub fn assignment(
     cluster: impl Into<String>,

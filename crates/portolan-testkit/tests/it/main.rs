@@ -10,6 +10,7 @@ mod first_requests;
 mod grpc;
 mod identifiers;
 mod invalid_resources;
+mod leases;
 mod limits;
 mod model;
 mod nack_retry;

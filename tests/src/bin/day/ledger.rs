@@ -9,7 +9,10 @@ use crate::tenant::{Facet, Tenant};
 
 /// The debounce, the tenant's own slow cluster, and the 3 s that its neighbours may cost.
 const LIMIT: Duration = Duration::from_secs(5);
-/// That time for both steps of a rollout, and once more for a rollout that the canaries NACK.
+/// No slack raises that limit above this one. A neighbour that waits for a hanging cluster gets its change 20 s after that cluster's
+/// publication, and at least 16 s after its own. The day must find that on any machine.
+const MAX_LIMIT: Duration = Duration::from_secs(14);
+/// [`LIMIT`] for both steps of a rollout, and once more for a rollout that the canaries NACK.
 const ROLLOUT_LIMIT: Duration = Duration::from_secs(15);
 /// After this time, the change of a neighbour may end the wait for a cluster.
 const PROTECTION: Duration = Duration::from_secs(2);
@@ -73,7 +76,7 @@ impl Ledger {
     pub(crate) fn limit(&self, facet: Facet) -> Duration {
         match (facet, self.setting) {
             (Facet::Routes, Setting::Rollouts) => ROLLOUT_LIMIT * self.slack,
-            _ => LIMIT * self.slack,
+            _ => (LIMIT * self.slack).min(MAX_LIMIT),
         }
     }
 

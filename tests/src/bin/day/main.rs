@@ -44,7 +44,7 @@ struct Args {
     /// How often each incident happens.
     #[arg(long, default_value_t = 1)]
     passes: usize,
-    /// Multiplies each time limit, for a busy machine.
+    /// Multiplies each time limit, for a busy machine. Outside a rollout, no change gets more than 14 s.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     slack: u32,
     /// Play only this incident. Can be given several times.

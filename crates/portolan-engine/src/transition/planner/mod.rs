@@ -14,6 +14,7 @@ use portolan_core::{Name, Publication, Selection, Snapshot, TypeUrl, View};
 
 use super::baseline::Baseline;
 use super::changes::keeps_needed;
+use super::cluster_stream::{AwaitedRequest, ClusterStream};
 use super::context::{Context, clusters_of, is_cluster, may_refer};
 use super::delayed_removals::DelayedRemovals;
 use super::delayed_updates::DelayedUpdates;
@@ -38,6 +39,8 @@ pub(crate) struct Planner {
     drains: Drains,
     resume: Resume,
     routes_first: RoutesFirst,
+    cluster_stream: ClusterStream,
+    awaited_request: Option<Box<AwaitedRequest>>,
     /// The clocks of the previous stream, until the client has requested all its types.
     restored: Option<Box<Clocks>>,
     /// The [urgency](Publication::urgency) of the last publication.
@@ -134,6 +137,7 @@ impl Planner {
         is_paced: bool,
         now: Duration,
     ) -> bool {
+        self.updates.warming.end_turn(client);
         if self.config.is_some() && !is_paced {
             self.baseline.review(client);
         }

@@ -1,26 +1,64 @@
 //! Passes the state of a transition from one stream of a client to its next one.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
-use portolan_core::{Draining, Name, TypeUrl, Version, View};
+use portolan_core::{Draining, Name, ResourceSet, Snapshot, TypeUrl, Version, View};
 
 use super::{Permitted, Planner};
-use crate::Nonce;
-use crate::transition::context::{Context, clusters_of, is_cluster};
-use crate::transition::resume::Delayable;
+use crate::transition::cluster_stream::{AwaitedRequest, ClusterStream};
+use crate::transition::context::{Context, clusters_of, is_cluster, may_refer};
+use crate::transition::resume::{Delayable, Resumed};
 use crate::transition::routes_first::RoutesFirst;
 use crate::transition::{Claim, ClientState, Clocks};
+use crate::{Nonce, Variant};
 
 impl Planner {
     /// Handles the first request for a type.
-    pub(crate) fn add_type(&mut self, client: &dyn ClientState, claim: Claim) {
-        if self.config.is_none() {
+    pub(crate) fn add_type(&mut self, client: &dyn ClientState, mut claim: Claim) {
+        let Some(config) = &self.config else {
             return;
+        };
+        if is_cluster(client.resource_type()) {
+            self.cluster_stream = ClusterStream::Requested;
+            self.awaited_request = None;
+            if claim != Claim::Nothing && !client.is_wildcard() {
+                self.routes_first = RoutesFirst::Reconnected;
+            }
+        } else if self.cluster_stream != ClusterStream::Requested {
+            // An override forgets the claims, so their absence then proves nothing.
+            let is_new_process =
+                claim == Claim::Nothing && !self.resume.has_claims() && !self.is_overridden;
+            let clusters = config
+                .types()
+                .iter()
+                .find(|candidate| is_cluster(candidate));
+            if is_new_process
+                && clusters.is_some_and(|clusters| may_refer(client.resource_type(), clusters))
+            {
+                self.cluster_stream = ClusterStream::Elsewhere;
+            }
         }
-        if is_cluster(client.resource_type()) && claim != Claim::Nothing && !client.is_wildcard() {
-            self.routes_first = RoutesFirst::Reconnected;
+        if self.cluster_stream == ClusterStream::Elsewhere {
+            // This stream has no transitions, so the client's resources do not matter.
+            claim = Claim::Nothing;
         }
         self.resume.add(client.url(), claim);
+    }
+
+    /// Stops expecting a request for clusters when it is overdue. A running wait keeps its full time.
+    pub(super) fn review_cluster_stream(&mut self, cx: &Context<'_>) {
+        if self.cluster_stream != ClusterStream::Unknown || !self.resume.expects_clusters(cx) {
+            return;
+        }
+        let awaited = self
+            .awaited_request
+            .get_or_insert_with(|| AwaitedRequest::start(cx));
+        if awaited.is_overdue(cx) && self.updates.waits.is_empty() {
+            self.cluster_stream = ClusterStream::Elsewhere;
+            self.awaited_request = None;
+            self.resume.forget_claims();
+        }
     }
 
     /// Notes that the client NACKed listeners or scopes on its previous stream. It may combine two configurations, so no unit
@@ -32,7 +70,7 @@ impl Planner {
     /// Whether the previous stream ended during a transition, and the client has not requested clusters on this one. Envoy does not
     /// while a cluster is warming, so it lacks a part of the publication although it has answered all responses.
     pub(crate) fn awaits_clusters(&self) -> bool {
-        self.restored.as_ref().is_some_and(|of| of.had_clusters)
+        self.cluster_stream == ClusterStream::Expected
             && (self.resume.has_claims() || self.is_overridden)
     }
 
@@ -44,42 +82,68 @@ impl Planner {
     /// Continues from the resources that a reconnecting client has. Returns what the server may still delay.
     pub(super) fn read_claims(&mut self, cx: &Context<'_>, view: &dyn View) -> Delayable {
         let mut delayable = Delayable::All;
-        let listeners = cx.listener_type();
-        for (client, has_any, set) in self.resume.read_claims(cx, view) {
+        for resumed in self.resume.read_claims(cx, view) {
+            let client = resumed.client;
             if is_cluster(client.resource_type()) {
-                if set.is_none() {
+                let Some(clusters) = &resumed.set else {
                     return Delayable::Nothing;
+                };
+                if client.subscription().variant() == Variant::Sotw {
+                    self.updates.warming.resume(clusters.clone());
                 }
                 // Until now, the delayed resources only waited for this request.
                 self.updates.waits.restart(cx.now);
             } else if cx.is_referrer(client.resource_type()) {
-                if set.is_none() {
-                    self.users.add_unknown(cx, client.url());
-                } else if has_any {
-                    self.users.add_resumed(cx, client);
-                }
-                // Unknown resources are replaced now, and so were those of a unit that did not wait. The new type may have
-                // other parts of their units. A client without any resource of a type has a listener that waits for them.
-                let is_replaced = set.is_none() && !self.resume.is_unknown(client);
-                let is_awaited =
-                    !has_any && client.is_wildcard() && Some(client.url()) != listeners;
-                delayable = delayable.max(
-                    match self.updates.has_given_up || is_replaced || is_awaited {
-                        true => Delayable::Removals,
-                        false => Delayable::IntactUnits,
-                    },
-                );
+                delayable = delayable.max(self.resume_referrers(cx, &resumed));
             }
-            let Some(set) = set else { continue };
-            let others = self.permitted().cloned().unwrap_or_else(|| {
-                let types = cx.types.iter();
-                cx.target.with_sets(
-                    types.filter_map(|of| Some((of.url().clone(), of.delivered().base()?.clone()))),
-                )
-            });
-            self.permitted = Permitted::Part(others.with_sets([(client.url().clone(), set)]));
+            if let Some(acked) = resumed.acked {
+                self.updates
+                    .acked_sets
+                    .retain(|(url, _)| url != client.url());
+                self.updates.acked_sets.push((client.url().clone(), acked));
+            }
+            if let Some(set) = resumed.set {
+                let others = self
+                    .permitted()
+                    .cloned()
+                    .unwrap_or_else(|| as_delivered(cx));
+                self.permitted = Permitted::Part(others.with_sets([(client.url().clone(), set)]));
+            }
         }
         delayable
+    }
+
+    /// Notes the client's resources of a type that may refer to clusters. Returns what the server may still delay.
+    fn resume_referrers(&mut self, cx: &Context<'_>, resumed: &Resumed<'_>) -> Delayable {
+        let client = resumed.client;
+        if resumed.set.is_none() {
+            self.users.add_unknown(cx, client.url());
+        } else if resumed.reports_version {
+            self.users.add_resumed(cx, client);
+        }
+        // Unknown resources are replaced now, and so were those of a unit that did not wait. The new type may have other parts of
+        // their units.
+        let is_replaced = resumed.set.is_none() && !self.resume.is_unknown(client);
+        // Without an old version, a delay protects no request.
+        let subscribes = |set: &ResourceSet| {
+            set.iter()
+                .any(|resource| client.subscription().covers(resource))
+        };
+        let lacks_old_version =
+            !resumed.reports_version && cx.target.set(client.url()).is_some_and(subscribes);
+        if self.has_given_up() || is_replaced || lacks_old_version {
+            return Delayable::Removals;
+        }
+        Delayable::IntactUnits
+    }
+
+    /// Whether this or the previous stream has sent a unit whose clusters may still be warming.
+    pub(super) fn has_given_up(&self) -> bool {
+        self.updates.has_given_up
+            || self
+                .restored
+                .as_ref()
+                .is_some_and(|clocks| clocks.has_given_up)
     }
 
     /// The version of the route configurations that the client may request. If the stream ends now, the client may have
@@ -112,25 +176,56 @@ impl Planner {
     /// The clocks of the running delays, including those of the previous stream that this one has not taken over yet.
     pub(crate) fn clocks(&self, client: &[impl ClientState], read: Option<Nonce>) -> Clocks {
         let mut clocks = self.restored.as_deref().cloned().unwrap_or_default();
-        clocks.had_clusters |= clusters_of(client).is_some();
         clocks.has_given_up =
-            self.updates.has_given_up || self.updates.warming.is_still_assumed(client, read);
+            self.has_given_up() || self.updates.warming.is_still_assumed(client, read);
         if !self.updates.waits.is_empty() {
             clocks.waits = self.updates.waits.clone();
         }
-        let mut types = self.config.iter().flat_map(|config| config.types().iter());
-        if let Some(clusters) = types.find(|of| is_cluster(of)) {
-            let own = self.removals.clocks();
-            let own = own.map(|(name, clock)| ((clusters.url().clone(), name.clone()), clock));
-            clocks.removals.extend(own.chain(self.drains.clocks()));
+        let Some(config) = &self.config else {
+            return clocks;
+        };
+        if let Some(clusters) = clusters_of(client) {
+            clocks.may_be_warming = clusters.oldest_in_flight().is_some();
+        }
+        let listeners = config.type_with(Draining::KeepsVersion);
+        let names_listeners = client.iter().any(|state| {
+            Some(state.resource_type().url()) == listeners && !state.subscription().is_wildcard()
+        });
+        clocks.cluster_stream = match self.cluster_stream {
+            // A gRPC client requests listeners first, and no route waits for its clusters anyway.
+            ClusterStream::Elsewhere if names_listeners => ClusterStream::Unknown,
+            ClusterStream::Requested => ClusterStream::Expected,
+            other => other,
+        };
+        if let Some(clusters) = config
+            .types()
+            .iter()
+            .find(|candidate| is_cluster(candidate))
+        {
+            for (name, clock) in self.removals.clocks() {
+                clocks
+                    .removals
+                    .insert((clusters.url().clone(), name.clone()), clock);
+            }
+            clocks.removals.extend(self.drains.clocks());
         }
         clocks
     }
 
     /// Sets the [clocks](Self::clocks) of the client's previous stream.
     pub(crate) fn restore_clocks(&mut self, clocks: Option<Box<Clocks>>) {
-        self.restored = clocks.filter(|_| self.config.is_some());
-        self.updates.has_given_up |= self.restored.as_ref().is_some_and(|of| of.has_given_up);
+        if let Some(clocks) = clocks
+            && self.config.is_some()
+        {
+            self.cluster_stream = clocks.cluster_stream;
+            self.restored = Some(clocks);
+        }
+    }
+
+    /// Forgets the transition of the previous stream. The stream of clusters remains, because it depends only on the bootstrap.
+    pub(crate) fn forget_previous_stream(&mut self) {
+        self.restored = None;
+        self.resume.routes = None;
     }
 
     /// The resources whose removal the previous stream delayed.
@@ -138,4 +233,15 @@ impl Planner {
         let keys = self.restored.iter().flat_map(|of| of.removals.keys());
         keys.filter_map(move |(of, name)| (of == url).then_some(name))
     }
+}
+
+/// The publication, with the sets that the client was sent in place of the published ones.
+fn as_delivered(cx: &Context<'_>) -> Snapshot {
+    let mut sets = Vec::new();
+    for client in &cx.types {
+        if let Some(sent) = client.delivered().base() {
+            sets.push((client.url().clone(), sent.clone()));
+        }
+    }
+    cx.target.with_sets(sets)
 }

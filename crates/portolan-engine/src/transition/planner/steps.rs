@@ -18,17 +18,18 @@ use crate::transition::plan::Plan;
 use crate::transition::resume::Delayable;
 use crate::transition::size::is_oversized;
 use crate::transition::units::{self, Knowledge};
-use crate::transition::warming::Need;
+use crate::transition::warming::{Need, Warming};
 use crate::transition::{Clocks, Status, empty_clusters, resumed_resources};
 
 impl Planner {
     /// Plans updates before removals, because each delayed update keeps the clusters of its previous version.
     pub(super) fn plan_transition(&mut self, cx: &Context<'_>, view: &dyn View, plan: &mut Plan) {
+        self.review_cluster_stream(cx);
         let has_new_type = self.has_new_type();
-        let delayable = match has_new_type {
-            true => self.read_claims(cx, view),
-            false => Delayable::All,
-        };
+        let mut delayable = Delayable::All;
+        if has_new_type {
+            delayable = self.read_claims(cx, view);
+        }
         if delayable == Delayable::Nothing {
             if !self.updates.any_subscribed() {
                 let all = (cx.cluster_type.url().clone(), "*".into());
@@ -48,13 +49,20 @@ impl Planner {
         let had = self.resume.clusters();
         let had = had.filter(|_| delayable == Delayable::IntactUnits);
         let had = had.unwrap_or(&clusters.from).clone();
-        let veto = (delayable == Delayable::Removals).then_some(Reconnect);
+        let veto = match delayable {
+            Delayable::Removals => Some(Reconnect),
+            _ => None,
+        };
         self.plan_updates(cx, (&clusters, &changes), &had, veto, plan);
         if veto.is_some() {
             self.updates.clear(cx, veto, plan);
         }
         // An unknown type has no previous versions to keep. `FormerUsers` counts it as a user of all clusters instead.
-        changes.retain(|change| !change.client.is_some_and(|of| self.resume.is_unknown(of)));
+        changes.retain(|change| {
+            !change
+                .client
+                .is_some_and(|client| self.resume.is_unknown(client))
+        });
         self.plan_removals(cx, &clusters, &changes, plan);
         if is_oversized(cx, &plan.permitted) {
             self.step_aside(cx, Oversized, plan);
@@ -125,10 +133,14 @@ impl Planner {
         veto: Option<StepAsideReason>,
         plan: &mut Plan,
     ) {
-        let (resume, baseline, sent) = (&self.resume, &self.baseline, self.permitted().cloned());
-        let reconnects = resume.is_running(cx.now) || clusters.client.is_none();
+        let resume = &self.resume;
+        let baseline = &self.baseline;
+        let awaited_request = self.awaited_request.as_deref();
+        let sent = self.permitted().cloned();
+        let resumes = resume.is_running(cx.now);
+        let reconnects = resumes || clusters.client.is_none();
         let spans_reconnect = reconnects || self.updates.spans_reconnect;
-        let units = |needs: &mut BTreeMap<Name, Need>| {
+        let units = |needs: &mut BTreeMap<Name, Need>, warming: &Warming| {
             // Endpoints on another stream follow the publications too.
             let endpoints = TypeChange::of_endpoints(cx, sent.as_ref());
             let old = units::previous(cx, changes.iter().chain([clusters]).chain(&endpoints));
@@ -136,9 +148,9 @@ impl Planner {
             let knowledge = resume.knowledge(cx, changes);
             let mut units = units::divide(cx, &pieces, changes, knowledge, spans_reconnect);
             if let Some(reason) = veto {
-                units
-                    .iter_mut()
-                    .for_each(|unit| unit.obstacle = Some(reason.into()));
+                for unit in &mut units {
+                    unit.obstacle = Some(reason.into());
+                }
                 return units;
             }
             let ground = Ground {
@@ -158,23 +170,28 @@ impl Planner {
             replaced.mark(cx, (&pieces, changes), affected, &mut units);
             for (name, need) in needs
                 .iter_mut()
-                .filter(|(_, of)| of.status != Status::Acked)
+                .filter(|(_, need)| need.status != Status::Acked)
             {
-                let users = || pieces.old_users([Piece::whole(clusters.url(), name.clone())]);
-                need.is_inherited = !reconnects
-                    && clusters.from.contains(name)
-                    && users().iter().any(|of| of.type_url != *clusters.url());
+                if !reconnects {
+                    need.is_inherited = had_other_user(&pieces, clusters, name);
+                } else if let (Some(awaited), Some(cluster)) =
+                    (awaited_request, clusters.to.get(name))
+                {
+                    // The client may get its clusters elsewhere. Then it has an older cluster, unless it lacks the endpoints.
+                    let has_endpoints =
+                        warming.endpoints_status(cx, cluster, true) == Status::Acked;
+                    need.is_inherited = has_endpoints && awaited.is_older_than_change(cx, cluster);
+                }
             }
             units
         };
         let nothing = Clocks::default();
         let restored = self.restored.as_deref().unwrap_or(&nothing);
-        let resumes = resume.is_running(cx.now);
         self.updates
-            .plan(cx, changes, (resumes, restored), units, plan);
+            .plan(cx, (clusters, changes), (resumes, restored), units, plan);
         self.updates.spans_reconnect = spans_reconnect && !self.updates.waits.is_empty();
         // A change that is sent before the client has requested all its types may belong to a unit with resources of those.
-        let is_sent = |of: &TypeChange<'_>| of.client.is_some() && !of.diff.is_empty();
+        let is_sent = |change: &TypeChange<'_>| change.client.is_some() && !change.diff.is_empty();
         self.updates.has_given_up |= self.updates.waits.is_empty()
             && changes.iter().any(is_sent)
             && resume.knowledge(cx, changes) == Knowledge::Arriving;
@@ -189,6 +206,7 @@ impl Planner {
         plan: &mut Plan,
     ) {
         let resumes = self.resume.is_running(cx.now);
+        let has_given_up = self.has_given_up();
         let restored = self.restored.take();
         let nothing = Clocks::default();
         let clocks = restored.as_deref().unwrap_or(&nothing);
@@ -225,7 +243,7 @@ impl Planner {
                 self.removals
                     .plan_endpoints(cx, clusters, &endpoints, resumes, plan);
             }
-        } else if holders.is_changing && !self.updates.has_given_up {
+        } else if holders.is_changing && !has_given_up {
             resumed_resources::keep_endpoints(cx, plan);
         }
         self.restored = restored;
@@ -234,10 +252,11 @@ impl Planner {
             && self.updates.waits.is_empty()
             && !self.is_delaying()
             && !is_keeping;
-        self.permitted = match is_over {
-            true => Permitted::All(plan.permitted.clone()),
-            false => Permitted::Part(plan.permitted.clone()),
-        };
+        if is_over {
+            self.permitted = Permitted::All(plan.permitted.clone());
+        } else {
+            self.permitted = Permitted::Part(plan.permitted.clone());
+        }
     }
 
     /// Permits a set for one type of referrers. Returns the sorted names that keep their previous state.
@@ -287,4 +306,13 @@ impl Planner {
         }
         kept
     }
+}
+
+/// Whether an earlier publication brought the cluster for another resource than a cluster.
+fn had_other_user(pieces: &Pieces<'_>, clusters: &TypeChange<'_>, name: &Name) -> bool {
+    if !clusters.from.contains(name) {
+        return false;
+    }
+    let users = pieces.old_users([Piece::whole(clusters.url(), name.clone())]);
+    users.iter().any(|user| user.type_url != *clusters.url())
 }

@@ -132,11 +132,13 @@ fn a_delayed_update_is_reported_once_despite_later_publications() {
     }
 }
 
-/// Empty endpoints count as intended: no route waits for others, but an event reports them.
+/// No request has a backend before, so the new route does not wait. An event reports its cluster.
 #[test]
-fn a_cluster_with_empty_endpoints_delays_no_route_and_is_reported() {
+fn a_cluster_with_empty_endpoints_delays_no_new_route_and_is_reported() {
     for kind in EnvoyMux::ALL {
-        let (source, mut pair) = serving(kind, routed_to("a"));
+        let mut unrouted = routed_to("a");
+        unrouted[3] = fixture::route("r", [""; 0]);
+        let (source, mut pair) = serving(kind, unrouted);
         let mut next = routed_to("b");
         next[1] = fixture::no_endpoints("b");
         publish(&source, next);

@@ -5,6 +5,7 @@ mod busy;
 mod constant_moves;
 mod delays;
 mod discovered;
+mod empty_clusters;
 mod events;
 mod grpc_model;
 mod harness;

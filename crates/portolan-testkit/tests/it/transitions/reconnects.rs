@@ -439,3 +439,36 @@ fn a_route_configuration_that_returns_to_its_acked_version_waits_for_its_cluster
         assert_eq!(pair.client.envoy.routes()["r2"], "to=a", "{kind:?}");
     }
 }
+
+/// The first SotW response repeats all clusters. Those that Envoy had cannot be the reason why its ACK is missing.
+#[test]
+fn a_move_during_a_restart_waits_for_a_slow_cluster_as_long_as_on_one_stream() {
+    let checked = || {
+        [
+            fixture::cluster("other").health_checked(),
+            fixture::endpoints("other", "1"),
+        ]
+    };
+    for kind in EnvoyMux::ALL {
+        let old = || routed_to("a").into_iter().chain(checked());
+        let (_, mut pair) = serving(kind, old());
+        let restarted = TestSource::new();
+        publish(&restarted, old());
+        // The cluster warms until its secret arrives.
+        let mut next = routed_to("b");
+        next[0] = fixture::cluster("b").uses_secret("late");
+        publish(&restarted, next.into_iter().chain(checked()));
+        pair.connect_to(&restarted);
+        pair.advance(secs(10));
+        assert_eq!(
+            pair.client.envoy.routes()["r"],
+            "to=a",
+            "{}",
+            pair.transcript()
+        );
+        restarted.put([fixture::secret("late")]);
+        pair.advance(secs(10));
+        assert_eq!(pair.client.envoy.routes()["r"], "to=b", "{kind:?}");
+        expect_no_faults(&pair);
+    }
+}
