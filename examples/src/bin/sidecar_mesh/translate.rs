@@ -1,73 +1,178 @@
-//! The model of the mesh, and its translator.
+//! The model of the mesh, and its translator. `docs/guide/service-mesh.md` explains it.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Table};
-use portolan::translator::NoSuchGroup;
+use portolan::translator::{MassDeletionGuard, NoSuchGroup};
 
 /// By name.
 pub(crate) const SERVICES: Table<Service> = Table::new("services");
-/// By node id.
+/// By the id of the workload, which is the name of its group.
 pub(crate) const WORKLOADS: Table<Workload> = Table::new("workloads");
+/// Who may call whom, by `destination/source`. Both are services.
+pub(crate) const PERMISSIONS: Table<()> = Table::new("permissions");
+/// By service.
+pub(crate) const CERTIFICATES: Table<Certificate> = Table::new("certificates");
+/// The trusted authorities in PEM format, by any name.
+pub(crate) const ROOTS: Table<String> = Table::new("roots");
 
 pub(crate) const SERVICE: Part = Part::new("service", service);
+pub(crate) const CALLERS: Part = Part::new("callers", callers);
+pub(crate) const CERTIFICATE: Part = Part::new("certificate", certificate);
+/// It has one key, `all`.
+pub(crate) const TRUST: Part = Part::new("trust", trust);
 
 #[derive(PartialEq)]
 pub(crate) struct Service {
     pub(crate) endpoints: Vec<SocketAddr>,
-    /// The sidecars use TLS, and verify the service with this file.
-    pub(crate) ca_file: Option<String>,
+    pub(crate) transport: Transport,
+}
+
+#[derive(PartialEq)]
+pub(crate) enum Transport {
+    /// The endpoints are the inbound listeners of sidecars, with mutual TLS.
+    Mesh,
+    /// The service is outside the mesh. With a file, the sidecars use TLS and verify the service with it.
+    External { ca_file: Option<String> },
 }
 
 #[derive(PartialEq)]
 pub(crate) struct Workload {
+    /// The service whose identity it has.
+    pub(crate) service: String,
+    /// `None` for a workload that only calls others.
+    pub(crate) inbound: Option<Inbound>,
     /// The port to which the application sends its requests, with the name of a service as the host.
-    pub(crate) port: u16,
-    /// The services that it may call.
+    pub(crate) outbound_port: u16,
+    /// The services that it calls.
     pub(crate) calls: Vec<String>,
 }
 
-/// Runs once for each changed service. All sidecars share the result.
+#[derive(PartialEq)]
+pub(crate) struct Inbound {
+    /// The sidecar listens here for other sidecars.
+    pub(crate) address: SocketAddr,
+    pub(crate) application: SocketAddr,
+}
+
+/// In PEM format, for the [`identity`] of a service.
+#[derive(PartialEq)]
+pub(crate) struct Certificate {
+    pub(crate) chain: String,
+    pub(crate) key: String,
+}
+
+pub(crate) fn identity(service: &str) -> String {
+    format!("spiffe://example.org/service/{service}")
+}
+
+/// A sidecar can lose its only cluster in a normal change, which the default guard would deny.
+pub(crate) fn guard() -> MassDeletionGuard {
+    MassDeletionGuard::default().with_never_empty([well_known::LISTENER])
+}
+
+/// Runs again if the workload changes, or if one of its services is added or removed, but not if a service changes.
+#[expect(clippy::ptr_arg, reason = "the key of a group is a `String`")]
+pub(crate) fn sidecar(
+    id: &String,
+    model: &Reader,
+    out: &mut SnapshotBuilder,
+) -> Result<(), BoxError> {
+    // A deleted workload gets nothing further, and so no renewed key.
+    let workload = model.get(WORKLOADS, id).ok_or(NoSuchGroup)?;
+    model.include(CERTIFICATE, &workload.service);
+    model.include(TRUST, "all");
+
+    if let Some(inbound) = &workload.inbound {
+        model.include(CALLERS, &workload.service);
+        // The filter allows nothing by itself. The routes have the permissions.
+        let manager =
+            build::http_connection_manager("inbound").with_filter("rbac", &build::rbac::<&str>([]));
+        let tls = build::downstream_tls("certificate").with_client_ca("roots");
+        let chain = build::http_filter_chain(&manager).with_tls(&tls);
+        out.add(&build::listener("inbound", inbound.address, [chain]))?
+            .add(&build::static_cluster("application", [inbound.application]))?;
+    }
+
+    let mut hosts = Vec::new();
+    for name in &workload.calls {
+        if model.contains(SERVICES, name) {
+            model.include(SERVICE, name);
+            hosts.push(build::virtual_host(
+                name,
+                [name],
+                [build::prefix_route("/", name)],
+            ));
+        }
+    }
+    let address = (Ipv4Addr::LOCALHOST, workload.outbound_port).into();
+    out.add(&build::http_listener("outbound", address, "outbound"))?
+        .add(&build::route_configuration("outbound", hosts))?;
+    Ok(())
+}
+
+/// Runs once for each changed service. Each sidecar calls its own secret `certificate`, so all of them share the result.
 fn service(name: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let service = model
         .get(SERVICES, name)
         .ok_or("there is no such service")?;
     let mut cluster = build::eds_cluster(name).with_outlier_detection(build::outlier_detection(5));
-    if let Some(ca_file) = &service.ca_file {
-        if !ca_file.starts_with('/') {
-            return Err(format!("the path {ca_file:?} is not absolute").into());
+    match &service.transport {
+        Transport::Mesh => {
+            let tls =
+                build::upstream_tls(identity(name), "roots").with_client_certificate("certificate");
+            cluster = cluster.with_tls(&tls);
         }
-        cluster = cluster.with_tls(&build::upstream_tls_from_file(name, ca_file));
+        Transport::External {
+            ca_file: Some(ca_file),
+        } => {
+            if !ca_file.starts_with('/') {
+                return Err(format!("the path {ca_file:?} is not absolute").into());
+            }
+            cluster = cluster.with_tls(&build::upstream_tls_from_file(name, ca_file));
+        }
+        Transport::External { ca_file: None } => {}
     }
     out.add(&cluster)?
         .add(&build::assignment(name, service.endpoints.iter().copied()))?;
     Ok(())
 }
 
-/// Runs again if the workload changes, or if one of its services is added or removed, but not if a service changes.
-#[expect(clippy::ptr_arg, reason = "the key of a group is a `String`")]
-pub(crate) fn sidecar(
-    node: &String,
-    model: &Reader,
-    out: &mut SnapshotBuilder,
-) -> Result<(), BoxError> {
-    let workload = model.get(WORKLOADS, node).ok_or(NoSuchGroup)?;
-    let mut hosts = Vec::new();
-    for name in workload
-        .calls
-        .iter()
-        .filter(|name| model.contains(SERVICES, name))
-    {
-        model.include(SERVICE, name);
-        hosts.push(build::virtual_host(
-            name,
-            [name],
-            [build::prefix_route("/", name)],
-        ));
+/// The permissions are in the routes, because Envoy applies new routes to open connections. A new listener would only get new ones.
+fn callers(service: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+    let prefix = format!("{service}/");
+    let sources = model
+        .keys(PERMISSIONS, &prefix)
+        .map(|key| &key[prefix.len()..]);
+    let policy = build::rbac_policy(sources.map(|source| build::authenticated(identity(source))));
+    let host = build::virtual_host(
+        "application",
+        ["*"],
+        [build::prefix_route("/", "application")],
+    )
+    .with_filter_config("rbac", &build::rbac_per_route([("callers", policy)]));
+    out.add(&build::route_configuration("inbound", [host]))?;
+    Ok(())
+}
+
+fn certificate(service: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+    let pem = model
+        .get(CERTIFICATES, service)
+        .ok_or("the service has no certificate")?;
+    out.add(&build::tls_certificate(
+        "certificate",
+        pem.chain.clone(),
+        pem.key.clone(),
+    ))?;
+    Ok(())
+}
+
+fn trust(_: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+    let roots = Vec::from_iter(model.entries(ROOTS, "").map(|(_, pem)| pem.as_str()));
+    if roots.is_empty() {
+        return Err("there is no root".into());
     }
-    let address = (Ipv4Addr::LOCALHOST, workload.port).into();
-    out.add(&build::http_listener("outbound", address, "outbound"))?
-        .add(&build::route_configuration("outbound", hosts))?;
+    out.add(&build::trusted_ca("roots", roots.join("\n")))?;
     Ok(())
 }

@@ -1,53 +1,18 @@
-//! Checks the translator of the example `sidecar_mesh` with two real Envoys.
-//!
-//! ```text
-//! cargo xtask interop
-//! ```
+//! Two sidecars call two services outside the mesh, and one of these becomes invalid.
 
-#[path = "../../../examples/src/bin/sidecar_mesh/translate.rs"]
-mod translate;
+use std::path::Path;
 
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
-use std::time::Duration;
-
-use clap::Parser;
 use portolan::prelude::*;
 use portolan::steering::{Steering, SteeringBuilder};
-use portolan::tracked::{Tables, Tracked};
-use portolan_tests::{
-    Backend, Bootstrap, Envoy, Runner, Selection, TestError, ensure, eventually, get, get_with,
-};
+use portolan::tracked::Tables;
+use portolan_tests::Authority;
+use portolan_tests::{Backend, Bootstrap, Envoy, TestError, ensure, eventually, get, get_with};
 use serde_json::Value;
 
-use crate::translate::{SERVICE, SERVICES, Service, WORKLOADS, Workload, sidecar};
+use crate::translate::{ROOTS, SERVICE, SERVICES, Service, Transport, WORKLOADS, Workload};
+use crate::{TIMEOUT, issue, serve};
 
-/// Only reached if a step fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Checks a tracked translator with real Envoys: changes, a failed part, a NACK, a quarantine, and the status of each service.
-#[derive(Debug, Parser)]
-struct Args {
-    /// The Envoy to start.
-    #[arg(long, value_name = "PATH")]
-    envoy: PathBuf,
-    #[command(flatten)]
-    selection: Selection,
-}
-
-fn main() -> ExitCode {
-    let args: &Args = Box::leak(Box::new(Args::parse()));
-    let mut runner = Runner::new(&args.selection);
-    runner.add("a failed or NACKed part stays local", async || {
-        failures(&args.envoy).await
-    });
-    runner.add("the status of a part shows its quarantine", async || {
-        quarantine(&args.envoy).await
-    });
-    runner.finish(1)
-}
-
-async fn failures(envoy: &Path) -> Result<(), TestError> {
+pub(crate) async fn stay_local(envoy: &Path) -> Result<(), TestError> {
     let mesh = Mesh::start(envoy, None).await?;
     let (old, new) = (&mesh.old, &mesh.new);
     mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await?;
@@ -70,7 +35,7 @@ async fn failures(envoy: &Path) -> Result<(), TestError> {
     mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await
 }
 
-async fn quarantine(envoy: &Path) -> Result<(), TestError> {
+pub(crate) async fn quarantine(envoy: &Path) -> Result<(), TestError> {
     let steering = Steering::builder().with_quarantine().with_quorum(2);
     let mesh = Mesh::start(envoy, Some(steering)).await?;
     let (old, new) = (&mesh.old, &mesh.new);
@@ -84,7 +49,9 @@ async fn quarantine(envoy: &Path) -> Result<(), TestError> {
 fn service(backend: &Backend, ca_file: Option<&str>) -> Service {
     Service {
         endpoints: vec![backend.address()],
-        ca_file: ca_file.map(str::to_owned),
+        transport: Transport::External {
+            ca_file: ca_file.map(str::to_owned),
+        },
     }
 }
 
@@ -99,28 +66,26 @@ struct Mesh {
 
 impl Mesh {
     async fn start(envoy: &Path, steering: Option<SteeringBuilder>) -> Result<Self, TestError> {
-        let mut builder = ControlPlane::builder(NodeId::default(), Tracked::new(sidecar));
-        if let Some(steering) = steering {
-            builder = builder.with_steering(steering);
-        }
+        let (plane, server) = serve(steering)?;
         let mut mesh = Self {
-            plane: builder.start(),
+            plane,
             sidecars: Vec::new(),
             old: Backend::start("old").await?,
             new: Backend::start("new").await?,
         };
+        let authority = Authority::default();
+        let secrets = |model: &mut Tables| {
+            model.insert(ROOTS, "first", authority.pem());
+            issue(model, &authority, "web");
+        };
+        mesh.plane.edit(secrets).await?;
         mesh.set([service(&mesh.old, None), service(&mesh.old, None)])
             .await?;
-        let incoming = Incoming::bind("127.0.0.1:0")?;
-        let server = incoming.local_addr()?;
-        tokio::spawn(
-            mesh.plane
-                .serve(incoming)
-                .until(std::future::pending::<()>()),
-        );
         for (id, bootstrap) in [("sotw", Bootstrap::SOTW), ("delta", Bootstrap::DELTA)] {
             let workload = Workload {
-                port: 0,
+                service: "web".to_owned(),
+                inbound: None,
+                outbound_port: 0,
                 calls: NAMES.map(str::to_owned).into(),
             };
             mesh.plane
