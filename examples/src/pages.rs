@@ -27,6 +27,15 @@ mod message_types {}
 #[doc = include_str!("../../docs/guide/multi-tenant-gateway.md")]
 mod multi_tenant_gateway {}
 
+#[doc = include_str!("../../docs/guide/replace-an-ads-server.md")]
+mod replace_an_ads_server {}
+
+#[doc = include_str!("../../docs/guide/service-mesh.md")]
+mod service_mesh {}
+
+#[doc = include_str!("../../docs/reference/metrics.md")]
+mod metrics {}
+
 #[doc = include_str!("../../docs/guide/steering.md")]
 mod steering {}
 
