@@ -250,6 +250,18 @@ tests:
     - exp_labels: { severity: warning, cause: part_failed }
       exp_annotations: { summary: "2 groups have an object that cannot be translated: part_failed" }
   - { alertname: PortolanPartFails, eval_time: 60m }
+- name: the nodes of a deleted workload stay connected
+  interval: 1m
+  input_series:
+  - { series: 'portolan_stuck_groups{cause="no_such_group"}', values: 0x9 2x19 0x40 }
+  alert_rule_test:
+  - { alertname: PortolanNodesWithoutGroup, eval_time: 19m }
+  - alertname: PortolanNodesWithoutGroup
+    eval_time: 20m
+    exp_alerts:
+    - exp_labels: { severity: warning }
+      exp_annotations: { summary: "2 groups have nodes, but are not in the model" }
+  - { alertname: PortolanNodesWithoutGroup, eval_time: 60m }
 - name: a change stays unpublished
   interval: 1m
   input_series:

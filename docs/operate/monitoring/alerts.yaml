@@ -89,6 +89,13 @@ groups:
     labels: { severity: warning }
     annotations:
       summary: "{{ $value }} groups have an object that cannot be translated: {{ $labels.cause }}"
+  # A proxy usually outlives its workload by some seconds.
+  - alert: PortolanNodesWithoutGroup
+    expr: max(portolan_stuck_groups{cause="no_such_group"}) > 0
+    for: 10m
+    labels: { severity: warning }
+    annotations:
+      summary: "{{ $value }} groups have nodes, but are not in the model"
   # Also fires if the translations are too slow for the changes, or if the cause keeps changing.
   - alert: PortolanChangeUnpublished
     expr: max by (job, namespace) (portolan_unpublished_change_age_seconds) > 600
