@@ -27,6 +27,7 @@ mod metadata;
 mod minimal;
 mod mistakes;
 mod msrv;
+mod other_dependencies;
 mod package;
 mod page;
 mod program;

@@ -233,8 +233,11 @@ impl XdsServer {
     /// status, after the response that is already on its way. Use it if a certificate was revoked, or if a node has to move
     /// to another group.
     ///
-    /// `is_meant` receives each discovery stream, LRS stream and `Fetch` call that has sent its node. A stream that has not started yet
-    /// has no group. Clients reconnect, so change your [`Admission`](crate::Admission) check first to keep them out.
+    /// `is_meant` receives each discovery stream, LRS stream and `Fetch` call that has sent its node, with the values that
+    /// admission has attached so far. Clients reconnect, so change your [`Admission`](crate::Admission) check first to keep them out.
+    ///
+    /// A stream that has not started yet has no group. Unless the error is [`unavailable`](StreamError::unavailable), each such
+    /// stream therefore passes admission again before its first response. The result does not count these streams.
     ///
     /// ```
     /// use portolan_core::StreamError;

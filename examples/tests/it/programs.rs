@@ -123,6 +123,8 @@ fn sidecar_mesh() {
             "service-0: ACKed by 1 of 1 nodes",
             "kept: service \"service-1\": the path \"ca.pem\" is not absolute",
             "pod-0 received the endpoints of service-0",
+            "permission revoked: 2 sidecars affected",
+            "pod-0: the model has no such group",
         ]
     );
 }
