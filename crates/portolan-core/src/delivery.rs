@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{Generation, GroupKey, Node, TurnEnd, TypeUrl, Version};
 
-/// The progress of one response on one stream.
+/// *For implementers:* The progress of one response on one stream.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Delivery<'a> {
@@ -44,7 +44,7 @@ impl<'a> Delivery<'a> {
     }
 }
 
-/// The state of a response.
+/// *For implementers:* The state of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DeliveryOutcome<'a> {
@@ -56,7 +56,7 @@ pub enum DeliveryOutcome<'a> {
     Nacked(&'a str),
 }
 
-/// A stream has no response left to send for a publication, and its client has ACKed or NACKed all of them.
+/// *For implementers:* A stream has no response left to send for a publication, and its client has ACKed or NACKed all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settlement {
     generation: Generation,
@@ -99,7 +99,7 @@ pub trait Standing: Debug + Send + Sync + RefUnwindSafe {
     }
 }
 
-/// The number of a view. A cache never uses a number twice.
+/// *For implementers:* The number of a view. A cache never uses a number twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ViewId(u64);
 
@@ -117,7 +117,7 @@ impl ViewId {
     }
 }
 
-/// Receives the progress of each stream in a group. A cache forwards the events that it receives through
+/// *For implementers:* Receives the progress of each stream in a group. A cache forwards the events that it receives through
 /// [`View`](crate::View).
 ///
 /// The calls for one view are sequential: `opened` is the first and `closed` the last. Calls for different views can

@@ -2,7 +2,7 @@ use std::fmt::Debug;
 
 use crate::{GroupKey, Node, Peer};
 
-/// Is notified when a group gets its first node and when it loses the last one. The calls run in the task of a stream
+/// *For implementers:* Is notified when a group gets its first node and when it loses the last one. The calls run in the task of a stream
 /// and must not block.
 pub trait GroupObserver<K: GroupKey>: Debug + Send + Sync {
     /// `node` opened the first stream of the group, on a connection from `peer`.

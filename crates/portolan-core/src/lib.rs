@@ -63,13 +63,11 @@ mod xdstp;
 pub use compat::{Refusal, RefusalKind};
 #[doc(hidden)]
 pub use delivery::Standing;
-/// *For implementers.*
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use delivery_record::RejectedResource;
 #[doc(hidden)]
 pub use delivery_record::{Blame, DeliveryRecord, MissingSecret};
 pub use error::ResourceError;
-/// *For implementers.*
 pub use group_observer::GroupObserver;
 #[doc(hidden)]
 pub use log_limit::LogLimit;
@@ -87,7 +85,6 @@ pub use peer_queue::{PeerQueue, QueuePlace};
 pub use pool::Pool;
 #[doc(hidden)]
 pub use references::NoReferences;
-/// *For implementers.*
 pub use references::{Facts, ReadyWhen, Reference, References, SourceId, Strength};
 #[doc(hidden)]
 pub use resource::EntryForm;
@@ -95,7 +92,6 @@ pub use resource::EntryForm;
 pub use resource::{Identity, empty_entry};
 pub use resource::{Resource, ResourceBuilder};
 pub use resource_failure::{FailureCode, ResourceFailure};
-/// *For implementers.*
 pub use resource_set::Selection;
 pub use resource_set::{Diff, ResourceSet, ResourceSetEdit};
 #[doc(hidden)]
@@ -108,11 +104,10 @@ pub use resource_type::{
 pub use secret_text::{REDACTED, text_without_secrets, without_secrets};
 pub use snapshot::{Coverage, Generation, Publication, Referrer, Snapshot, SnapshotBuilder};
 pub use snapshot_writer::Published;
-/// *For implementers.*
+/// *For implementers* of a cache that a publish loop writes to.
 pub use snapshot_writer::SnapshotWriter;
 #[doc(hidden)]
 pub use snapshot_writer::Withheld;
-/// *For implementers.*
 pub use source::{Announced, Source, SubscriptionChange, TurnEnd, View};
 pub use stream_error::{StreamError, StreamErrorKind};
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::{Name, TypeUrl};
 
-/// Reads references to other resources from the body of a resource.
+/// *For implementers:* Reads references to other resources from the body of a resource.
 ///
 /// The core and engine crates cannot decode messages, so another crate implements this trait. Each resource is read
 /// only once ([`Resource::facts`](crate::Resource::facts)), so the result must depend only on the arguments. If the
@@ -37,7 +37,7 @@ impl References for NoReferences {
     }
 }
 
-/// The references of a resource, and the condition under which it is ready.
+/// *For implementers:* The references of a resource, and the condition under which it is ready.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     references: Box<[Reference]>,
@@ -112,7 +112,7 @@ impl Facts {
     }
 }
 
-/// One reference from a resource to another.
+/// *For implementers:* One reference from a resource to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
     target: TypeUrl,
@@ -223,7 +223,7 @@ impl Reference {
     }
 }
 
-/// Identifies a `ConfigSource` by its content, within this process.
+/// *For implementers:* Identifies a `ConfigSource` by its content, within this process.
 ///
 /// Envoy stores secrets, extension configurations and scoped routes separately for each name and `ConfigSource`, see
 /// [`ResourceType::with_per_source`](crate::ResourceType::with_per_source).
@@ -241,7 +241,7 @@ impl SourceId {
     }
 }
 
-/// Whether a resource works without another one.
+/// *For implementers:* Whether a resource works without another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Strength {
@@ -251,7 +251,7 @@ pub enum Strength {
     Hard,
 }
 
-/// The condition under which a client can use a resource.
+/// *For implementers:* The condition under which a client can use a resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadyWhen {

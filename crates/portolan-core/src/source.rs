@@ -8,7 +8,7 @@ use crate::{
     Standing, StreamError, TypeUrl,
 };
 
-/// Provides resources to a server. It is usually the reading side of a cache.
+/// *For implementers:* Provides resources to a server. It is usually the reading side of a cache.
 ///
 /// The server only uses this interface, so you can implement your own sources.
 pub trait Source: Debug + Send + Sync {
@@ -36,7 +36,7 @@ pub trait Source: Debug + Send + Sync {
     fn register_announcer(&self, waker: Waker);
 }
 
-/// The result of [`Source::announce`].
+/// *For implementers:* The result of [`Source::announce`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Announced {
@@ -46,7 +46,7 @@ pub enum Announced {
     More,
 }
 
-/// A source as one stream sees it.
+/// *For implementers:* A source as one stream sees it.
 pub trait View: Debug + Send {
     /// The newest publication, or `None` if there is none. In that case, clients keep their resources, whereas an empty
     /// snapshot deletes them. This method must be cheap.
@@ -106,7 +106,7 @@ pub trait View: Debug + Send {
     }
 }
 
-/// The state of a stream that has no response to send, see [`View::turn_ended`].
+/// *For implementers:* The state of a stream that has no response to send, see [`View::turn_ended`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct TurnEnd<'a> {
@@ -157,7 +157,7 @@ impl<'a> TurnEnd<'a> {
     }
 }
 
-/// A change of a client's subscription to one type.
+/// *For implementers:* A change of a client's subscription to one type.
 ///
 /// In delta, a name can match several resources: the one with this name, those with this
 /// [alias](crate::Resource::aliases), and the members if it is a [glob](Name::is_glob). A source that notifies streams

@@ -269,13 +269,12 @@ pub use confirm_deletion::{ConfirmError, DeletionId};
 #[cfg(feature = "consistency")]
 pub use consistency::Inconsistent;
 pub use debounce::DebounceConfig;
-/// *For implementers.*
 pub use delivery_tracker::DeliveryTracker;
 pub use delivery_tracker::{NodeOutcome, Rejection, WaitScope};
 pub use difference::{Names, TypeDiff};
 pub use endpoint_loss::EndpointLoss;
 pub use gate::{Gate, GateError, Proposal};
-/// *For implementers.*
+/// *For implementers* who connect a cache to the publish loop themselves.
 pub use group_watch::{GroupWatch, WatchedGroups};
 pub use malformed::MalformedResource;
 #[doc(hidden)]
@@ -287,7 +286,7 @@ pub use model_source::{Feed, Follower, ModelSource, Polled, ReadError, SourceSta
 pub use no_such_group::NoSuchGroup;
 pub use past_denial::PastDenial;
 pub use publish_error::PublishError;
-/// *For implementers.*
+/// *For implementers* who run the publish loop without a `ControlPlane`.
 pub use publish_loop::PublishLoop;
 pub use publish_loop::PublishLoopBuilder;
 pub use publisher::{Closed, Publisher};

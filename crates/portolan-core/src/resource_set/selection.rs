@@ -10,7 +10,7 @@ use crate::{EntryForm, References, Resource};
 /// Minimum size of a separate piece. For smaller pieces, HTTP/2 frames cost more than copying.
 const MIN_PART: usize = 16 * 1024;
 
-/// The resources and errors in a response. All streams that send the same selection share its encoded bytes.
+/// *For implementers:* The resources and errors in a response. All streams that send the same selection share its encoded bytes.
 #[derive(Clone, Debug)]
 pub struct Selection(Picked);
 

@@ -38,7 +38,7 @@ use self::wait::PendingGroups;
 pub(crate) use self::wait::Wait;
 use crate::tracked::PartStatus;
 
-/// Tracks the publication that each stream of each group has settled on, so that
+/// *For implementers:* Tracks the publication that each stream of each group has settled on, so that
 /// [`Publisher::wait`](crate::Publisher::wait) can wait until nodes have ACKed a model. It is a
 /// [delivery sink](DeliverySink) of the cache.
 ///
