@@ -396,7 +396,7 @@ impl<C: Client> Pair<C> {
         let type_url = type_of(&request, &self.setup.scope);
         stream
             .view
-            .requested(type_url.as_str(), request.has_versions());
+            .requested_with(type_url.as_str(), request.versions());
         stream.invariants.requested(type_url);
         if let Err(error) = stream.session.handle_request(request) {
             self.transcript.note(&error);
