@@ -23,7 +23,7 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
         crate::node_hash::group_name(group)
     }
 
-    /// The publisher has its first model. From now on, each group with a stream gets `set` or one of the three calls below.
+    /// The publisher has its first model. From now on, each group with a stream gets `set` or one of the calls below.
     #[doc(hidden)]
     fn model_arrived(&self) {}
 
@@ -31,7 +31,12 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
     #[doc(hidden)]
     fn translation_failed(&self, _group: &K) {}
 
-    /// A translation of the group ended without a publication for another reason: a gate, a panic or the deadline.
+    /// A translation of the group has passed the gates. Its snapshot is set, or equals the last one.
+    #[doc(hidden)]
+    fn publication_accepted(&self, _group: &K) {}
+
+    /// A translation of the group ended without a publication for another reason: a gate, a panic or the deadline. If endpoints pass
+    /// the denial, this call also precedes their `set`.
     #[doc(hidden)]
     fn publication_denied(&self, _group: &K) {}
 

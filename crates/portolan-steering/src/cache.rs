@@ -140,6 +140,15 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
         (group.served()? != group.target()?.id).then(|| group.generation.next())
     }
 
+    fn publication_accepted(&self, group: &H::Key) {
+        let name = self.writer.group_name(group);
+        if let Some(driver) = self.steering.groups.find(&name, group)
+            && driver.group().config_confirmed()
+        {
+            driver.change(|_| ());
+        }
+    }
+
     fn publication_denied(&self, group: &H::Key) {
         if let Some(driver) = self
             .steering

@@ -14,6 +14,7 @@
 //! | `Fail`, `Nacked` | nothing | `Rollback` until the model changes | nothing | nothing |
 //! | `Conclude` | nothing | as `Complete` or `Fail`, by the answers | nothing | nothing |
 //! | `Repeat` | nothing | nothing | *start*, if `Nacked` caused the rollback | nothing |
+//! | `CatchUp` | `Rollout` | nothing | nothing | nothing |
 //! | `Replace` | nothing | *start*, overtaking | nothing | nothing |
 //!
 //! *Start* leads to `Rollback` if the model is denied, to `Rollout` if there is a plan and the model differs from `base`, and
@@ -29,7 +30,7 @@
 //!   must arrive where the store will.
 //! - **A repeated or late change of a rollout has no effect.** All replicas judge, so each of them may propose the same change. It
 //!   names its target, and its step or place.
-//! - **`base` only moves forward to a configuration that completed its steps**, if there is a plan. It is what a failure returns to.
+//! - **`base` only moves forward to a configuration that completed its steps**, if the group has a plan and nodes. A failure returns to it.
 //! - **No model starts a rollout of a denied configuration.** A replica that lags behind reports the bad model late.
 //! - **The times of the events increase.** They show which of two states is newer after a store has lost data.
 
@@ -39,6 +40,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use crate::config::{ConfigId, Target};
+pub(crate) use crate::decision_change::{DecisionChange, Until};
 use crate::event::{Event, EventKind, StoredEvent};
 use crate::order::Order;
 use crate::quarantine::{Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, Suspect};
@@ -47,17 +49,6 @@ use crate::rollout::{Report, Rollout, RolloutChange};
 
 const MAX_DENIED: usize = 64;
 const MAX_EVENTS: usize = 16;
-
-/// The end of a rollback.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum Until {
-    /// The rollback ends when the model has another [configuration](crate), or when it is released.
-    ModelChanges,
-    /// Only [`Steering::release`](crate::Steering::release) ends the rollback.
-    Released,
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Decisions {
@@ -87,6 +78,9 @@ pub(crate) struct Decisions {
     /// Set while NACKs are the cause of the rollback. An earlier release drops it, and the group then waits for its next model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     nacked: Option<Nacked>,
+    /// Set while a failed rollout is the cause of the rollback. An earlier release drops it, and the rollback then binds all nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_failed_rollout: bool,
 }
 
 /// A rollout that failed because of NACKs.
@@ -111,56 +105,6 @@ pub(crate) enum Phase {
     /// A phase of a newer release. It is written back unchanged.
     #[serde(untagged)]
     Unknown(serde_json::Value),
-}
-
-/// A replica applies a change to the newest decisions in the store, which may differ from those that it has seen.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum DecisionChange {
-    /// The model of a replica changed.
-    Model(Target),
-    Rollback {
-        from: ConfigId,
-        to: ConfigId,
-        until: Until,
-        #[serde(default)]
-        warning: Option<String>,
-    },
-    Release(Target),
-    /// Has no effect unless this configuration is being rolled out.
-    Rollout(ConfigId, RolloutChange),
-    Quarantine(QuarantineChange),
-    /// The model of a replica no longer has the invalid part.
-    Retire(Finding),
-    /// The model of a replica still has the part of a retired suspect.
-    Restore(Box<Suspect>),
-    /// The first model of the group is in a cohort, so the nodes may have a configuration that this replica never had.
-    Enter(ConfigId),
-    /// This failed cohort was released.
-    Retry(ConfigId, Target),
-    /// Repeats the rollout that began at this time, because the cause of its NACKs is quarantined or in other groups.
-    Repeat {
-        began: Option<SystemTime>,
-        replica: u64,
-    },
-    FleetRollback {
-        order: Order,
-        from: ConfigId,
-        to: ConfigId,
-    },
-    /// The orders up to this id were released.
-    FleetRelease(u64, Target),
-    /// A command with its author and reason.
-    Requested(String, Box<Self>),
-}
-
-impl DecisionChange {
-    /// The change without its author.
-    pub(crate) fn bare(&self) -> &Self {
-        match self {
-            Self::Requested(_, change) => change,
-            _ => self,
-        }
-    }
 }
 
 impl Decisions {
@@ -207,6 +151,10 @@ impl Decisions {
 
     pub(crate) fn nacked(&self) -> Option<&Nacked> {
         self.nacked.as_ref()
+    }
+
+    pub(crate) fn has_failed_rollout(&self) -> bool {
+        self.has_failed_rollout && matches!(self.phase, Phase::Rollback { .. })
     }
 
     /// Whether these decisions, which were never stored, are better than the record that another replica has created.
@@ -280,6 +228,7 @@ impl Decisions {
             DecisionChange::Retire(finding) => self.retire(finding, at),
             DecisionChange::Restore(suspect) => self.restore(suspect),
             DecisionChange::Enter(to) => self.enter(*to),
+            DecisionChange::CatchUp { to, base } => self.catch_up(*to, *base),
             DecisionChange::Repeat { began, replica } => self.repeat(*began, *replica),
             DecisionChange::FleetRollback { order, from, to } => {
                 self.follow_order(order, *from, *to, at)
@@ -391,6 +340,17 @@ impl Decisions {
         vec![(EventKind::RolloutStarted, text)]
     }
 
+    fn catch_up(&mut self, to: ConfigId, base: ConfigId) -> Vec<(EventKind, String)> {
+        if self.phase != Phase::Follow || self.base == Some(to) {
+            return Vec::new();
+        }
+        self.model = Some(to);
+        self.base = Some(base);
+        self.phase = Phase::Rollout(Rollout::new(to));
+        let text = format!("rollout of {to} started");
+        vec![(EventKind::RolloutStarted, text)]
+    }
+
     /// Releases the newest model of all replicas. The replica that is first to follow the fleet may lag behind.
     fn resume(&mut self, target: Target) -> Vec<(EventKind, String)> {
         let id = self.model.unwrap_or(target.id);
@@ -450,8 +410,9 @@ impl Decisions {
             ..
         } = target;
         let is_denied = self.denied.contains(&id);
-        (self.failed_in, self.nacked) = (None, None);
-        let (mut events, mut next) = (Vec::new(), Rollout::new(id));
+        self.forget_failure();
+        let mut events = Vec::new();
+        let mut next = Rollout::new(id);
         match std::mem::take(&mut self.phase) {
             Phase::Rollout(rollout) => {
                 let text = format!("rollout of {} overtaken by {id}", rollout.to);
@@ -556,6 +517,7 @@ impl Decisions {
         let reason = format!("rollout of {to} failed in step {}: {reason}", step + 1);
         self.deny(to);
         let (_, text) = self.hold(Until::ModelChanges, Reason::of_group(reason));
+        self.has_failed_rollout = true;
         vec![(EventKind::RolloutFailed, text)]
     }
 
@@ -565,9 +527,15 @@ impl Decisions {
             Some(ConfigId::UNKNOWN) => format!("the model is withheld: {}", reason.text()),
             _ => format!("rolled back to {base}: {}", reason.text()),
         };
-        (self.failed_in, self.nacked) = (None, None);
+        self.forget_failure();
         self.phase = Phase::Rollback { until, reason };
         (EventKind::RolledBack, text)
+    }
+
+    fn forget_failure(&mut self) {
+        self.failed_in = None;
+        self.nacked = None;
+        self.has_failed_rollout = false;
     }
 
     fn deny(&mut self, id: ConfigId) {

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -107,14 +108,28 @@ impl Groups {
             .collect()
     }
 
-    pub(crate) fn damage(&self) -> Option<Hold> {
-        let (reason, since) = self.stores.disk.as_ref()?.damage()?;
-        Some(Hold {
+    /// The problems that the start has found in the file.
+    pub(crate) fn holds_of_disk(&self) -> Vec<Hold> {
+        let mut holds = Vec::new();
+        let Some(disk) = &self.stores.disk else {
+            return holds;
+        };
+        let hold = |cause, (reason, since)| Hold {
             group: String::new(),
-            cause: HoldCause::StoreDamaged,
+            cause,
             reason,
             since,
-        })
+        };
+        // A lost rollback can only concern the configurations that the source had at the start.
+        if !self.stores.has_new_config.load(Ordering::Relaxed)
+            && let Some(loss) = disk.loss()
+        {
+            holds.push(hold(HoldCause::StoreFailed, loss));
+        }
+        if let Some(damage) = disk.damage() {
+            holds.push(hold(HoldCause::StoreDamaged, damage));
+        }
+        holds
     }
 
     /// The group of a key with this name. Creates it if there is none.
@@ -247,6 +262,16 @@ impl Groups {
         if let Some(driver) = oldest.flatten().and_then(|(name, _)| self.get(&name)) {
             driver.clear_if(Removal::Unused, Group::is_only_history);
             lock(&self.state).remove_if_unused(&driver.name);
+        }
+    }
+
+    /// Stores that the groups with nodes are in use. After a crash, the next process would not know that.
+    fn renew_uses(&self) {
+        for driver in self.all() {
+            let mut group = driver.group();
+            if !group.streams.is_empty() && group.note_use() {
+                driver.wake();
+            }
         }
     }
 
@@ -387,7 +412,10 @@ async fn expire(groups: Weak<Groups>) {
                 "cannot renew or delete old decisions"
             );
         }
-        spawn_blocking(move || groups.expire_restored());
+        spawn_blocking(move || {
+            groups.renew_uses();
+            groups.expire_restored();
+        });
     }
 }
 

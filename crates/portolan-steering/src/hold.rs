@@ -18,7 +18,7 @@ pub struct Hold {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum HoldCause {
-    /// The disk or the decision store returns errors, or lacks a configuration.
+    /// The disk or the decision store returns errors, lacks a configuration, or may have lost decisions.
     StoreFailed,
     /// A write to the disk takes long. Endpoints, secrets and runtime layers go ahead, and the configuration waits.
     StoreSlow,

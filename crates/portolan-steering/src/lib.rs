@@ -44,10 +44,12 @@
 mod archive;
 mod builder;
 mod cache;
+mod clock;
 mod compose;
 mod config;
 mod config_types;
 mod coordinator;
+mod decision_change;
 mod decisions;
 mod driver;
 mod event;
@@ -80,7 +82,7 @@ pub use crate::archive::PastUpdate;
 pub use crate::builder::SteeringBuilder;
 pub use crate::cache::SteeredCache;
 pub use crate::config::{ConfigId, InvalidConfigId};
-pub use crate::decisions::Until;
+pub use crate::decision_change::Until;
 pub use crate::event::{Event, EventKind};
 pub use crate::fleet::{
     FleetRollbackPreview, FleetRollbackStatus, FleetStatus, GroupRollback, SharedRollout,

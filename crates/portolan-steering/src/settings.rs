@@ -2,12 +2,11 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
 use portolan_core::{Node, Peer, References};
 use portolan_references::EnvoyReferences;
-use tokio::time::Instant;
 
+use crate::clock::Clock;
 use crate::config::{ConfigId, Target};
 use crate::config_types::ConfigTypes;
 use crate::plan::RolloutPlan;
@@ -82,25 +81,7 @@ impl Default for Settings {
             references: Arc::new(EnvoyReferences::default()),
             is_shared: false,
             replica: RandomState::new().hash_one(()),
-            clock: Clock(Instant::now(), SystemTime::now()),
+            clock: Clock::start(),
         }
-    }
-}
-
-/// Tokio's clock, which never goes back.
-#[derive(Debug)]
-pub(crate) struct Clock(Instant, SystemTime);
-
-impl Clock {
-    pub(crate) fn elapsed(&self) -> Duration {
-        self.0.elapsed()
-    }
-
-    pub(crate) fn time(&self) -> SystemTime {
-        self.time_at(self.elapsed())
-    }
-
-    pub(crate) fn time_at(&self, elapsed: Duration) -> SystemTime {
-        self.1 + elapsed
     }
 }

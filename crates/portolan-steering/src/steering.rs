@@ -85,6 +85,14 @@ impl Steering {
         driver.map_or_else(Vec::new, |driver| driver.group().placed_nodes())
     }
 
+    /// Whether a group has had a node within the time for which it keeps its history.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn was_used_recently(&self, group: &str) -> bool {
+        let driver = self.groups.get(group);
+        driver.is_some_and(|driver| driver.group().was_used_recently())
+    }
+
     /// Empty without a rollout plan.
     #[doc(hidden)]
     #[must_use]
@@ -139,24 +147,24 @@ impl Steering {
     /// [`statuses`](Self::statuses).
     #[must_use]
     pub fn holds(&self) -> Vec<Hold> {
-        let drivers = self.groups.all().into_iter();
-        let of_groups = drivers.flat_map(|driver| driver.group().holds(&driver.name));
-        let mut holds: Vec<_> = self.groups.damage().into_iter().chain(of_groups).collect();
-        let is_reported = holds
+        let mut of_groups = Vec::new();
+        for driver in self.groups.all() {
+            of_groups.extend(driver.group().holds(&driver.name));
+        }
+        let mut holds = Vec::new();
+        let is_reported = of_groups
             .iter()
             .any(|hold| hold.cause == HoldCause::StoreFailed);
-        if let Some((reason, since)) = self.groups.fleet.error().filter(|_| !is_reported) {
-            let (group, cause) = (String::new(), HoldCause::StoreFailed);
-            holds.insert(
-                0,
-                Hold {
-                    group,
-                    cause,
-                    reason,
-                    since,
-                },
-            );
+        if !is_reported && let Some((reason, since)) = self.groups.fleet.error() {
+            holds.push(Hold {
+                group: String::new(),
+                cause: HoldCause::StoreFailed,
+                reason,
+                since,
+            });
         }
+        holds.extend(self.groups.holds_of_disk());
+        holds.append(&mut of_groups);
         holds
     }
 
@@ -468,7 +476,7 @@ impl Steering {
         let driver = self.driver(name)?;
         driver.change(|group| {
             let target = group
-                .target()
+                .target_of_release()
                 .ok_or_else(|| SteeringError::UnknownGroup(name.to_owned()))?;
             for change in changes(group, target)? {
                 group.command(match &self.requester {

@@ -1,4 +1,5 @@
 use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use portolan_core::LogLimit;
@@ -17,6 +18,8 @@ pub(crate) struct Stores {
     pub(crate) records: Records,
     pub(crate) disk: Option<Box<dyn ArchiveStore>>,
     pub(crate) secrets: Secrets,
+    /// Whether the configuration of a group has changed since its first model in this process.
+    pub(crate) has_new_config: AtomicBool,
     /// An error of a store, or a setting, affects all groups.
     log: Mutex<LogLimit>,
     /// One model can cause an event in each group. Lines of level INFO and WARN have separate limits.
@@ -33,6 +36,7 @@ impl Stores {
             records,
             disk,
             secrets,
+            has_new_config: AtomicBool::new(false),
             log: Mutex::default(),
             event_logs: Default::default(),
         }

@@ -54,6 +54,9 @@ impl View for SteeredView {
         let snapshot = group.load(self.id);
         let is_cached = |own: &Snapshot| own.id() == publication.snapshot().id();
         group.note_loaded(self.id, snapshot.as_ref().is_some_and(is_cached));
+        if group.needs_catch_up() {
+            self.driver.wake();
+        }
         Some(publication.variant(snapshot?))
     }
 

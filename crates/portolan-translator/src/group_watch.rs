@@ -23,6 +23,8 @@ pub(crate) enum GroupChange<G> {
     /// The address is that of the first node.
     Added(G, Option<SocketAddr>),
     Removed(G),
+    /// The group has no nodes, and needs neither the linger time nor its last known good snapshot.
+    Abandoned(G),
 }
 
 #[derive(Debug)]
@@ -35,6 +37,7 @@ struct Shared<G> {
 struct State<G> {
     entries: BTreeMap<G, Entry>,
     changed: BTreeSet<G>,
+    abandoned: BTreeSet<G>,
     closed: bool,
 }
 
@@ -90,6 +93,7 @@ impl<G: GroupKey> WatchedGroups<G> {
             state: Mutex::new(State {
                 entries: BTreeMap::new(),
                 changed: BTreeSet::new(),
+                abandoned: BTreeSet::new(),
                 closed: false,
             }),
             changed: Notify::new(),
@@ -120,6 +124,11 @@ impl<G: GroupKey> WatchedGroups<G> {
                 (false, false) => {}
             }
         }
+        for group in std::mem::take(&mut state.abandoned) {
+            if !state.entries.contains_key(&group) {
+                changes.push(GroupChange::Abandoned(group));
+            }
+        }
         changes
     }
 
@@ -135,6 +144,15 @@ impl<G> Drop for WatchedGroups<G> {
         state.closed = true;
         state.entries.clear();
         state.changed.clear();
+        state.abandoned.clear();
+    }
+}
+
+impl<M, G: GroupKey, D> crate::Publisher<M, G, D> {
+    /// Forgets a group that has no nodes and is not registered. It gets no linger time, and loses its last known good snapshot.
+    #[doc(hidden)]
+    pub fn forget_group(&self, group: &G) {
+        self.registrar.abandon(group);
     }
 }
 
@@ -145,6 +163,16 @@ pub(crate) struct Registrar<G>(Arc<Shared<G>>);
 impl<G: GroupKey> Registrar<G> {
     pub(crate) fn register(&self, group: &G, on: bool) {
         self.0.edit(group, |entry| entry.registered = on);
+    }
+
+    /// Has no effect if the group has nodes or is registered when the loop reads the change.
+    fn abandon(&self, group: &G) {
+        let mut state = self.0.lock();
+        if !state.closed {
+            state.abandoned.insert(group.clone());
+        }
+        drop(state);
+        self.0.changed.notify_one();
     }
 }
 

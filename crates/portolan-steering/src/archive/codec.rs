@@ -5,7 +5,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use portolan_core::well_known::SECRET;
 use portolan_core::{
@@ -56,6 +56,9 @@ struct StoredArchive {
     /// Earlier releases stored none.
     #[prost(message, repeated, tag = "9")]
     updates: Vec<StoredUpdate>,
+    /// Earlier releases stored none.
+    #[prost(fixed64, optional, tag = "10")]
+    last_used_nanos: Option<u64>,
 }
 
 #[derive(Message)]
@@ -153,6 +156,7 @@ impl Encoder {
             timeline: Vec::new(),
             answers: Vec::new(),
             updates: Vec::new(),
+            last_used_nanos: None,
             sent: archive
                 .sent
                 .iter()
@@ -176,6 +180,7 @@ impl Encoder {
             timeline: serde_json::to_vec(&archive.timeline).expect("a period has no map"),
             answers: serde_json::to_vec(&archive.answers).expect("answers have no map"),
             updates: archive.updates.0.iter().map(StoredUpdate::of).collect(),
+            last_used_nanos: archive.last_used.map(nanos_since_epoch),
             ..StoredArchive::default()
         };
         [
@@ -222,7 +227,7 @@ impl Encoder {
         StoredConfig {
             id: id.0,
             label: label.clone(),
-            since_nanos: since.duration_since(UNIX_EPOCH).map_or(0, nanos),
+            since_nanos: nanos_since_epoch(*since),
             sets: sets.collect(),
             empty: empty.map(ToString::to_string).collect(),
         }
@@ -263,6 +268,10 @@ impl Encoder {
         });
         position
     }
+}
+
+fn nanos_since_epoch(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, nanos)
 }
 
 fn nanos(duration: Duration) -> u64 {
@@ -344,6 +353,9 @@ impl StoredArchive {
                 .map(|position| set(position).map(|(url, set, _)| (url, set)))
                 .collect::<Result<_, _>>()?,
             key: self.key,
+            last_used: self
+                .last_used_nanos
+                .map(|nanos| UNIX_EPOCH + Duration::from_nanos(nanos)),
             types: ConfigTypes::default(),
             timeline: Vec::new(),
             answers: serde_json::from_slice(&self.answers).unwrap_or_default(),
@@ -398,15 +410,13 @@ fn restore_sets(
 
 impl StoredUpdate {
     fn of(update: &PastUpdate) -> Self {
-        let [first_nanos, last_nanos] =
-            [update.first, update.last].map(|at| at.duration_since(UNIX_EPOCH).map_or(0, nanos));
         Self {
             type_url: update.type_url.to_string(),
             names: update.names.iter().map(ToString::to_string).collect(),
             more: update.more,
             count: update.count,
-            first_nanos,
-            last_nanos,
+            first_nanos: nanos_since_epoch(update.first),
+            last_nanos: nanos_since_epoch(update.last),
         }
     }
 

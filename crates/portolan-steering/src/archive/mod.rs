@@ -10,7 +10,7 @@ pub(crate) use self::codec::{Encoder, decode};
 #[cfg(feature = "disk")]
 pub(crate) use self::codec::{RestoredResources, decode_among};
 pub(crate) use self::secrets::Secrets;
-pub(crate) use self::state::Archive;
+pub(crate) use self::state::{Archive, Circumstances};
 pub(crate) use self::timeline::Period;
 
 /// Whether a resource contains a secret itself, and not only a reference to one.

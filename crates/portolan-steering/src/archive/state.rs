@@ -1,12 +1,12 @@
 //! The configurations, sent sets and decisions of a group.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
 use super::timeline::{Answers, Period};
 use super::updates::Updates;
-use crate::config::{Config, ConfigId};
+use crate::config::{Config, ConfigId, Target};
 use crate::config_types::ConfigTypes;
 use crate::decisions::DecisionChange;
 use crate::ledger::GroupLedger;
@@ -37,11 +37,33 @@ pub(crate) struct Archive {
     pub(crate) types: ConfigTypes,
     /// The [fingerprint](crate::key) of the group key. Earlier releases stored none.
     pub(crate) key: Option<u64>,
+    /// About the last time at which the group had a stream, or the epoch if it never had one. Earlier releases stored none.
+    pub(crate) last_used: Option<SystemTime>,
+}
+
+/// The state of a group when a model arrives.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Circumstances {
+    /// Whether this is the first model of the process.
+    pub(crate) is_first: bool,
+    pub(crate) has_nodes: bool,
+    /// Whether a change starts a rollout.
+    pub(crate) in_steps: bool,
 }
 
 impl Archive {
     pub(crate) fn model(&self) -> Option<&Config> {
         self.history.last()
+    }
+
+    /// The last time at which the group had a stream, for a process that has started `now`.
+    pub(crate) fn last_use(&self, now: SystemTime) -> SystemTime {
+        match self.last_used {
+            Some(stored) => stored,
+            // An earlier release has stored the group, which may have had nodes until this start.
+            None if self.model().is_some() => now,
+            None => SystemTime::UNIX_EPOCH,
+        }
     }
 
     /// All configurations, the newest model first.
@@ -89,16 +111,24 @@ impl Archive {
         }))
     }
 
-    /// Adds the newest model. `is_first` is set for the first one of this process.
-    pub(crate) fn add_model(&mut self, mut model: Config, is_first: bool, settings: &Settings) {
+    /// Adds the newest model.
+    pub(crate) fn add_model(
+        &mut self,
+        mut model: Config,
+        group: Circumstances,
+        settings: &Settings,
+    ) {
         if let Some(previous) = self.history.last() {
             let snapshots = [&previous.snapshot, &model.snapshot];
             self.updates
                 .note(snapshots, &settings.types, settings.clock.time());
         }
         let previous = self.model().map(|previous| previous.id);
-        if is_first || previous != Some(model.id) {
-            let target = settings.target(model.id, previous);
+        if group.is_first || previous != Some(model.id) {
+            let target = Target {
+                in_steps: group.in_steps,
+                ..settings.target(model.id, previous)
+            };
             self.ledger.push(DecisionChange::Model(target), model.since);
         }
         if let Some(same) = self.model().filter(|previous| previous.id == model.id) {
@@ -113,6 +143,7 @@ impl Archive {
                 has_nack: false,
                 stand_in: None,
                 last_nacked: None,
+                had_no_nodes: !group.has_nodes,
             });
         }
         self.history.retain(|config| config.id != model.id);
@@ -212,6 +243,27 @@ impl Archive {
         true
     }
 
+    /// The wall clock was set back by `step`. By its new setting, this process began at `started`. The times keep their order.
+    pub(crate) fn set_back(&mut self, step: Duration, started: SystemTime) {
+        let correct = |time: &mut SystemTime| {
+            // The step does not apply to the times of an earlier process, but these cannot be later than the start of this one.
+            let of_earlier_process = started.min(*time);
+            let of_this_process = time.checked_sub(step).unwrap_or(of_earlier_process);
+            *time = of_earlier_process.max(of_this_process);
+        };
+        for config in self.history.iter_mut().chain(&mut self.copies) {
+            correct(&mut config.since);
+        }
+        for period in &mut self.timeline {
+            correct(&mut period.since);
+            correct(&mut period.born);
+        }
+        for update in &mut self.updates.0 {
+            correct(&mut update.first);
+            correct(&mut update.last);
+        }
+    }
+
     /// Earlier releases stored no timeline. The history is the best substitute, without the configurations that were withheld.
     pub(super) fn estimate_timeline(&mut self) {
         let decisions = self.ledger.decisions();
@@ -267,5 +319,44 @@ impl Archive {
             .rev()
             .filter(move |(sent, _)| sent == url)
             .map(|(_, set)| set)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::UNIX_EPOCH;
+
+    use super::*;
+
+    #[test]
+    fn a_step_back_of_the_clock_moves_the_times_of_this_process_and_keeps_the_order() {
+        let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
+        // The process began at 1,000 by the old setting, which was 100 s fast.
+        let history = [500, 950, 1_020].map(|since| Config::new(Snapshot::empty(), at(since)));
+        let mut archive = Archive {
+            timeline: Vec::from_iter(
+                history
+                    .iter()
+                    .map(|config| Period::of(config, config.since, false)),
+            ),
+            history: history.into(),
+            ..Archive::default()
+        };
+        archive.set_back(Duration::from_secs(100), at(900));
+        let expected = [500, 900, 920].map(at);
+        assert!(
+            archive
+                .history
+                .iter()
+                .map(|config| config.since)
+                .eq(expected)
+        );
+        assert!(
+            archive
+                .timeline
+                .iter()
+                .map(|period| period.since)
+                .eq(expected)
+        );
     }
 }

@@ -30,6 +30,9 @@ pub(crate) struct Answers {
     /// The content of the last NACK, which differs from `config` if parts were withheld.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_nacked: Option<ConfigId>,
+    /// Whether the group had no nodes when the configuration arrived.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) had_no_nodes: bool,
 }
 
 impl Answers {

@@ -23,6 +23,7 @@ impl Driver {
             let (warning, canary, outdated, is_active, tick) = {
                 let mut group = self.group();
                 let warning = group.count_nodes(now);
+                group.catch_up();
                 let canary = group.roll_out(&self.name, now);
                 group.isolate(now);
                 if group.archive.model().is_some() {

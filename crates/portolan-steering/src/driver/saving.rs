@@ -1,6 +1,7 @@
 //! Takes the models of a group, and writes its archive to the disk before nodes get them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use portolan_core::{Published, Snapshot};
@@ -20,7 +21,13 @@ impl Driver {
             .disk
             .as_ref()
             .filter(|_| group.disk_error.is_none());
-        let (before, id) = (group.generation, group.set_model(snapshot, disk.is_some()));
+        let before = group.generation;
+        let previous = group.newest_model().map(|model| model.id);
+        let is_first = !group.is_live() && !group.is_staging();
+        let id = group.set_model(snapshot, disk.is_some());
+        if !is_first && previous != Some(id) {
+            self.stores.has_new_config.store(true, Ordering::Relaxed);
+        }
         let mut error = None;
         if let Some(disk) = disk {
             let number = self.save(&mut group, Removal::Unused);
@@ -38,16 +45,16 @@ impl Driver {
         if group.needs_pass() {
             self.wake();
         }
-        let (generation, is_served) = (
-            group.generation,
-            group.served() == Some(id) && !group.is_staging(),
-        );
+        let generation = group.generation;
+        let is_served = group.served() == Some(id) && !group.is_staging();
         drop(group);
         self.log_disk_error(error);
-        match is_served {
-            true if generation == before => Published::Unchanged(generation),
-            true => Published::Changed(generation),
-            false => Published::Changed(generation.next()),
+        if !is_served {
+            Published::Changed(generation.next())
+        } else if generation == before {
+            Published::Unchanged(generation)
+        } else {
+            Published::Changed(generation)
         }
     }
 

@@ -15,6 +15,7 @@ use crate::settings::Sharing;
 impl Group {
     /// Must run before a stream can load a new model.
     pub(crate) fn follow_fleet(&mut self) {
+        self.follow_clock();
         let view = self.fleet.view();
         // New nodes get the model while the record of their group cannot be read, unless the fleet withholds it.
         let is_decided = self.knows_decisions() || self.store_error.is_some();
@@ -29,6 +30,7 @@ impl Group {
                 self.note_stand_in(served);
             }
         }
+        self.end_arrivals();
         self.announce(&view);
     }
 
@@ -76,11 +78,10 @@ impl Group {
     }
 
     fn follow_order(&mut self, view: &View) -> Option<()> {
-        let (decisions, target) = (self.decisions(), self.target()?);
-        let (known, is_held) = (
-            decisions.order().map_or(0, |it| it.id),
-            decisions.is_held_by_fleet(),
-        );
+        let decisions = self.decisions();
+        let target = self.target_of_release()?;
+        let known = decisions.order().map_or(0, |order| order.id);
+        let is_held = decisions.is_held_by_fleet();
         let Some(resolver) = &view.resolver else {
             if is_held && view.state.released >= known.max(1) {
                 self.decide(DecisionChange::FleetRelease(view.state.released, target));
@@ -122,7 +123,8 @@ impl Group {
     }
 
     fn follow_failure(&mut self, view: &View) -> Option<()> {
-        let (id, target) = (self.decisions().failed_in()?, self.target()?);
+        let id = self.decisions().failed_in()?;
+        let target = self.target_of_release()?;
         // A late group has never seen the cohort running. Its next model must close the cohort too.
         self.membership.joined = Some((self.decisions().model.unwrap_or(target.id), id));
         // A replica without the canaries of the group can be the first to take the verdict. No stream has been rolled back yet.

@@ -139,11 +139,14 @@ impl Group {
                 } else {
                     "the model changes"
                 };
-                holds.push((
-                    HoldCause::Rollback,
-                    format!("to {served} until {end}: {reason}"),
-                    since,
-                ));
+                let mut text = format!("to {served} until {end}: {reason}");
+                let left_alone = self.streams_left_alone();
+                if left_alone > 0 {
+                    text.push_str(&format!(
+                        "; {left_alone} streams keep the configuration that they connected with, until a rollback command"
+                    ));
+                }
+                holds.push((HoldCause::Rollback, text, since));
             } else if let Some(rollout) = decisions.rollout() {
                 holds.push((
                     HoldCause::Rollout,

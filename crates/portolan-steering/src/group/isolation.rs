@@ -115,6 +115,10 @@ impl Group {
         {
             return None;
         }
+        // As replacements, these parts would bring a piece of a failed change to all nodes.
+        if stream.has_rolled_back_parts {
+            return None;
+        }
         if let Some(acked) = &stream.acked {
             // A reconnected client ACKs its clusters before it requests its listeners. That ACK proves nothing about them.
             let mut claims = stream.claims.iter();
@@ -208,9 +212,6 @@ impl Group {
             if replacement.is_none() && streams.any(|other| may_use_older(other, part, &config)) {
                 continue;
             }
-            if replacement.is_some_and(|version| self.is_rolled_back(part, version)) {
-                continue;
-            }
             let Some((version, unit)) = part.version(&config).zip(units.fingerprint(part)) else {
                 continue;
             };
@@ -243,26 +244,6 @@ impl Group {
         self.archive.update_copies();
         self.count_acks();
         Some(())
-    }
-
-    /// Whether only rolled-back configurations have this version of a part. A canary still has such a version if it NACKs the older
-    /// one. As a replacement, it would bring a piece of the failed change to all nodes.
-    fn is_rolled_back(&self, part: &StoredPiece, version: u64) -> bool {
-        let denied = &self.decisions().denied;
-        if denied.is_empty() {
-            return false;
-        }
-        let mut is_in_denied = false;
-        for config in &self.archive.history {
-            if part.version(&config.snapshot) != Some(version) {
-                continue;
-            }
-            if !denied.contains(&config.id) {
-                return false;
-            }
-            is_in_denied = true;
-        }
-        is_in_denied
     }
 
     /// Records which client versions ACK the suspects. Only subscribers count.

@@ -2,18 +2,21 @@
 //! and the streams.
 
 mod answer;
+mod arrivals;
 mod canaries;
 mod claims;
 mod corrections;
 mod following;
 mod holds;
 mod isolation;
+mod kept;
 mod left_out;
 mod membership;
 mod offers;
 mod parking;
 mod placement;
 mod probing;
+mod recognition;
 mod second_try;
 mod sharing;
 mod staging;
@@ -22,6 +25,7 @@ mod status;
 mod stream;
 mod streams;
 mod subscriptions;
+mod times;
 mod variants;
 mod waking;
 mod withheld;

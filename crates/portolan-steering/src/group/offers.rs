@@ -3,9 +3,11 @@
 //! | state of the replica | a new node gets | a node that has resources gets |
 //! |---|---|---|
 //! | the model is from the disk | the stored variant, unless its translation is due | nothing; after a rollback, its configuration |
+//! | only endpoints and secrets have passed the gates | its variant | endpoints, secrets and runtime layers |
 //! | the decisions are being read | nothing | nothing |
 //! | the decisions cannot be read | the model | endpoints, secrets and runtime layers |
 //! | it lacks a configuration or a secret | as much as possible; in a rollout, its target | the same |
+//! | the model has not passed a rollout | its variant | the configuration that it [arrived with](super::arrivals), until a rollout reaches it |
 //! | otherwise | its variant | its variant |
 
 use std::task::Waker;
@@ -13,6 +15,7 @@ use std::time::Duration;
 
 use portolan_core::Snapshot;
 
+use super::kept::Kept;
 use super::state::{Group, Origin, notice};
 use super::variants::{LeftOut, Variant, has_secret, needs_secret};
 use crate::compose::{removed_secrets, with_types};
@@ -79,13 +82,21 @@ impl Group {
     /// The snapshot for a stream.
     pub(crate) fn load(&mut self, id: u64) -> Option<Snapshot> {
         let offer = self.offer(id)?;
-        let (stream, snapshot) = (self.streams.get_mut(&id)?, offer.snapshot().clone());
+        let stream = self.streams.get_mut(&id)?;
+        let snapshot = offer.snapshot().clone();
         stream.offered = Some(snapshot.id());
         if let Offer::Whole(variant) = offer {
+            if let Some(loaded) = &stream.loaded
+                && loaded.origin != variant.origin
+            {
+                let denied = &self.archive.ledger.decisions().denied;
+                stream.has_rolled_back_parts |= denied.contains(&loaded.origin);
+            }
             stream.load(variant, self.settings.clock.elapsed());
             return Some(snapshot);
         }
-        (stream.loaded, stream.answer) = (None, None);
+        stream.loaded = None;
+        stream.answer = None;
         Some(match offer {
             Offer::Provisional(_) => with_types(&snapshot, stream.types.keys()),
             _ => snapshot,
@@ -171,7 +182,11 @@ impl Group {
                 false => Offer::Provisional(variant.snapshot),
             });
         }
-        let chosen = if self.knows_decisions() {
+        let is_bound = self.is_commanded || self.decisions().rollback().is_some();
+        let chosen = if self.has_stored_config && is_resumed && !is_bound {
+            // The node may have a newer configuration from another replica.
+            None
+        } else if self.knows_decisions() {
             self.chosen(id).map(Offer::Whole)
         } else {
             // The model may be rolled back, so it waits for the first attempt to read the decisions.
@@ -185,27 +200,14 @@ impl Group {
 
     /// `None` if the node must keep its configuration.
     fn chosen(&mut self, id: u64) -> Option<Variant> {
-        if self.is_live() {
-            self.streams.get_mut(&id)?.claims.identify(&self.archive);
-        }
-        let config = self.planned_config(id)?;
+        let Kept::Config(config) = self.planned_config(id)? else {
+            return None;
+        };
         if self.streams.get(&id)?.has_resources {
             self.chosen_for_running_node(id, config)
         } else {
             self.chosen_for_new_node(id, config)
         }
-    }
-
-    /// The configuration that the decisions assign to a stream.
-    fn planned_config(&self, id: u64) -> Option<ConfigId> {
-        let stream = self.streams.get(&id)?;
-        if let Some(rollout) = self.decisions().rollout()
-            && let Some(plan) = &self.settings.plan
-            && let Some(reached) = rollout.config_of(plan, &stream.node, stream.chosen_in)
-        {
-            return Some(reached);
-        }
-        self.served()
     }
 
     fn chosen_for_running_node(&mut self, id: u64, config: ConfigId) -> Option<Variant> {

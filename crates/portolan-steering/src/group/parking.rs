@@ -1,14 +1,11 @@
 //! Keeps a group whose nodes are all away. Otherwise a network partition would erase the history that a rollback needs, and a proxy
 //! that reboots during a rollback would get no configuration.
 
-use std::time::Duration;
-
 use super::membership::Membership;
 use super::state::{Group, Origin};
+use super::times::RETENTION;
 use crate::archive::Archive;
 use crate::config::ConfigId;
-
-const MAX_PARKED: Duration = Duration::from_secs(24 * 3600);
 
 impl Group {
     /// Returns whether the group stays although the publisher has cleared it. It then waits for a translation, like a restored group.
@@ -46,10 +43,11 @@ impl Group {
 
     pub(crate) fn stays_parked(&self) -> bool {
         let now = self.settings.clock.elapsed();
-        let parked = self.membership.parked;
-        // A group from the disk has had no nodes since the start.
-        now < parked.unwrap_or_default() + MAX_PARKED
-            && ((parked.is_some() && self.has_only_copy()) || self.keeps_history())
+        let is_newly_parked = self
+            .membership
+            .parked
+            .is_some_and(|since| now < since + RETENTION);
+        (is_newly_parked && self.has_only_copy()) || self.keeps_history()
     }
 
     /// Whether the group only remains for its history.
@@ -59,7 +57,7 @@ impl Group {
 
     /// Even a single configuration is the base of the next rollout, and the target of its rollback.
     fn keeps_history(&self) -> bool {
-        self.settings.keeps_histories && self.archive.model().is_some()
+        self.settings.keeps_histories && self.archive.model().is_some() && self.was_used_recently()
     }
 
     /// The publisher serves the group again. After the end of its hold, the node may have had newer configurations elsewhere.

@@ -59,6 +59,8 @@ pub struct Reception {
     pub has_nack: bool,
     /// Its replacement on the nodes, if parts of it were in a quarantine that has ended. A rollback to it sends this configuration.
     pub stand_in: Option<ConfigId>,
+    /// Whether no node of this replica could answer it. The nodes may have had it from another replica.
+    pub had_no_nodes: bool,
 }
 
 impl Group {
@@ -116,6 +118,9 @@ impl Group {
                 has_ack: answers.map_or_else(|| periods_ago.is_some(), |it| it.has_ack),
                 has_nack: answers.is_some_and(|it| it.is_nacked()),
                 stand_in,
+                had_no_nodes: answers.is_some_and(|answers| {
+                    answers.had_no_nodes && !answers.has_ack && !answers.has_nack
+                }),
             }
         });
         receptions.collect()

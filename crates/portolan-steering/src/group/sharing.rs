@@ -189,7 +189,8 @@ impl Group {
         streams.filter_map(|stream| node(&stream.voter)).collect()
     }
 
-    pub(crate) fn past(&self) -> Past {
+    pub(crate) fn past(&mut self) -> Past {
+        self.follow_clock();
         Past {
             timeline: self.archive.timeline.clone(),
             changes: self.archive.history.iter().map(|it| it.since).collect(),
@@ -200,10 +201,12 @@ impl Group {
         self.archive.config(self.served()?).cloned()
     }
 
-    /// The served configuration, unless the group has not compared its first model with the fleet yet.
+    /// The served configuration, unless the group has not compared its first model with the fleet yet, or no node has tried it.
     pub(crate) fn settled_config(&self) -> Option<Config> {
+        if self.archive.timeline.is_empty() || self.is_untried_without_nodes() {
+            return None;
+        }
         self.served_config()
-            .filter(|_| !self.archive.timeline.is_empty())
     }
 
     /// The new and changed resources of the model that the nodes do not get.

@@ -6,12 +6,13 @@ use std::time::{Duration, SystemTime};
 
 use portolan_core::{Generation, Resource, Snapshot};
 
+use super::kept::Arrivals;
 use super::membership::Membership;
 use super::staging::{Hurry, Staging};
 use super::stream::{Ended, Stream};
 use super::variants::Variants;
 use super::waking::Waking;
-use crate::archive::Archive;
+use crate::archive::{Archive, Circumstances};
 use crate::compose::compose;
 use crate::config::{Config, ConfigId, Target};
 use crate::decisions::{DecisionChange, Decisions};
@@ -32,6 +33,8 @@ pub(crate) struct Group {
     pub(super) membership: Membership,
     pub(crate) archive: Archive,
     pub(super) origin: Origin,
+    /// Whether the configuration of the model is still the stored one, because the gates have denied all newer ones.
+    pub(super) has_stored_config: bool,
     pub(super) staging: Staging,
     /// The last generation of the cache.
     pub(crate) generation: Generation,
@@ -58,6 +61,11 @@ pub(crate) struct Group {
     /// The suspects that only other replicas still need, see [`corrections`](super::corrections).
     pub(super) corrected: Vec<Finding>,
     pub(super) notices: Notices,
+    pub(super) arrivals: Arrivals,
+    /// The last time at which the group had a stream. The epoch if it never had one.
+    pub(super) last_used: SystemTime,
+    /// The steps back of the wall clock that the archive includes.
+    pub(super) clock_set_back: Duration,
 }
 
 /// The origin of the model.
@@ -93,6 +101,9 @@ impl Group {
     ) -> Self {
         archive.types = settings.types.clone();
         let mut group = Self {
+            arrivals: Arrivals::default(),
+            last_used: archive.last_use(settings.clock.time()),
+            clock_set_back: settings.clock.set_back(),
             settings,
             fleet,
             membership: Membership::default(),
@@ -100,6 +111,7 @@ impl Group {
                 || archive.ledger.decisions().decided().is_some(),
             archive,
             origin: Origin::Disk,
+            has_stored_config: false,
             staging: Staging::default(),
             generation: Generation::default(),
             revision,
@@ -164,7 +176,13 @@ impl Group {
         }
     }
 
+    /// A translation has passed the gates. Returns whether running nodes have waited for that.
+    pub(crate) fn config_confirmed(&mut self) -> bool {
+        std::mem::take(&mut self.has_stored_config)
+    }
+
     pub(crate) fn keep_restored(&mut self) {
+        self.has_stored_config |= self.is_restored();
         if self.origin == Origin::DiskUntilTranslated {
             self.origin = Origin::Disk;
             self.membership.parked = None;
@@ -173,6 +191,7 @@ impl Group {
 
     /// Takes a snapshot from the publisher. With `waits`, nodes get it after the next write.
     pub(crate) fn set_model(&mut self, snapshot: Snapshot, waits: bool) -> ConfigId {
+        self.follow_clock();
         self.unpark();
         let mut model = self
             .settings
@@ -188,7 +207,10 @@ impl Group {
             .model()
             .filter(|stored| self.settings.types.id(&stored.snapshot) == model.id)
         {
-            (model.id, model.omitted) = (stored.id, stored.omitted.clone());
+            model.id = stored.id;
+            model.omitted = stored.omitted.clone();
+        } else {
+            self.has_stored_config = false;
         }
         let id = model.id;
         let is_new = self
@@ -207,9 +229,13 @@ impl Group {
     /// Starts a write. Returns its number, and the archive as it is after the newest model.
     pub(crate) fn begin_write(&mut self) -> (u64, Archive) {
         self.is_unsaved = false;
+        if !self.streams.is_empty() {
+            self.last_used = self.settings.clock.time();
+        }
+        self.archive.last_used = Some(self.last_used);
         let mut archive = self.archive.clone();
         if let Some(model) = self.staging.newest() {
-            archive.add_model(model.clone(), !self.is_live(), &self.settings);
+            archive.add_model(model.clone(), self.circumstances(), &self.settings);
         }
         (self.staging.begin(self.settings.clock.elapsed()), archive)
     }
@@ -398,6 +424,14 @@ impl Group {
         result
     }
 
+    fn circumstances(&self) -> Circumstances {
+        Circumstances {
+            is_first: !self.is_live(),
+            has_nodes: self.has_nodes(),
+            in_steps: self.changes_in_steps(),
+        }
+    }
+
     fn adopt(&mut self, model: &Config) {
         let previous = self
             .archive
@@ -408,7 +442,7 @@ impl Group {
             self.membership.is_repeated = self.archive.history.iter().any(|it| it.id == model.id);
         }
         self.archive
-            .add_model(model.clone(), !self.is_live(), &self.settings);
+            .add_model(model.clone(), self.circumstances(), &self.settings);
         self.origin = Origin::ModelSource;
         let has_quarantine = self.decisions().quarantine.fallbacks().next().is_some();
         let references = &*self.settings.references;

@@ -12,7 +12,8 @@ const MAX_LISTED: usize = 16;
 
 impl Group {
     /// `None` if the group has no model.
-    pub(crate) fn status(&self, name: &str) -> Option<GroupStatus> {
+    pub(crate) fn status(&mut self, name: &str) -> Option<GroupStatus> {
+        self.follow_clock();
         let decisions = self.decisions();
         let served = self.served()?;
         let mut history: Vec<_> = self.archive.history.iter().rev().collect();

@@ -9,6 +9,7 @@ use portolan_core::{Name, Node, Peer, Snapshot, SubscriptionChange, TurnEnd, Typ
 
 use super::answer::Answer;
 use super::claims::Claims;
+use super::kept::Kept;
 use super::probing::Probing;
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
@@ -41,6 +42,10 @@ pub(crate) struct Stream {
     pub(super) is_resumed: bool,
     /// Empty without a plan or a quarantine.
     pub(super) claims: Claims,
+    /// Whether the client has left a rolled-back configuration, and has not ACKed a whole one since.
+    pub(super) has_rolled_back_parts: bool,
+    /// See [`arrivals`](super::arrivals).
+    pub(super) kept: Option<Kept>,
     /// Whether the client may use a piece that the variant with this content [leaves out](super::left_out).
     pub(super) uses_left_out: Option<(ConfigId, bool)>,
     /// Whether the client may have resources that this replica lacks.
@@ -115,6 +120,8 @@ impl Stream {
             types: BTreeMap::new(),
             is_resumed: false,
             claims: Claims::default(),
+            has_rolled_back_parts: false,
+            kept: None,
             uses_left_out: None,
             has_resources: false,
             subscriptions: Arc::default(),

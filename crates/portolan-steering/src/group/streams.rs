@@ -24,11 +24,15 @@ impl Group {
     /// Returns the id of the stream, and whether the driver has work because of it.
     pub(crate) fn open(&mut self, stream: Stream) -> (u64, bool) {
         let id = self.streams.last_key_value().map_or(0, |(id, _)| id + 1);
-        let is_news = self.streams.is_empty()
-            || self.notices.small.is_some()
-            || self.decisions().rollout().is_some();
+        let is_first = self.streams.is_empty();
+        if is_first {
+            self.join_withheld_change();
+        }
+        let needs_write = is_first && self.note_use();
+        let is_news =
+            is_first || self.notices.small.is_some() || self.decisions().rollout().is_some();
         self.streams.insert(id, stream);
-        (id, is_news && self.settings.counts_nodes())
+        (id, needs_write || (is_news && self.settings.counts_nodes()))
     }
 
     /// Returns the waker of the stream, and whether the driver has work because of the end.
@@ -44,15 +48,14 @@ impl Group {
                 stream.subscriptions = Arc::default();
             }
             stream.forget_acks();
+            self.note_use();
             self.streams.insert(id, stream);
             return (Some(waker), self.polls.len() == MAX_POLLS);
         }
         self.note_ended(&stream);
-        (
-            Some(waker),
-            self.settings.counts_nodes()
-                && (self.notices.small.is_some() || self.smallness().is_some()),
-        )
+        let needs_write = self.streams.is_empty() && self.note_use();
+        let is_small = self.notices.small.is_some() || self.smallness().is_some();
+        (Some(waker), needs_write || is_small)
     }
 
     /// The client has sent a request. `versions` is `None` if the request has some, but another view has not passed them on.
@@ -113,6 +116,10 @@ impl Group {
         else {
             return has_new_sets;
         };
+        let answer = stream.answer.as_ref();
+        if !is_nacking && answer.is_some_and(|answer| answer.delayed.is_empty()) {
+            stream.has_rolled_back_parts = false;
+        }
         let base = self.archive.ledger.decisions().base();
         if let Some(answer) = &mut stream.answer
             && let Some(base) = base.and_then(|id| self.archive.config(id))

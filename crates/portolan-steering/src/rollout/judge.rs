@@ -4,9 +4,10 @@ use std::time::{Duration, SystemTime};
 use super::check::CheckCall;
 use super::state::{MAX_INHERITED, Report, Roll, Rollout, RolloutChange};
 use super::turnover::{Attendance, Seats, Turnover};
+use crate::clock::Clock;
 use crate::config::ConfigId;
 use crate::plan::{RolloutPlan, Step};
-use crate::settings::{Clock, Settings};
+use crate::settings::Settings;
 
 /// The time that the other replicas have for their first report.
 const FIRST_REPORTS: Duration = Duration::from_secs(1);
@@ -16,12 +17,15 @@ pub(crate) const EXPIRY: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The soak time lasts this much longer than the wait for a successor, so that the last health check includes the successor.
 const LAST_CHECK: Duration = Duration::from_secs(1);
+/// A judge runs at least every few seconds. After a longer gap, the process was stopped or its machine was suspended.
+const PROCESS_PAUSE: Duration = Duration::from_secs(10);
 
 /// Decides when a step passes or fails. It only uses the clock of its replica, so a restart repeats the times of the step.
 #[derive(Debug)]
 pub(crate) struct Judge {
     to: ConfigId,
     step: StepState,
+    last_run: Duration,
     /// The last heartbeat of each other replica, and when it arrived.
     heartbeats: BTreeMap<u64, (u64, Duration)>,
     /// The report of this replica, and the sum of all reports.
@@ -100,10 +104,12 @@ impl Judge {
         let judge = slot.get_or_insert_with(|| Self {
             to: rollout.to,
             step: step(overtaken.map(|judge| judge.step.seats.inherited())),
+            last_run: now,
             heartbeats: BTreeMap::new(),
             own: Report::default(),
             total: Report::default(),
         });
+        judge.skip_pause(now);
         if judge.step.number != rollout.step {
             judge.step = step(None);
         }
@@ -243,6 +249,24 @@ impl Judge {
         if let Some(check) = &mut self.step.check {
             check.result = Some(result);
         }
+    }
+
+    /// Takes a pause of the process out of the times of the step. No node could answer meanwhile, and no crash was noticed.
+    fn skip_pause(&mut self, now: Duration) {
+        let gap = now.saturating_sub(self.last_run);
+        self.last_run = now;
+        if gap < PROCESS_PAUSE {
+            return;
+        }
+        self.step.began += gap;
+        if let Some(end) = &mut self.step.soak_end {
+            *end = end.saturating_add(gap);
+        }
+        for (_, arrived) in self.heartbeats.values_mut() {
+            *arrived += gap;
+        }
+        // The pause can have caused a timeout within the health check, so the check runs again.
+        self.step.check = None;
     }
 
     /// Updates the reports. Returns whether all live replicas have reported on this step.

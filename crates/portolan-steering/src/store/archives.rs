@@ -30,6 +30,9 @@ pub(crate) trait ArchiveStore: Debug + Send + Sync {
 
     /// A description of the damage that was set aside, and its time.
     fn damage(&self) -> Option<(String, SystemTime)>;
+
+    /// A message for operators if the start has found the file damaged or empty, and the time of the start.
+    fn loss(&self) -> Option<(String, SystemTime)>;
 }
 
 /// A group with its archive, unless that is unreadable.

@@ -71,11 +71,39 @@ async fn a_damaged_page_is_set_aside_and_neither_stops_endpoints_nor_ends_a_roll
         );
         assert_eq!(
             replica.holds(),
-            [HoldCause::StoreDamaged, HoldCause::Rollback],
+            [
+                HoldCause::StoreFailed,
+                HoldCause::StoreDamaged,
+                HoldCause::Rollback
+            ],
             "{table}"
         );
+        replica.publish(&model("c"));
         fs::remove_file(directory.path().join("db.damaged")).unwrap();
-        assert_eq!(replica.holds(), [HoldCause::Rollback]);
+        assert!(!replica.holds().contains(&HoldCause::StoreDamaged));
+        assert!(!replica.holds().contains(&HoldCause::StoreFailed));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_file_counts_as_a_failing_store_until_the_configuration_changes_or_the_next_start()
+{
+    for restarts in [false, true] {
+        let directory = tempdir().unwrap();
+        fs::write(directory.path().join("db"), "").unwrap();
+        let (mut replica, _) = fleet(on_disk(&directory), 1).await;
+        replica.publish(&with(&model("a"), [fixture::endpoints("a", "second")]));
+        let holds = replica.0.steering().holds();
+        assert_eq!(replica.holds(), [HoldCause::StoreFailed]);
+        assert!(holds[0].reason.contains("was empty at the start"));
+        if restarts {
+            stop(replica).await;
+            replica = Replica::start(on_disk(&directory));
+            replica.publish(&model("a"));
+        } else {
+            replica.publish(&model("b"));
+        }
+        assert_eq!(replica.holds(), []);
     }
 }
 
@@ -101,7 +129,11 @@ async fn a_truncated_file_is_set_aside_and_keeps_its_readable_rows() {
         run(&mut fleet, 2).await;
         let copy = directory.path().join("db.damaged");
         assert!(fs::read(&copy).unwrap() == whole[..length], "{length}");
-        assert_eq!(replica.holds()[0], HoldCause::StoreDamaged, "{length}");
+        assert_eq!(
+            replica.holds()[..2],
+            [HoldCause::StoreFailed, HoldCause::StoreDamaged],
+            "{length}"
+        );
         assert_eq!(replica.status().errors, [""; 0], "{length}");
         assert_ne!(routes(&fleet), "-", "{length}");
         if length == without_last_page {

@@ -253,6 +253,24 @@ async fn running_nodes_keep_a_resource_that_new_nodes_have_voted_to_leave_out() 
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_resource_stays_left_out_for_nodes_that_reconnect_without_it() {
+    let replica = Replica::start(quarantining());
+    replica.publish(&with_bad("a"));
+    let mut fleet = replica.envoys(0..3);
+    run(&mut fleet, 30).await;
+    let nacks = |envoy: &Envoy| envoy.transcript().to_string().matches("NACK").count();
+    let before = Vec::from_iter(fleet.iter().map(nacks));
+    for envoy in &mut fleet {
+        envoy.connect_to(&replica.0);
+    }
+    run(&mut fleet, 5).await;
+    replica.publish(&with_bad("b"));
+    run(&mut fleet, 30).await;
+    assert_eq!(routes(&fleet), "bbb");
+    assert_eq!(Vec::from_iter(fleet.iter().map(nacks)), before);
+}
+
 /// The route moves from `a` to `b`, and the listener becomes invalid.
 fn moved_beside_invalid_listener() -> Snapshot {
     let changes = [

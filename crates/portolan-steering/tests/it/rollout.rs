@@ -198,8 +198,26 @@ async fn one_client_that_nacks_everything_or_is_silent_does_not_stop_a_rollout()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pause_of_the_process_neither_fails_a_rollout_nor_counts_as_its_soak_time() {
+    let (replica, mut fleet) = fleet(in_steps(), 6).await;
+    replica.publish(&model("b"));
+    run(&mut fleet, 3).await;
+    // Unlike a sleep, this runs no task in between.
+    tokio::time::advance(Duration::from_secs(150)).await;
+    run(&mut fleet, 3).await;
+    assert_eq!(routes(&fleet), "bbbaaa");
+    run(&mut fleet, 10).await;
+    assert_eq!(routes(&fleet), "bbbbbb");
+    assert_eq!(
+        replica.events(),
+        [RolloutStarted, StepPassed, RolloutCompleted]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rollout_pauses_while_the_group_has_no_nodes() {
-    let (replica, _) = fleet(in_steps(), 0).await;
+    // With a shared store, the nodes can be on other replicas, so the rollout starts.
+    let (replica, _) = fleet(in_steps().with_decisions(MemoryStore::default()), 0).await;
     replica.publish(&model("b"));
     run(&mut [], 60).await;
     run(&mut replica.envoys(0..4), 15).await;

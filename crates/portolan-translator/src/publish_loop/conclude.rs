@@ -27,6 +27,10 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                 assembly = verdict.assembly.take();
                 if let Judgement::Denied(denied) = &verdict.judgement {
                     lacks_verdict = denied.lacks_verdict;
+                    if denied.mixed.is_some() {
+                        // The next snapshot can have a stored configuration, which the cache must not take for that of the model.
+                        self.call_cache(|cache| cache.publication_denied(&job.group));
+                    }
                 }
                 self.publish(&job, *verdict)
             }
@@ -60,7 +64,9 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     /// A cache with a store decides by these calls whether it serves a snapshot from before the restart.
     fn notify_cache(&mut self, group: &G, outcome: &Outcome) {
         match outcome {
-            Outcome::Published { .. } | Outcome::Unchanged { .. } => {}
+            Outcome::Published { .. } | Outcome::Unchanged { .. } => {
+                self.call_cache(|cache| cache.publication_accepted(group));
+            }
             Outcome::NoSuchGroup => {
                 self.parts.stages.consistency.forget(group);
                 self.call_cache(|cache| cache.group_ended(group));

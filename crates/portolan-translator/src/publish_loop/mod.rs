@@ -251,6 +251,11 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         for change in self.parts.groups.take_changes() {
             match change {
                 GroupChange::Added(group, peer) => self.schedule.add_group(group, peer, now),
+                GroupChange::Abandoned(group) => {
+                    if let Some(forgotten) = self.schedule.abandon_group(&group) {
+                        self.forget(&forgotten);
+                    }
+                }
                 GroupChange::Removed(group) => {
                     if let Some(forgotten) = self.schedule.remove_group(&group, now) {
                         self.forget(&forgotten);

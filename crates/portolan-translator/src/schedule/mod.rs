@@ -192,6 +192,21 @@ impl<G: GroupKey, D> Schedule<G, D> {
         None
     }
 
+    /// Forgets a removed group before the end of its linger time, also if it keeps a last known good snapshot. A group with a
+    /// running job only loses its linger time.
+    #[must_use]
+    pub(crate) fn abandon_group(&mut self, name: &G) -> Option<Forgotten<G>> {
+        let group = self.groups.get_mut(name)?;
+        if let Leaving::At(at) = group.leaving {
+            self.leaving.remove(&(at, name.clone()));
+        }
+        group.leaving = Leaving::Expired;
+        if matches!(group.state, State::Running(_)) {
+            return None;
+        }
+        Some(self.forget(name))
+    }
+
     /// The time at which [`expire`](Self::expire) or [`queue_retries`](Self::queue_retries) has something to do.
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         let expiry = self.leaving.first().map(|(at, _)| *at);

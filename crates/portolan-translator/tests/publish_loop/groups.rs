@@ -60,6 +60,22 @@ async fn a_registered_group_is_translated_without_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_forgotten_group_has_no_linger_time_but_stays_while_it_has_nodes() {
+    let bed = Bed::new();
+    let group = "edge".to_owned();
+    bed.node_connects("edge");
+    bed.settle(Model::of(["a"])).await;
+    bed.publisher.forget_group(&group);
+    sleep(ms(1)).await;
+    assert_eq!(bed.served("edge").unwrap(), ["a"]);
+
+    bed.last_node_leaves("edge");
+    bed.publisher.forget_group(&group);
+    sleep(ms(1)).await;
+    assert_eq!(bed.served("edge"), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_without_nodes_is_updated_until_the_linger_time_has_passed() {
     let bed = Bed::with(|builder| builder.with_linger(ms(30_000)));
     bed.node_connects("edge");

@@ -38,8 +38,7 @@ pub(super) enum Write {
 
 impl Database {
     pub(super) fn new(connection: Connection, files: Files) -> Self {
-        let process =
-            schema::add_users(&connection).then(|| RandomState::new().hash_one(()).cast_signed());
+        let process = join_users(&connection);
         Self {
             connection,
             files,
@@ -84,7 +83,12 @@ impl Database {
             }
             return;
         }
-        match self.transact(&writes) {
+        let mut result = self.transact(&writes);
+        // SQLite opens a file that is not writable for reading only, and the connection then stays so.
+        if result.as_ref().is_err_and(schema::is_read_only) && self.reconnect().is_ok() {
+            result = self.transact(&writes);
+        }
+        match result {
             Ok(results) => {
                 for (write, result) in writes.into_iter().zip(results) {
                     if let Write::Save(group, _) = &write {
@@ -144,6 +148,26 @@ impl Database {
         Ok(schema::number(&self.connection, "PRAGMA wal_checkpoint(TRUNCATE)")? == 0)
     }
 
+    /// Replaces the connection, and keeps its settings.
+    fn reconnect(&mut self) -> rusqlite::Result<()> {
+        let max_pages = schema::number(&self.connection, "PRAGMA max_page_count")?;
+        let Some(path) = self.files.database() else {
+            return Ok(());
+        };
+        // The connections of a process share the `-shm` file in the mode of the first one, so the old one must close before the
+        // new one reads.
+        self.connection = schema::connect(path)?;
+        schema::number(
+            &self.connection,
+            &format!("PRAGMA max_page_count = {max_pages}"),
+        )?;
+        schema::complete(&self.connection)?;
+        if self.process.is_none() {
+            self.process = join_users(&self.connection);
+        }
+        Ok(())
+    }
+
     fn transact(&mut self, writes: &[Write]) -> rusqlite::Result<Vec<bool>> {
         // A power failure may undo publications, but no decision.
         let has_decisions = writes
@@ -200,6 +224,14 @@ impl Write {
             Self::Swap { reply, .. } => drop(reply.send(result)),
         }
     }
+}
+
+/// Returns a random id for this process, unless the file cannot get the table of users.
+fn join_users(connection: &Connection) -> Option<i64> {
+    if !schema::add_users(connection) {
+        return None;
+    }
+    Some(RandomState::new().hash_one(()).cast_signed())
 }
 
 /// Deletes a group unless another process serves it. A group that still has the checksum `revoked` is deleted in any case, because

@@ -17,6 +17,11 @@ impl Files {
         Self(paths.into_iter().filter_map(identify).collect())
     }
 
+    /// The path of the database, which does not depend on the working directory.
+    pub(super) fn database(&self) -> Option<&Path> {
+        self.0.first().map(|(path, _)| path.as_path())
+    }
+
     /// Returns the message for operators if a file is no longer at its path.
     pub(super) fn check(&self) -> Result<(), String> {
         let mut files = self.0.iter();

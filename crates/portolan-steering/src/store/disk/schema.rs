@@ -26,6 +26,8 @@ const USERS: &str = "CREATE TABLE IF NOT EXISTS users (name TEXT, process INTEGE
 const BUSY: Duration = Duration::from_secs(2);
 /// How long a process waits for another one that creates the same file.
 const CREATION: Duration = Duration::from_secs(30);
+/// How long another process may need from the creation of the file to its first write.
+const FIRST_WRITE: Duration = Duration::from_millis(500);
 
 /// Creates a file that only its owner can read on Unix.
 pub(super) fn create_private(path: &Path) -> io::Result<std::fs::File> {
@@ -33,6 +35,18 @@ pub(super) fn create_private(path: &Path) -> io::Result<std::fs::File> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     options.write(true).create_new(true).open(path)
+}
+
+/// Whether an existing file is empty, and no other process is just creating it.
+pub(super) fn stays_empty(path: &Path) -> bool {
+    let began = Instant::now();
+    while std::fs::metadata(path).is_ok_and(|file| file.len() == 0) {
+        if began.elapsed() >= FIRST_WRITE {
+            return true;
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    false
 }
 
 pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
@@ -70,6 +84,10 @@ pub(super) fn add_users(connection: &Connection) -> bool {
 
 pub(super) fn number(connection: &Connection, query: &str) -> rusqlite::Result<i64> {
     connection.prepare(query)?.query_row([], |row| row.get(0))
+}
+
+pub(super) fn is_read_only(error: &rusqlite::Error) -> bool {
+    error.sqlite_error_code() == Some(ErrorCode::ReadOnly)
 }
 
 pub(super) fn is_busy(error: &rusqlite::Error) -> bool {

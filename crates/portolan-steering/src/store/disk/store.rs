@@ -49,6 +49,8 @@ struct Shared {
     writer: Writer,
     files: Files,
     damage: Option<Damage>,
+    /// The message and the time, if the file may have lost decisions.
+    loss: Option<(String, SystemTime)>,
     waited: Mutex<Waited>,
 }
 
@@ -56,7 +58,8 @@ impl DiskStore {
     /// Opens or creates a database. On Unix, only its owner can read a new file.
     ///
     /// The call reads the whole file. If parts of it are damaged or cut off, it copies the file to `PATH.damaged`, and continues with the
-    /// readable parts. The log and [`Steering::holds`](crate::Steering::holds) report that.
+    /// readable parts. The log and [`Steering::holds`](crate::Steering::holds) report that. A damaged or an empty file may have lost
+    /// rollbacks, so it counts as a failing store until the configuration of a group changes.
     ///
     /// # Errors
     /// The directory does not exist, the file is not writable or is not a database, or a newer release has written it.
@@ -64,10 +67,11 @@ impl DiskStore {
         let path = path.as_ref();
         let failed = |error: rusqlite::Error| error_at(path, error);
         // Closing an existing file would release the locks that SQLite holds on it.
-        match schema::create_private(path).map(drop) {
+        let was_empty = match schema::create_private(path).map(drop) {
+            Ok(()) => false,
             Err(error) if !path.exists() => return Err(error_at(path, error)),
-            _ => {}
-        }
+            Err(_) => schema::stays_empty(path),
+        };
         let mut connection = schema::connect(path).map_err(failed)?;
         match repair::format(path, &connection).map_err(failed)? {
             FORMAT => {}
@@ -92,6 +96,7 @@ impl DiskStore {
         let writer = Writer::start(Database::new(connection, files.clone()), path.into())
             .map_err(|error| error_at(path, error))?;
         let shared = Arc::new(Shared {
+            loss: describe_loss(path, was_empty, damage.as_ref()),
             writer,
             files,
             damage,
@@ -274,12 +279,37 @@ impl ArchiveStore for DiskStore {
             .filter(|damage| damage.copy.as_deref().is_none_or(Path::exists))?;
         Some((damage.text.clone(), damage.found))
     }
+
+    fn loss(&self) -> Option<(String, SystemTime)> {
+        self.shared.loss.clone()
+    }
 }
 
 impl fmt::Debug for DiskStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("DiskStore").field(&self.path).finish()
     }
+}
+
+fn describe_loss(
+    path: &Path,
+    was_empty: bool,
+    damage: Option<&Damage>,
+) -> Option<(String, SystemTime)> {
+    let state = match damage {
+        Some(_) => "damaged",
+        None if was_empty => "empty",
+        None => return None,
+    };
+    let text = format!(
+        "{} was {state} at the start, so rollbacks may be lost, and nodes may have a change that was rolled back; check the source, and then correct it or restart the control plane",
+        path.display()
+    );
+    tracing::error!(
+        problem = LogLimit::cut(&text),
+        "the store may have lost decisions"
+    );
+    Some((text, SystemTime::now()))
 }
 
 fn error_at(path: &Path, error: impl Display) -> StoreError {

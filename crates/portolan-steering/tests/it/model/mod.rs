@@ -3,11 +3,13 @@
 
 mod groups;
 mod judge;
+mod standbys;
 mod world;
 
 use std::collections::BTreeMap;
 
 use self::groups::Fleet;
+use self::standbys::Standbys;
 use self::world::World;
 
 const ACTIONS: usize = 24;
@@ -28,6 +30,18 @@ fn running_nodes_keep_their_resources_if_new_nodes_connect_first_after_a_restart
         }
         world.finish().await;
         world.judge.faults
+    });
+}
+
+#[test]
+fn no_node_steps_back_after_a_failover_or_a_restart_with_a_store_of_any_age() {
+    check("0..8", async |seed| {
+        let mut replicas = Standbys::start(seed).await;
+        for _ in 0..ACTIONS {
+            replicas.act().await;
+        }
+        replicas.finish().await;
+        replicas.judge.faults
     });
 }
 

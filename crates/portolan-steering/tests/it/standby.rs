@@ -1,0 +1,208 @@
+//! Replicas that do not share their decisions: standbys, failovers, and stores of any age.
+
+use portolan_core::well_known::{ROUTE, SECRET};
+use portolan_core::{Snapshot, SnapshotWriter};
+use portolan_steering::EventKind::{RolloutCompleted, RolloutFailed, RolloutStarted, StepPassed};
+use portolan_steering::{Steering, Until};
+use portolan_testkit::fixture;
+use tempfile::tempdir;
+
+use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run, with};
+use crate::disk::{on_disk, open};
+use crate::rollout::in_steps;
+
+fn move_to(replica: &Replica, fleet: &mut [Envoy]) {
+    for envoy in fleet {
+        envoy.connect_to(&replica.0);
+    }
+}
+
+/// A replica without nodes that has got these models.
+async fn standby(models: &[Snapshot]) -> Replica {
+    let replica = Replica::start(in_steps());
+    for model in models {
+        replica.publish(model);
+        run(&mut [], 1).await;
+    }
+    replica
+}
+
+/// Six nodes that have this model from a replica that has stopped. The first three are canaries.
+async fn nodes_with(model: &Snapshot) -> Vec<Envoy> {
+    let replica = Replica::start(Steering::builder());
+    replica.publish(model);
+    let mut fleet = replica.envoys(0..6);
+    run(&mut fleet, 1).await;
+    fleet
+}
+
+fn invalid(cluster: &str) -> Snapshot {
+    with(&model(cluster), [fixture::static_cluster("x").bad()])
+}
+
+/// Lets time pass, while the nodes that are not canaries must keep their routes.
+async fn run_sparing(fleet: &mut [Envoy], seconds: u32, expected: &str) {
+    for _ in 0..seconds {
+        run(fleet, 1).await;
+        assert_eq!(routes(&fleet[3..6]), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_without_nodes_runs_no_rollout_and_its_first_node_gets_the_model() {
+    let replica = standby(&["a", "b", "c"].map(model)).await;
+    run(&mut [], 60).await;
+    assert_eq!(replica.holds(), []);
+    assert_eq!(replica.status().history.len(), 3);
+    let mut fleet = replica.envoys(3..6);
+    run(&mut fleet, 1).await;
+    assert_eq!(routes(&fleet), "ccc");
+    assert_eq!(replica.events(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_arrive_with_the_model_start_no_rollout() {
+    let replica = standby(&["a", "b"].map(model)).await;
+    let mut fleet = nodes_with(&model("b")).await;
+    move_to(&replica, &mut fleet);
+    run_sparing(&mut fleet, 30, "bbb").await;
+    assert_eq!(replica.events(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_arrive_with_an_earlier_configuration_get_the_model_in_steps() {
+    let replica = standby(&["a", "b", "c"].map(model)).await;
+    let mut fleet = nodes_with(&model("a")).await;
+    move_to(&replica, &mut fleet);
+    run_sparing(&mut fleet, 5, "aaa").await;
+    // The claims of the other nodes do not decide for a new one.
+    fleet.extend(replica.envoys(6..7));
+    run(&mut fleet, 1).await;
+    assert_eq!(routes(&fleet), "cccaaac");
+    run(&mut fleet, 20).await;
+    assert_eq!(routes(&fleet), "ccccccc");
+    assert_eq!(
+        replica.events(),
+        [RolloutStarted, StepPassed, RolloutCompleted]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_failed_elsewhere_reaches_only_the_canaries_which_then_return() {
+    let replica = standby(&[model("a"), model("b"), invalid("c"), invalid("d")]).await;
+    let mut fleet = nodes_with(&model("b")).await;
+    move_to(&replica, &mut fleet);
+    run_sparing(&mut fleet, 30, "bbb").await;
+    assert_eq!(replica.events(), [RolloutStarted, RolloutFailed]);
+    move_to(&replica, &mut fleet);
+    run_sparing(&mut fleet, 5, "bbb").await;
+    assert_eq!(routes(&fleet), "bbbbbb");
+    let reason = &replica.status().holds[0].reason;
+    assert!(
+        reason.contains("6 streams keep the configuration"),
+        "{reason}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_rollout_returns_only_the_nodes_that_it_has_reached_and_a_rollback_all() {
+    // The only node of the replica is no canary, so the step times out.
+    let replica = standby(&[model("a")]).await;
+    let mut own = replica.envoys(9..10);
+    run(&mut own, 1).await;
+    replica.publish(&model("b"));
+    run(&mut own, 40).await;
+    assert_eq!(replica.events(), [RolloutStarted, RolloutFailed]);
+
+    let mut fleet = nodes_with(&model("b")).await;
+    move_to(&replica, &mut fleet);
+    run(&mut fleet, 30).await;
+    assert_eq!(routes(&fleet), "bbbbbb");
+    let steering = replica.0.steering();
+    let earlier = replica.status().served;
+    steering
+        .rollback(GROUP, earlier, Until::Released)
+        .await
+        .unwrap();
+    run(&mut fleet, 5).await;
+    assert_eq!(routes(&fleet), "aaaaaa");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_rollout_of_any_age_returns_no_node_to_its_base() {
+    // The nodes have the target of the stored rollout, the newest model, or a configuration that the replica has missed.
+    for (has, source) in [("b", "b"), ("c", "c"), ("c", "d")] {
+        let directory = tempdir().unwrap();
+        let steering = || in_steps().with_disk(open(directory.path().join("db")));
+        let (replica, mut earlier_nodes) = fleet(steering(), 6).await;
+        replica.publish(&model("b"));
+        run(&mut earlier_nodes, 2).await;
+        drop((replica, earlier_nodes));
+
+        let mut fleet = nodes_with(&model(has)).await;
+        let replica = Replica::start(steering());
+        // A new node gets the stored snapshot, so the model arrives in a group with a node.
+        let mut new = replica.envoys(9..10);
+        run(&mut new, 1).await;
+        assert_eq!(routes(&new), "a");
+        move_to(&replica, &mut fleet);
+        replica.publish(&model(source));
+        run_sparing(&mut fleet, 5, &source.repeat(3)).await;
+        assert!(replica.status().rollout.is_some());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_label_that_the_history_lacks_does_not_make_a_node_a_canary() {
+    let labelled = |cluster, label: &str| {
+        let mut snapshot = model(cluster).edit();
+        snapshot.set_label(ROUTE, label);
+        snapshot.build()
+    };
+    let replica = standby(&[labelled("a", "v1")]).await;
+    let mut fleet = nodes_with(&labelled("a", "v2")).await;
+    let mut own = replica.envoys(9..10);
+    run(&mut own, 1).await;
+    replica.publish(&labelled("b", "v3"));
+    move_to(&replica, &mut fleet);
+    run_sparing(&mut fleet, 5, "aaa").await;
+    run(&mut fleet, 20).await;
+    assert_eq!(routes(&fleet), "bbbbbb");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_does_not_obtain_a_secret_that_the_model_has_removed() {
+    let with_secret = |cluster, secret: &str| {
+        let listener = fixture::listener("l", "r").uses_secret(secret);
+        with(&model(cluster), [listener, fixture::secret(secret)])
+    };
+    let old = with_secret("a", "old");
+    let renewed = with(&old, [fixture::secret("old").revision(2)]);
+    let replica = standby(&[renewed, with_secret("b", "new"), with_secret("c", "new")]).await;
+    let mut fleet = nodes_with(&old).await;
+    move_to(&replica, &mut fleet);
+    run_sparing(&mut fleet, 5, "aaa").await;
+    for envoy in &fleet[3..] {
+        let secrets = envoy.client.discovered(&SECRET);
+        assert!(secrets.iter().all(|(_, body)| !body.contains("rev=2")));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn endpoints_that_pass_a_denial_do_not_bring_the_stored_configuration_to_running_nodes() {
+    let directory = tempdir().unwrap();
+    drop(fleet(on_disk(&directory), 1).await);
+    let mut fleet = nodes_with(&model("b")).await;
+    let replica = Replica::start(on_disk(&directory));
+    move_to(&replica, &mut fleet);
+    let group = GROUP.to_owned();
+    replica.0.publication_denied(&group);
+    replica.publish(&with(&model("a"), [fixture::endpoints("a", "second")]));
+    fleet.extend(replica.envoys(6..7));
+    run(&mut fleet, 30).await;
+    assert_eq!(routes(&fleet), "bbbbbba");
+    // The source returns to the stored configuration, which needs no new snapshot.
+    replica.0.publication_accepted(&group);
+    run(&mut fleet, 5).await;
+    assert_eq!(routes(&fleet), "aaaaaaa");
+}
