@@ -22,6 +22,7 @@ use portolan::translator::{
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use super::folder_groups::FolderGroups;
 use super::monitoring::Readiness;
 use super::protection::{Protected, Translated};
 use super::remembered::RememberedFolders;
@@ -118,6 +119,7 @@ pub(super) async fn follow(
     let poller = Poller {
         folders: Folders::new(&args.directory, &args.options, Policy::Ignore)?,
         publisher: publisher.clone(),
+        groups: FolderGroups::new(plane),
         xds: plane.xds().clone(),
         readiness,
         has_store,
@@ -143,7 +145,7 @@ pub(super) struct Resources {
     /// The resources of nodes without a folder.
     common: Offer,
     groups: BTreeMap<String, Offer>,
-    /// The folders that were served and then deleted, while there are no shared files.
+    /// The folders that nodes have used and that were then deleted, while there are no shared files.
     deleted: BTreeSet<String>,
     protected: Arc<Protected>,
     has_secrets: bool,
@@ -256,6 +258,7 @@ impl ModelSource for PolledDirectory {
 struct Poller {
     folders: Folders,
     publisher: Publisher<Resources, String>,
+    groups: FolderGroups,
     xds: XdsServer,
     readiness: Readiness,
     has_store: bool,
@@ -313,9 +316,13 @@ impl Poller {
             self.is_interrupted = true;
             let changed = self.folders.update(&listing, reads);
             self.print(&changed, must_reload);
+            self.forget_unused();
             self.protect();
             self.publish(must_reload).map_err(io::Error::other)?;
             self.is_interrupted = false;
+        } else if self.forget_unused() {
+            self.protect();
+            self.publish(true).map_err(io::Error::other)?;
         }
         let result = self.withheld().map_or(Ok(()), Err);
         let is_first = !had_published && self.published.is_some();
@@ -407,12 +414,18 @@ impl Poller {
         }
     }
 
+    /// Returns whether a vanished folder has left the memory.
+    fn forget_unused(&mut self) -> bool {
+        let protected = Arc::clone(&self.protected.borrow());
+        self.groups.forget_unused(&self.folders, &protected)
+    }
+
     fn protect(&self) {
         if !self.is_guarded {
             return;
         }
         let previous = Arc::clone(&self.protected.borrow());
-        let next = previous.next(&self.folders, self.has_store);
+        let next = previous.next(&self.folders, &self.groups, self.has_store);
         for name in next.vanished().filter(|name| !previous.has_vanished(name)) {
             let message = "the folder has vanished, and its nodes keep its resources";
             let hint = "restore the folder, or let `portolan confirm` delete them".to_owned();
@@ -445,6 +458,8 @@ impl Poller {
                 .publisher
                 .update_with(Arc::clone(&resources), Change::config());
             update.map_err(|error| error.to_string())?;
+            let valid = resources.groups.iter().filter(|(_, offer)| offer.is_ok());
+            self.groups.register(valid.map(|(name, _)| name));
             self.published = Some(resources);
         }
         Ok(())
@@ -465,6 +480,7 @@ impl Poller {
             let known = served.map(|(name, _)| name).chain(&published.deleted);
             deleted.extend(known.filter(|name| !groups.contains_key(*name)).cloned());
         }
+        deleted.retain(|name| self.groups.is_known(name));
         let protected = Arc::clone(&self.protected.borrow());
         // A directory without any file may be a late mount, and its groups get their stored snapshots.
         if shared.verdict() == GroupVerdict::Blank && !groups.is_empty() {

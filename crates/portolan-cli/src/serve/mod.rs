@@ -5,6 +5,7 @@
 
 mod binding;
 mod directory;
+mod folder_groups;
 mod log;
 mod monitoring;
 #[cfg(unix)]

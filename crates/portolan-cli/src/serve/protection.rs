@@ -11,13 +11,14 @@ use portolan::core::internal::lock;
 use portolan::core::{Name, Resource, Snapshot, TypeUrl, Version};
 use portolan::translator::Protection;
 
+use super::folder_groups::FolderGroups;
 use crate::folders::{Folders, GroupVerdict, Scope};
 
 /// The protected resources for one state of the directory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Protected {
     by_scope: BTreeMap<Scope, Option<Arc<Kept>>>,
-    /// The own resources of each folder when it was last served, also of those that have vanished. Before a folder is
+    /// The own resources of each folder when it was last served, also of vanished ones that are in use. Before a folder is
     /// first served, all stored resources of its group count as its own.
     served: BTreeMap<String, Snapshot>,
 }
@@ -47,11 +48,12 @@ impl Protected {
     }
 
     /// The protection after a change of the directory.
-    pub(super) fn next(&self, folders: &Folders, has_store: bool) -> Self {
+    pub(super) fn next(&self, folders: &Folders, groups: &FolderGroups, has_store: bool) -> Self {
         let mut next = Self {
             by_scope: BTreeMap::new(),
             served: self.served.clone(),
         };
+        next.served.retain(|name, _| groups.is_known(name));
         for (folder, group) in folders.groups() {
             let scope = folder.map(str::to_owned);
             if let Some(name) = scope
@@ -131,10 +133,16 @@ impl Translated {
     pub(super) fn select(&self, protected: &Protected, group: &str) {
         let scope = Some(group.to_owned());
         let mut selected = lock(&self.0);
+        // The entries of forgotten folders leave in batches, so that a translation does not visit all entries.
+        if selected.len() > 2 * protected.by_scope.len() {
+            selected.retain(|scope, _| protected.by_scope.contains_key(scope));
+        }
         // Clients choose the names of groups without a folder, so these share an entry.
-        let scope = match protected.by_scope.contains_key(&scope) {
-            true => scope,
-            false => selected.remove(&scope).and(None),
+        let scope = if protected.by_scope.contains_key(&scope) {
+            scope
+        } else {
+            selected.remove(&scope);
+            None
         };
         let kept = protected.by_scope.get(&scope).cloned().flatten();
         selected.insert(scope, kept);

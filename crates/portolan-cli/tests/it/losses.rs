@@ -64,6 +64,30 @@ async fn a_vanished_folder_needs_one_confirmation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_folder_without_nodes_takes_a_rollback() {
+    let directory = with_folder();
+    let (server, url) = serve(directory.path(), &[]);
+    eventually(&url, &["history", "edge"], "model");
+    write(directory.path(), "edge/own.yaml", &["own", "bad"]);
+    eventually(&url, &["diff", "edge"], "bad");
+    let (code, text) = portolan(&url, &["rollback", "edge", "--yes"], "");
+    assert_eq!(code, 0, "{text}");
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["own", "shared"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_vanished_folder_that_no_node_has_used_is_forgotten_without_a_confirmation() {
+    let directory = with_folder();
+    let (server, url) = serve(directory.path(), &[]);
+    eventually(&url, &["history", "edge"], "model");
+    fs::remove_dir_all(directory.path().join("edge")).unwrap();
+    eventually(&url, &["history", "edge"], "has no group");
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["shared"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_vanished_folder_that_only_replaced_a_shared_resource_needs_a_confirmation() {
     let directory = with_folder();
     let url = portolan::core::well_known::CLUSTER;
