@@ -242,6 +242,20 @@ impl Session {
         self.client.needs_turn = true;
     }
 
+    /// Whether an update waits until a reconnected client requests clusters, although the client may get them elsewhere.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_wait_in_vain(&self) -> bool {
+        self.planner.may_wait_in_vain()
+    }
+
+    /// Notes that the client gets its clusters over another stream, so that no update waits for them.
+    #[doc(hidden)]
+    pub fn note_clusters_elsewhere(&mut self) {
+        self.planner.note_clusters_elsewhere();
+        self.client.needs_turn = true;
+    }
+
     /// Whether the session left resources unsent because the client named their versions from an earlier stream.
     #[doc(hidden)]
     #[must_use]

@@ -4,7 +4,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use portolan_core::{Resource, ResourceSet};
+use portolan_core::{Resource, ResourceSet, Snapshot};
 use portolan_references::loses_subset;
 use portolan_references::pieces::{Piece, Pieces, decides};
 
@@ -81,7 +81,7 @@ impl ReplacedBackends {
     pub(super) fn mark(
         &self,
         cx: &Context<'_>,
-        (pieces, changes): (&Pieces<'_>, &[TypeChange<'_>]),
+        (pieces, old): (&Pieces<'_>, &Snapshot),
         affected: Affected,
         units: &mut [Unit],
     ) {
@@ -90,15 +90,18 @@ impl ReplacedBackends {
             places.extend(unit.resources.iter().map(|key| (key.clone(), at)));
         }
         let units_of = |found: BTreeSet<Piece>| -> BTreeSet<usize> {
-            let found = found.iter().filter_map(|of| places.get(&of.key()));
+            let found = found.iter().filter_map(|piece| places.get(&piece.key()));
             found.copied().collect()
         };
-        // No cluster has this name, so these units change a route that can choose any cluster at run time.
-        let any = Piece::whole(cx.cluster_type.url(), "");
-        let choosing = (!self.all.is_empty()).then(|| units_of(pieces.differences_for(&any)));
+        let mut choosing = BTreeSet::new();
+        if !self.all.is_empty() {
+            // No cluster has this name, so these units change a route that can choose any cluster at run time.
+            let any = Piece::whole(cx.cluster_type.url(), "");
+            choosing = units_of(pieces.differences_for(&any));
+        }
         for (backend, reason) in &self.all {
             let mut users = units_of(pieces.old_users([backend.clone()]));
-            users.extend(choosing.iter().flatten());
+            users.extend(&choosing);
             let mut differing = None;
             for at in users {
                 let unit = &mut units[at];
@@ -117,10 +120,7 @@ impl ReplacedBackends {
                 }
             }
         }
-        let is_unknown = |(url, name): &Key| {
-            let mut changes = changes.iter();
-            changes.any(|of| of.url() == url && of.from.is_pending(name))
-        };
+        let is_unknown = |(url, name): &Key| old.set(url).is_some_and(|set| set.is_pending(name));
         for unit in units.iter_mut().filter(|unit| unit.obstacle.is_none()) {
             if self.reused.is_some() && unit.keys().any(is_unknown) {
                 unit.obstacle.clone_from(&self.reused);

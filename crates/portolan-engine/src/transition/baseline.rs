@@ -145,7 +145,7 @@ impl Earlier {
         let pieces = Pieces::new(&old, sent, cx.config.references());
         let mut units = divide(cx, &pieces, &changes, Knowledge::Complete, false);
         // The repair is a third version, which this comparison does not see.
-        replaced.mark(cx, (&pieces, &changes), Affected::All, &mut units);
+        replaced.mark(cx, (&pieces, &old), Affected::All, &mut units);
         let intact = units.iter().filter_map(|unit| {
             let [key] = unit.nacked.as_slice() else {
                 return None;

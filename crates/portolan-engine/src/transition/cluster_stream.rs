@@ -8,6 +8,7 @@
 //! |---|---|
 //! | A new process requests listeners or routes first. | elsewhere, because Envoy initialises its clusters before |
 //! | The previous stream knew the answer. | the same |
+//! | The node has a CDS stream to this server. | elsewhere |
 //! | No request for clusters follows within the time limit of a wait. | elsewhere |
 
 use alloc::boxed::Box;

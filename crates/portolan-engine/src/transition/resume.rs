@@ -76,9 +76,10 @@ impl Resume {
         self.has_new_claim = true;
     }
 
-    /// Treats the client as a new one.
+    /// Makes the next plan treat the client as a new one.
     pub(super) fn forget_claims(&mut self) {
         self.claims = Vec::new();
+        self.has_new_claim = true;
     }
 
     pub(super) fn has_new_claim(&self) -> bool {
@@ -215,7 +216,7 @@ impl Resume {
             });
         }
         if is_final && !self.is_paused() {
-            self.forget_claims();
+            self.claims = Vec::new();
         }
         read
     }

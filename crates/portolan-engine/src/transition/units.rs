@@ -5,7 +5,7 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use portolan_core::{Draining, Resource, ResponseSplit, Snapshot, TypeUrl, Version};
+use portolan_core::{Draining, Resource, ResourceSet, ResponseSplit, Snapshot, TypeUrl, Version};
 use portolan_references::has_socket;
 use portolan_references::pieces::{Piece, Pieces};
 
@@ -53,6 +53,22 @@ pub(super) fn previous<'a>(
     let changes = changes.into_iter();
     cx.target
         .with_sets(changes.map(|of| (of.url().clone(), of.from.clone())))
+}
+
+/// Replaces the unknown versions in `previous` by those in the sets that a SotW client ACKed last.
+pub(super) fn with_acked(previous: &Snapshot, acked_sets: &[(TypeUrl, ResourceSet)]) -> Snapshot {
+    let mut known = previous.clone();
+    for (url, acked) in acked_sets {
+        let Some(set) = previous.set(url) else {
+            continue;
+        };
+        let mut edit = set.edit();
+        for resource in set.pending().filter_map(|name| acked.get(name)) {
+            edit.upsert(resource.clone());
+        }
+        known = known.with_sets([(url.clone(), edit.finish())]);
+    }
+    known
 }
 
 /// Divides the changes into units, so that two changes are in one unit if a request can pass both.

@@ -26,6 +26,7 @@ use super::events::notify;
 use super::opening::{Opened, admit};
 use super::signal::Flag;
 use super::state::{Call, LINGER, OpenStream, reached};
+use super::unacked_at_disconnect::Registration;
 use super::unknown_past::Past;
 use super::watched_view::WatchedView;
 use crate::limits::large_work::{LargeWork, Size, Stage};
@@ -38,6 +39,10 @@ use crate::{CloseReason, RequestInfo, ResponseInfo, TurnOutcome};
 /// Maximum number of events before the next check of requests and transport. A request or response usually causes only
 /// a few.
 const EVENTS_PER_ITERATION: usize = 64;
+
+/// How often a stream looks for a CDS stream of its node, while an update waits for a request for clusters. Envoy reconnects its
+/// streams one by one, and that one would remove the clusters that the delayed routes still use.
+const CLUSTER_STREAM_POLL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct Driver<'a> {
@@ -58,6 +63,8 @@ pub(super) struct Driver<'a> {
     /// `None` after the transport has taken the first response.
     start: Option<Start>,
     ending: Option<Ending>,
+    /// `None` for a node without an id.
+    registration: Option<Registration>,
     /// `None` for other clients than Envoy.
     past: Option<Box<Past>>,
     /// Whether the client was sent a response. Otherwise a shutdown ends the stream with `UNAVAILABLE` instead of `OK`.
@@ -91,7 +98,8 @@ impl<'a> Driver<'a> {
         session.set_features(config.features.node(node));
         // A reconnecting client may have applied responses that it never ACKed, so its versions prove nothing for these
         // resources. The session must know them before it reads the first request.
-        session.restore_unacked(server.unacked.take(opened.node.id(), &scope));
+        let (registration, unacked) = server.unacked.open(node.id(), &scope);
+        session.restore_unacked(unacked);
         let view = WatchedView::new(opened.view, server.announcer.notices());
         let again = server.config.admission_per_request;
         let epoch = server.epoch;
@@ -109,6 +117,7 @@ impl<'a> Driver<'a> {
             epoch,
             start: opened.start,
             ending: None,
+            registration,
             past,
             answered: false,
             events_left: false,
@@ -124,10 +133,11 @@ impl<'a> Driver<'a> {
         let reason = self.serve(&server.large_work, peer).await;
         let size = self.size();
         let end = || {
-            server
-                .unacked
-                .remember(self.node.id(), self.session.unacked());
-            if let Some(past) = &self.past {
+            let registration = self.registration.as_ref();
+            let is_remembered =
+                registration.is_some_and(|stream| stream.remember(self.session.unacked()));
+            // Without the memory, the next stream must count as one with an unknown past.
+            if is_remembered && let Some(past) = &self.past {
                 server.recent_streams.close(past, &self.session);
             }
             // The session and the view free each name.
@@ -199,6 +209,15 @@ impl<'a> Driver<'a> {
         }
         if self.session.poll_timeout().is_some_and(|due| due <= now) {
             self.session.handle_timeout(now);
+        }
+        if self.session.may_wait_in_vain()
+            && self
+                .stream
+                .server
+                .unacked
+                .has_cluster_stream(self.node.id())
+        {
+            self.session.note_clusters_elsewhere();
         }
         if let Some(past) = &mut self.past {
             past.resend(&self.stream.server, &mut self.session);
@@ -418,8 +437,15 @@ impl<'a> Driver<'a> {
                 .min(),
         };
         let start = self.start.as_ref().map(|start| start.until);
-        let resend = self.past.as_ref().and_then(|of| of.deadline(&self.session));
-        let deadlines = [session, end, start, resend, self.stream.stalls_at()];
+        let resend = self
+            .past
+            .as_ref()
+            .and_then(|past| past.deadline(&self.session));
+        let mut poll = None;
+        if self.session.may_wait_in_vain() {
+            poll = Some(Instant::now() + CLUSTER_STREAM_POLL);
+        }
+        let deadlines = [session, end, start, resend, poll, self.stream.stalls_at()];
         deadlines.into_iter().flatten().min()
     }
 

@@ -1,10 +1,12 @@
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use portolan_core::TypeUrl;
 use portolan_core::internal::lock;
+use portolan_core::well_known::CLUSTER;
 use portolan_engine::{Scope, UnackedResources};
 use tokio::time::Instant;
 
@@ -14,17 +16,30 @@ const MAX_BYTES: usize = 16 << 20;
 const MAX_AGE: Duration = Duration::from_secs(60 * 60);
 
 /// The resources that disconnected nodes neither ACKed nor NACKed. Locked only when a stream opens or closes.
+///
+/// Only the newest stream of a node leaves a memory. The server can notice a dead connection minutes after the client has
+/// reconnected, and that stream knows nothing of the client's present.
 #[derive(Debug, Default)]
 pub(crate) struct UnackedAtDisconnect {
-    memory: Mutex<Memory>,
+    memory: Arc<Mutex<Memory>>,
     hasher: RandomState,
 }
 
-/// Identifies a node without its id, which can be long.
+/// An open stream of a node with an id.
+#[derive(Debug)]
+pub(super) struct Registration {
+    memory: Arc<Mutex<Memory>>,
+    key: NodeKey,
+    number: u64,
+}
+
+/// Identifies a node without its id, which can be long. Its aggregated streams and those for each single type have different keys.
 type NodeKey = u64;
 
 #[derive(Debug, Default)]
 struct Memory {
+    /// The number of each node's newest stream, while that stream is open.
+    newest: HashMap<NodeKey, u64>,
     nodes: HashMap<NodeKey, Left>,
     /// The nodes by the time of their last stream, oldest first.
     order: BTreeMap<u64, NodeKey>,
@@ -40,40 +55,62 @@ struct Left {
 }
 
 impl UnackedAtDisconnect {
-    /// Remembers the resources of a node whose stream has closed. A node without an id is not remembered.
-    pub(crate) fn remember(&self, node: &str, unacked: Vec<UnackedResources>) {
-        if node.is_empty() || unacked.is_empty() {
-            return;
+    /// Registers the newest stream of a node, and takes out the memory of the previous one. A node without an id has neither.
+    pub(super) fn open(
+        &self,
+        node: &str,
+        scope: &Scope,
+    ) -> (Option<Registration>, Vec<UnackedResources>) {
+        if node.is_empty() {
+            return (None, Vec::new());
         }
-        let key = self.key(node);
-        let mut memory = self.memory();
-        let mut all = memory.forget(key);
-        // A node can have several streams. For each type, the last one that closed counts.
-        all.retain(|old| unacked.iter().all(|new| new.type_url() != old.type_url()));
-        all.extend(unacked);
-        memory.note(key, all);
-    }
-
-    /// Takes out what is remembered of a node for a stream of this scope.
-    pub(crate) fn take(&self, node: &str, scope: &Scope) -> Vec<UnackedResources> {
-        let key = self.key(node);
-        let mut memory = self.memory();
-        memory.expire();
-        let left = memory.forget(key);
-        let Scope::Single(only) = scope else {
-            return left;
+        let key = match scope {
+            Scope::Single(only) => self.key(node, Some(only.url())),
+            _ => self.key(node, None),
         };
-        let (taken, rest) = left.into_iter().partition(|u| u.type_url() == only.url());
-        memory.note(key, rest);
-        taken
+        let mut memory = lock(&self.memory);
+        memory.expire();
+        memory.last += 1;
+        let number = memory.last;
+        memory.newest.insert(key, number);
+        let registration = Registration {
+            memory: Arc::clone(&self.memory),
+            key,
+            number,
+        };
+        (Some(registration), memory.forget(key))
     }
 
-    fn key(&self, node: &str) -> NodeKey {
-        self.hasher.hash_one(node)
+    /// Whether the node has an open stream for clusters alone.
+    pub(super) fn has_cluster_stream(&self, node: &str) -> bool {
+        let key = self.key(node, Some(&CLUSTER));
+        lock(&self.memory).newest.contains_key(&key)
     }
 
-    fn memory(&self) -> MutexGuard<'_, Memory> {
-        lock(&self.memory)
+    fn key(&self, node: &str, only: Option<&TypeUrl>) -> NodeKey {
+        self.hasher.hash_one((node, only.map(TypeUrl::as_str)))
+    }
+}
+
+impl Registration {
+    /// Remembers the resources at the end of the stream. Returns `false` instead if the node has opened another stream since.
+    pub(super) fn remember(&self, unacked: Vec<UnackedResources>) -> bool {
+        let mut memory = lock(&self.memory);
+        let is_newest = memory.newest.get(&self.key) == Some(&self.number);
+        if is_newest {
+            memory.forget(self.key);
+            memory.note(self.key, unacked);
+        }
+        is_newest
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let mut memory = lock(&self.memory);
+        if memory.newest.get(&self.key) == Some(&self.number) {
+            memory.newest.remove(&self.key);
+        }
     }
 }
 
@@ -126,7 +163,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use portolan_core::well_known::{CLUSTER, ENDPOINT};
+    use portolan_core::well_known::ENDPOINT;
     use portolan_core::{Publication, Resource, ResourceTypes, Snapshot, View};
     use portolan_engine::{Session, SessionConfig, SotwRequest, Variant};
 
@@ -161,6 +198,39 @@ mod tests {
         session.unacked()
     }
 
+    impl UnackedAtDisconnect {
+        /// Opens and ends an aggregated stream.
+        fn remember(&self, node: &str, unacked: Vec<UnackedResources>) {
+            if let (Some(stream), _) = self.open(node, &Scope::Aggregated) {
+                assert!(stream.remember(unacked));
+            }
+        }
+
+        fn take(&self, node: &str, scope: &Scope) -> Vec<UnackedResources> {
+            self.open(node, scope).1
+        }
+
+        fn memory(&self) -> std::sync::MutexGuard<'_, Memory> {
+            lock(&self.memory)
+        }
+    }
+
+    #[test]
+    fn a_stream_that_ends_after_its_successor_opened_leaves_no_memory() {
+        for successor_ends_first in [false, true] {
+            let nodes = UnackedAtDisconnect::default();
+            let dead = nodes.open("n", &Scope::Aggregated).0.unwrap();
+            let mut successor = nodes.open("n", &Scope::Aggregated).0;
+            if successor_ends_first {
+                assert!(successor.take().unwrap().remember(Vec::new()));
+            }
+            assert!(!dead.remember(unacked()));
+            drop((dead, successor));
+            assert!(nodes.take("n", &Scope::Aggregated).is_empty());
+            assert!(nodes.memory().newest.is_empty());
+        }
+    }
+
     #[test]
     fn the_resources_of_a_node_are_returned_once() {
         let nodes = UnackedAtDisconnect::default();
@@ -173,14 +243,18 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_for_one_type_only_gets_its_resources() {
+    fn the_streams_of_a_node_for_different_types_have_separate_memories() {
         let nodes = UnackedAtDisconnect::default();
-        nodes.remember("n", unacked());
         let types = ResourceTypes::well_known();
-        let of = |url| nodes.take("n", &Scope::Single(types.get(url)));
-        assert!(of(ENDPOINT).is_empty());
-        assert_eq!(of(CLUSTER).len(), 1);
-        assert!(of(CLUSTER).is_empty());
+        let [clusters, endpoints] = [CLUSTER, ENDPOINT].map(|url| Scope::Single(types.get(url)));
+        let stream = nodes.open("n", &clusters).0.unwrap();
+        assert!(nodes.take("n", &Scope::Aggregated).is_empty());
+        assert!(stream.remember(unacked()));
+        assert!(nodes.take("n", &Scope::Aggregated).is_empty());
+        assert!(nodes.take("n", &endpoints).is_empty());
+        assert!(nodes.has_cluster_stream("n") && !nodes.has_cluster_stream("other"));
+        assert_eq!(nodes.take("n", &clusters).len(), 1);
+        assert!(!nodes.has_cluster_stream("n"));
     }
 
     #[test]

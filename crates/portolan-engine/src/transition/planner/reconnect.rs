@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use portolan_core::{Draining, Name, ResourceSet, Snapshot, TypeUrl, Version, View};
+use portolan_core::{Draining, Name, Snapshot, TypeUrl, Version, View};
 
 use super::{Permitted, Planner};
 use crate::transition::cluster_stream::{AwaitedRequest, ClusterStream};
@@ -55,6 +55,18 @@ impl Planner {
             .awaited_request
             .get_or_insert_with(|| AwaitedRequest::start(cx));
         if awaited.is_overdue(cx) && self.updates.waits.is_empty() {
+            self.note_clusters_elsewhere();
+        }
+    }
+
+    /// Whether an update waits for a request for clusters that may never come.
+    pub(crate) fn may_wait_in_vain(&self) -> bool {
+        self.awaited_request.is_some() && !self.updates.waits.is_empty()
+    }
+
+    /// Stops expecting a request for clusters. The next plan ends all delays.
+    pub(crate) fn note_clusters_elsewhere(&mut self) {
+        if self.config.is_some() && self.cluster_stream != ClusterStream::Requested {
             self.cluster_stream = ClusterStream::Elsewhere;
             self.awaited_request = None;
             self.resume.forget_claims();
@@ -124,13 +136,8 @@ impl Planner {
         // Unknown resources are replaced now, and so were those of a unit that did not wait. The new type may have other parts of
         // their units.
         let is_replaced = resumed.set.is_none() && !self.resume.is_unknown(client);
-        // Without an old version, a delay protects no request.
-        let subscribes = |set: &ResourceSet| {
-            set.iter()
-                .any(|resource| client.subscription().covers(resource))
-        };
-        let lacks_old_version =
-            !resumed.reports_version && cx.target.set(client.url()).is_some_and(subscribes);
+        // Without an old version, a delay protects no request. The server can supply one that it permitted on the previous stream.
+        let lacks_old_version = !resumed.reports_version && !covers_subscription(cx, resumed);
         if self.has_given_up() || is_replaced || lacks_old_version {
             return Delayable::Removals;
         }
@@ -244,4 +251,17 @@ fn as_delivered(cx: &Context<'_>) -> Snapshot {
         }
     }
     cx.target.with_sets(sets)
+}
+
+/// Whether the resumed set has a version of each published resource that the client subscribes to.
+fn covers_subscription(cx: &Context<'_>, resumed: &Resumed<'_>) -> bool {
+    let client = resumed.client;
+    let Some(published) = cx.target.set(client.url()) else {
+        return true;
+    };
+    let old = resumed.set.clone().unwrap_or_default();
+    let mut subscribed = published
+        .iter()
+        .filter(|resource| client.subscription().covers(resource));
+    subscribed.all(|resource| old.get(resource.name()).is_some())
 }

@@ -136,6 +136,7 @@ impl Planner {
         let resume = &self.resume;
         let baseline = &self.baseline;
         let awaited_request = self.awaited_request.as_deref();
+        let acked_sets = self.updates.acked_sets.clone();
         let sent = self.permitted().cloned();
         let resumes = resume.is_running(cx.now);
         let reconnects = resumes || clusters.client.is_none();
@@ -144,6 +145,7 @@ impl Planner {
             // Endpoints on another stream follow the publications too.
             let endpoints = TypeChange::of_endpoints(cx, sent.as_ref());
             let old = units::previous(cx, changes.iter().chain([clusters]).chain(&endpoints));
+            let old = units::with_acked(&old, &acked_sets);
             let pieces = Pieces::new(&old, cx.target, cx.config.references());
             let knowledge = resume.knowledge(cx, changes);
             let mut units = units::divide(cx, &pieces, changes, knowledge, spans_reconnect);
@@ -167,7 +169,7 @@ impl Planner {
                 _ => Affected::All,
             };
             let replaced = ReplacedBackends::of(cx, clusters, had, endpoints.as_ref());
-            replaced.mark(cx, (&pieces, changes), affected, &mut units);
+            replaced.mark(cx, (&pieces, &old), affected, &mut units);
             for (name, need) in needs
                 .iter_mut()
                 .filter(|(_, need)| need.status != Status::Acked)

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
-use portolan_testkit::{EnvoyMux, Pair, TestSource, fixture};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan_testkit::{EnvoyMux, Pair, PlainClient, TestSource, fixture};
 
 use crate::transitions::harness::*;
 
@@ -470,5 +470,57 @@ fn a_move_during_a_restart_waits_for_a_slow_cluster_as_long_as_on_one_stream() {
         pair.advance(secs(10));
         assert_eq!(pair.client.envoy.routes()["r"], "to=b", "{kind:?}");
         expect_no_faults(&pair);
+    }
+}
+
+/// The restarted server cannot tell this client from an Envoy with a warming cluster at first.
+#[test]
+fn a_restarted_server_stops_waiting_for_a_client_with_clusters_in_its_bootstrap() {
+    let resources = |to: &str| {
+        let clusters = ["a", "b", to].map(fixture::static_cluster);
+        clusters
+            .into_iter()
+            .chain([fixture::tcp_listener("l").routes_to(to)])
+    };
+    let source = TestSource::new();
+    source.put(resources("a"));
+    let mut pair = Pair::open(PlainClient::delta(), &source, setup());
+    pair.client.subscribe(&LISTENER, []);
+    pair.drive();
+    let version = pair.client.resources(&LISTENER)["l"].version().clone();
+    pair.connect_to(&source);
+    pair.client.resume(&LISTENER, [], [("l", version.as_str())]);
+    for (pause, to, wait) in [(3, "b", 2), (20, "new", 0)] {
+        pair.advance(secs(pause));
+        source.put(resources(to));
+        pair.advance(secs(wait));
+        let listener = pair.client.resources(&LISTENER)["l"].body();
+        assert!(listener.ends_with(to.as_bytes()), "{}", pair.transcript());
+    }
+}
+
+#[test]
+fn a_move_during_a_reconnect_waits_although_a_neighbours_cluster_changes() {
+    let neighbour = |revision| {
+        let listener = fixture::tcp_listener("other").routes_to("other").port(2);
+        [
+            fixture::static_cluster("other").revision(revision),
+            listener,
+        ]
+    };
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a").into_iter().chain(neighbour(1)));
+        pair.disconnect();
+        let mut next = routed_to("b");
+        drop(next.remove(1));
+        publish(&source, next.into_iter().chain(neighbour(2)));
+        pair.connect();
+        pair.advance(secs(10));
+        assert_eq!(
+            pair.client.envoy.routes()["r"],
+            "to=a",
+            "{}",
+            pair.transcript()
+        );
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct History {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Clusters {
     OnAds,
-    /// From streams of their own or from the bootstrap. The ADS stream sees no difference between these.
+    /// From streams of their own. The ADS stream sees no difference to the bootstrap.
     Elsewhere,
 }
 
@@ -71,7 +71,7 @@ impl How {
     }
 
     /// Whether the server lacks the memory of Envoy's previous stream.
-    pub(super) fn hides_previous_stream(self) -> bool {
+    fn hides_previous_stream(self) -> bool {
         matches!(
             self,
             Self::Restart | Self::SharedId | Self::DeadStream | Self::OtherReplica
@@ -274,6 +274,11 @@ impl Run {
         } else if let Some(outdated) = self.replicas[0].memory.take() {
             memory = outdated;
             is_unknown = true;
+        }
+        if self.clusters == Clusters::Elsewhere && how.hides_previous_stream() && memory.is_empty()
+        {
+            // A server sees the node's CDS stream, which this pair lacks. The memory of a new Envoy has the same information.
+            memory = memory_of(&self.start_twin());
         }
         self.pair
             .connect_remembering(&self.replicas[0].source, memory);

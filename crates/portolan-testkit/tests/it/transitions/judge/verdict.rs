@@ -146,23 +146,6 @@ impl<'a> Court<'a> {
         (!bodies.0.contains_key(&needed)).then_some(needed)
     }
 
-    /// Whether the server can know at a publication that Envoy gets its clusters elsewhere: it had all streams so far, or the
-    /// newest stream is older than any wait for the request of clusters.
-    fn knows_clusters_are_elsewhere(&self, at: usize) -> bool {
-        if self.safe.clusters == Clusters::OnAds {
-            return false;
-        }
-        let earlier = &self.safe.published[..=at];
-        let had_all_streams = !earlier
-            .iter()
-            .any(|published| published.how.hides_previous_stream());
-        let is_recent = |published: &Published| {
-            published.is_on_new_stream
-                && earlier[at].at < published.at + times().max_update_delay() * 2
-        };
-        had_all_streams || !earlier.iter().any(is_recent)
-    }
-
     fn follow(&self) -> Result<(), String> {
         // The oldest publication that the client may still follow.
         let mut oldest = 0;
@@ -294,7 +277,9 @@ impl<'a> Court<'a> {
                 .iter()
                 .any(|key| is_dropped(key) && used.contains(key));
         let has_no_old_version = published.how == How::NewProxy;
-        if published.is_overridden() || has_no_old_version || self.knows_clusters_are_elsewhere(at)
+        if published.is_overridden()
+            || has_no_old_version
+            || self.safe.clusters == Clusters::Elsewhere
         {
             Duration::ZERO
         } else if changes_outcome && !needs_cluster && !published.is_on_new_stream {
