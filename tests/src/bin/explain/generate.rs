@@ -117,6 +117,9 @@ impl Dice {
                 }
                 3 => matcher["transport_protocol"] = "tls".into(),
                 4 if self.one_in(3) => matcher["application_protocols"] = json!(["h2"]),
+                5..12 if !is_tls => {
+                    matcher["application_protocols"] = json!([self.pick(&["http/1.1", "h2c"])]);
+                }
                 _ => {}
             }
             let mut chain = self.chain(&format!("chain{at}"), is_tls);
@@ -128,12 +131,28 @@ impl Dice {
             "filters.listener.tls_inspector.v3.TlsInspector",
             json!({}),
         );
-        let mut listener = json!({"filter_chains": chains, "listener_filters": [inspector]});
+        let mut inspectors = vec![inspector];
+        if !self.one_in(3) {
+            inspectors.push(self.http_inspector());
+        }
+        let mut listener = json!({"filter_chains": chains, "listener_filters": inspectors});
         if !self.one_in(4) {
             let is_tls = !self.one_in(3);
             listener["default_filter_chain"] = self.chain("default", is_tls);
         }
         listener
+    }
+
+    fn http_inspector(&mut self) -> Value {
+        let message = "filters.listener.http_inspector.v3.HttpInspector";
+        let mut inspector = extension("http", message, json!({}));
+        if self.one_in(3) {
+            // The end of a range is excluded, so only the first range has the port.
+            let start = u32::from(self.port) - self.rng.u32(..2);
+            inspector["filter_disabled"] =
+                json!({"destination_port_range": {"start": start, "end": start + 1}});
+        }
+        inspector
     }
 
     fn chain(&mut self, name: &str, is_tls: bool) -> Value {
