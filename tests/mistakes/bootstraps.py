@@ -22,7 +22,7 @@ def route_configuration(example: dict[str, Any]) -> Any:
     action = patched({"cluster": "web"}, example.get("action"))
     route = patched({"match": {"prefix": "/"}, "route": action}, example.get("route"))
     if "regex" in example:
-        route["match"] = {"safe_regex": {"regex": example["regex"]}}
+        route["match"] = {"safe_regex": {"regex": example["regex"] * example.get("times", 1)}}
     if "template" in example:
         config = {"@type": EXTENSIONS + "path.match.uri_template.v3.UriTemplateMatchConfig", "path_template": example["template"]}
         route["match"] = {"path_match_policy": {"name": "template", "typed_config": config}}

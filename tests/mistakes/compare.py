@@ -18,13 +18,13 @@ import time
 import urllib.request
 from typing import Any
 
-import examples
+import bootstraps
 import mutations
 import patterns
 import variations
 import yaml  # type: ignore[import-untyped,unused-ignore]
 
-EXTENSIONS = examples.EXTENSIONS
+EXTENSIONS = bootstraps.EXTENSIONS
 HERE = pathlib.Path(__file__).parent
 DESCRIPTORS = HERE / "../../crates/portolan-types/src/generated/descriptors.bin"
 
@@ -47,7 +47,7 @@ def run(*command: object) -> subprocess.CompletedProcess[str]:
 @functools.cache
 def pems(folder: pathlib.Path) -> dict[str, str]:
     """The texts for the placeholders in the YAML files."""
-    texts = {}
+    texts: dict[str, str] = {}
     for name, kind in KEY_TYPES.items():
         key, certificate = folder / f"{name}.key", folder / f"{name}.crt"
         run("openssl", "req", "-x509", "-nodes", "-subj", "/CN=a", "-newkey", *kind, "-keyout", key, "-out", certificate).check_returncode()
@@ -100,7 +100,7 @@ def rules(args: argparse.Namespace, folder: pathlib.Path) -> bool:
     """Envoy rejects an example of each rule, and accepts the unusual configurations next to the rules."""
     invalid, valid = load("rules.yaml", folder), load("unusual.yaml", folder)
     entries = [*invalid.items(), *valid.items()]
-    files = write_all(folder / "rules", [examples.bootstrap(example) for _, example in entries])
+    files = write_all(folder / "rules", [bootstraps.bootstrap(example) for _, example in entries])
     ours = our_errors(args, folder / "rules")
     faults = []
     for at, (title, _) in enumerate(entries):

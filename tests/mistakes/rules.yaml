@@ -1,5 +1,5 @@
 # An example for each rule that reports an error. Envoy must reject it, and an error of ours must contain the key's text before
-# " # ". `examples.py` explains the form. The rules of the schema are compared with their reference implementation instead.
+# " # ". `bootstraps.py` explains the form. The rules of the schema are compared with their reference implementation instead.
 
 # Clusters
 "must be CLUSTER_PROVIDED with this type":
@@ -127,7 +127,7 @@
 # Patterns and formats
 "has an unclosed group": { regex: "/(" }
 "and the limit is 100": { regex: "/u/[a-zA-Z0-9_-]{1,32}" }
-"is too large for RE2": { regex: '\pL{1000}\pL{1000}\pL{1000}\pL{1000}\pL{1000}\pL{1000}\pL{1000}\pL{1000}.{1000}' }
+"is too large for RE2": { regex: '\pL{1000}', times: 120 }
 "must start with a slash": { template: "a/{b}" }
 "a brace without its partner": { template: "/{a" }
 "invalid name of a variable # hyphen": { template: "/{user-id}" }

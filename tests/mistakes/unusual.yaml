@@ -1,5 +1,5 @@
 # Unusual configurations at the edge of a rule. Envoy must accept each one, and the checks must report no error.
-# `examples.py` explains the form.
+# `bootstraps.py` explains the form.
 
 a route switches a filter on:
   filter: { "@type": EXT.filters.http.cors.v3.Cors }
@@ -26,7 +26,7 @@ one port for TCP and UDP:
     filter_chains: null
     listener_filters: [{ name: a, typed_config: { "@type": EXT.filters.udp.udp_proxy.v3.UdpProxyConfig, stat_prefix: a, cluster: web } }]
 two listeners on any free port: { listener: { address: { socket_address: { address: 127.0.0.1, port_value: 0 } } }, second_listener: { name: other } }
-an endpoint on a pipe: { endpoints: [{ endpoint: { address: { pipe: { path: /tmp/web.sock } } } }] }
+an endpoint on a pipe: { endpoints: [{ endpoint: { address: { pipe: { path: "@web" } } } }] }
 rates of DNS in a static cluster: { cluster: { dns_failure_refresh_rate: { base_interval: 2s, max_interval: 1s } } }
 empty subsets of an original destination:
   cluster: { type: ORIGINAL_DST, lb_policy: CLUSTER_PROVIDED, load_assignment: null, lb_subset_config: {} }
@@ -36,16 +36,16 @@ an encrypted key:
   server_tls:
     tls_certificates:
     - { certificate_chain: { inline_string: EC_CERTIFICATE }, private_key: { inline_string: ENCRYPTED_KEY }, password: { inline_string: test } }
-groups, aliases and standard names of ciphers:
+groups and standard names of ciphers:
   client_tls:
     tls_params:
       cipher_suites:
       - "[ECDHE-ECDSA-AES128-GCM-SHA256|ECDHE-ECDSA-CHACHA20-POLY1305]"
       - TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384
-      - "EECDH+AESGCM:HIGH:!3DES:-SHA1"
       - AES256-SHA
       - TLS_AES_128_GCM_SHA256
       - ECDHE-PSK-CHACHA20-POLY1305
+aliases and operators for ciphers: { client_tls: { tls_params: { cipher_suites: ["EECDH+AESGCM:HIGH:!3DES:-SHA1:@STRENGTH"] } } }
 other names of curves: { client_tls: { tls_params: { ecdh_curves: [X25519MLKEM768, x25519, prime256v1, "secp384r1:secp521r1"] } } }
 variables with patterns: { template: "/v1/{Shelf_1=shelves/*}/*/{abcdefghijklmnop=**}.json" }
 five variables: { template: "/{a}/{b}/{c}/{d}/{e}" }
@@ -54,6 +54,9 @@ a rewrite repeats a variable:
   action:
     path_rewrite_policy: { name: a, typed_config: { "@type": EXT.path.rewrite.uri_template.v3.UriTemplateRewriteConfig, path_template_rewrite: "/{a}/{a}" } }
 a weight of zero beside another: { action: { cluster: null, weighted_clusters: { clusters: [{ name: web, weight: 0 }, { cluster_header: a, weight: 1 }] } } }
+a direct response without a limit:
+  routes: { max_direct_response_body_size_bytes: 0 }
+  route: { route: null, direct_response: { status: 200, body: { inline_string: hello } } }
 percent signs in a header: { header: "100%% %REQ(a?b):3% %START_TIME(%Y%m%d)%" }
 a formatter in a header mutation:
   filter:

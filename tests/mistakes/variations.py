@@ -91,7 +91,8 @@ def other_forms(path: Path, value: Any) -> Iterator[tuple[str, Path, Any]]:
         fields = {name: inner for name, inner in value.items() if name != "@type"}
         yield "TypedStruct", path, {"@type": TYPED_STRUCT, "type_url": value["@type"], "value": fields}
         if path[-2] == "typed_per_filter_config":
-            for wrapper in ({"config": value}, {"config": value, "is_optional": True}, {"config": {}}, {"disabled": True}):
+            wrappers: list[dict[str, Any]] = [{"config": value}, {"config": value, "is_optional": True}, {"config": {}}, {"disabled": True}]
+            for wrapper in wrappers:
                 yield "FilterConfig", path, {"@type": WRAPPER, **wrapper}
     elif isinstance(value, list) and len(value) == 1:
         yield "element without its list", path, value[0]

@@ -51,6 +51,10 @@ impl ConfigFiles {
             false => reader.read_file(path),
         };
         let content = content.map_err(|error| lines(&findings::of_unreadable(&error)))?;
+        if content.is_blank() {
+            // A command that failed to fetch a dump leaves such a file.
+            complain(format_args!("warning: {shown} is empty"));
+        }
         for rejection in content.rejections() {
             complain(format_args!("warning: {}", escape(&rejection.to_string())));
         }

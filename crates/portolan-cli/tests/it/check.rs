@@ -180,10 +180,11 @@ resource: { "@type": type.googleapis.com/envoy.config.cluster.v3.Cluster, name: 
 "#;
     let all = format!("{host}---{cluster}---{TABLE}---{LISTENER}");
     let (code, found, complaints) = check(&[("all.yaml", &all)], &[]);
-    assert_eq!(
-        (code, found.as_str(), complaints.as_str()),
-        (0, "4 resources: 0 errors, 0 warnings, 0 infos\n", "")
-    );
+    assert_eq!((code, complaints.as_str()), (0, ""));
+    // The listener has no filter that could request the host.
+    let warning = r#"VirtualHost "routes/shop": it is sent only on demand"#;
+    assert!(found.contains(warning), "{found}");
+    assert!(found.ends_with("4 resources: 0 errors, 1 warning, 0 infos\n"));
 }
 
 #[test]

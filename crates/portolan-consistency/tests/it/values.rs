@@ -225,6 +225,7 @@ fn a_direct_response_has_the_limit_of_its_route_configuration() {
         )
     };
     assert_valid(&body(4096, ""));
+    assert_valid(&body(4097, "max_direct_response_body_size_bytes {}"));
     assert_valid(&body(
         4097,
         "max_direct_response_body_size_bytes { value: 5000 }",

@@ -107,6 +107,10 @@ fn bodies(table: Body<'_>, reporter: &mut Reporter<'_>) {
     let limit = table
         .wrapped(MAX_BODY_SIZE)
         .unwrap_or(DEFAULT_MAX_BODY_SIZE);
+    // Envoy reads 0 as no limit.
+    if limit == 0 {
+        return;
+    }
     let is_large = |(_, it): &(usize, Body<'_>)| it.as_bytes().len() as u64 > limit;
     for (nth, host) in table.all(VIRTUAL_HOSTS).enumerate().filter(is_large) {
         for (at, route) in host.all(ROUTES).enumerate().filter(is_large) {
