@@ -37,6 +37,8 @@ pub(super) struct Turn {
     publication: Publication,
     /// The publication without delayed updates and removals.
     snapshot: Snapshot,
+    /// The number of types that the client had requested when the turn loaded.
+    known_types: usize,
     /// The type that was compared last.
     last: Option<(u16, TypeUrl)>,
     paced: PacedChanges,
@@ -76,6 +78,17 @@ impl Turns {
         now: Duration,
         view: &dyn View,
     ) -> Option<Response> {
+        if let Some(turn) = &mut self.current
+            && turn.has_missed_versions(client)
+        {
+            // The client needs all parts of a split response first.
+            if let Some(part) = turn.send_rest(client, now) {
+                return Some(part);
+            }
+            self.current = None;
+            self.was_complete = false;
+            client.needs_turn = true;
+        }
         loop {
             let turn = match &mut self.current {
                 Some(turn) => turn,
@@ -153,6 +166,7 @@ impl Turn {
         Self {
             snapshot: permit(client, planner, publication.snapshot(), view, now),
             publication,
+            known_types: client.types.len(),
             last: None,
             paced: PacedChanges::default(),
             is_complete: true,
@@ -169,6 +183,13 @@ impl Turn {
 
     pub(super) fn generation(&self) -> Generation {
         self.publication.generation()
+    }
+
+    /// Whether a reconnecting client has requested another type since the turn loaded. The view can choose the snapshot by the
+    /// versions in this request, and its earlier choice could take resources of the type from the client.
+    fn has_missed_versions(&self, client: &Client) -> bool {
+        let mut types = client.types.iter();
+        client.types.len() > self.known_types && types.any(|state| state.replies.resumes())
     }
 
     /// Whether changes of a type wait for those of a type before it.

@@ -1,11 +1,11 @@
-//! A new stream does not copy names, or read references, that it does not need.
+//! A new stream does not copy names, or read references, that it does not need. Its view knows each first request in time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SECRET};
 use portolan_core::{
     Facts, Name, Publication, ReadyWhen, Reference, References, Snapshot, TypeUrl, View,
 };
@@ -146,4 +146,31 @@ fn the_references_of_unacked_first_clusters_are_read_before_one_is_replaced() {
         assert!(response.is_some());
         assert_eq!(stream.read.0.load(Ordering::Relaxed), LEN + 1);
     }
+}
+
+#[test]
+fn a_first_request_with_a_version_during_a_turn_is_answered_from_a_new_load() {
+    let view = |resources: &[fixture::Fixture]| {
+        let mut snapshot = Snapshot::builder();
+        for resource in resources {
+            snapshot.insert(resource.clone().into()).unwrap();
+        }
+        Fixed(Publication::first(snapshot.build()))
+    };
+    let request = |url: &TypeUrl| {
+        let mut request = SotwRequest::default();
+        request.type_url = url.to_string();
+        request.version = "earlier".to_owned();
+        request.into()
+    };
+    let resources = [fixture::static_cluster("c"), fixture::tcp_listener("l")];
+    let config = Arc::new(SessionConfig::default());
+    let mut session = Session::new(Variant::Sotw, Scope::Aggregated, config);
+    session.handle_request(request(&CLUSTER)).unwrap();
+    let clusters = session.poll_response(Duration::ZERO, &view(&resources[..1]));
+    assert!(clusters.is_some());
+    // The view only includes the listener when it knows that the client may have it.
+    session.handle_request(request(&LISTENER)).unwrap();
+    let listeners = session.poll_response(Duration::ZERO, &view(&resources));
+    assert_eq!(listeners.unwrap().resources.len(), 1);
 }
