@@ -159,10 +159,9 @@ impl History {
                 return Some(((false, false, 0), entry));
             };
             let is_nacked = reception.has_nack && !is_nack_lasting;
-            Some((
-                (!reception.has_ack, is_nacked, reception.periods_ago?),
-                entry,
-            ))
+            // On a standby, the last ACK can be much older than the configurations that the nodes have had since.
+            let is_untested = !reception.has_ack && !reception.had_no_nodes;
+            Some(((is_untested, is_nacked, reception.periods_ago?), entry))
         });
         let best = || Some(ranked.min_by_key(|(rank, _)| *rank)?.1);
         served.or_else(best).ok_or_else(|| {
