@@ -6,6 +6,7 @@
 mod files;
 mod layer;
 mod listing;
+mod reader_thread;
 mod settling;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,6 +21,7 @@ use portolan_files::{Place, Reader};
 use self::files::{Files, Reads};
 use self::listing::{Directory, Entry};
 pub(crate) use self::listing::{Listing, Scope, is_excluded, is_ignored};
+pub(crate) use self::reader_thread::ReaderThread;
 pub(crate) use self::settling::Settling;
 use crate::files::FileOptions;
 use crate::findings::{self, Found, Local};

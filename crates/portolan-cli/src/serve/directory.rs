@@ -20,7 +20,6 @@ use portolan::translator::{
     Withheld,
 };
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::folder_groups::FolderGroups;
 use super::monitoring::Readiness;
@@ -28,7 +27,7 @@ use super::protection::{Protected, Translated};
 use super::remembered::RememberedFolders;
 use crate::files::FileOptions;
 use crate::findings::{Found, some_of};
-use crate::folders::{Folders, Group, GroupVerdict, Listing, Scope, Settling};
+use crate::folders::{Folders, Group, GroupVerdict, Listing, ReaderThread, Scope, Settling};
 use crate::print::{complain, say};
 use crate::proxies::Proxies;
 use crate::terminal::escape;
@@ -97,7 +96,7 @@ impl Following {
     }
 }
 
-/// Publishes the directory and each valid change. Fails only for invalid options.
+/// Publishes the directory and each valid change. Fails for invalid options, or if no thread can start.
 pub(super) async fn follow(
     args: DirectoryArgs,
     plane: &ControlPlane<Resources, String>,
@@ -116,7 +115,7 @@ pub(super) async fn follow(
     }
     let publisher = plane.publisher();
     let flags = Arc::<Flags>::default();
-    let poller = Poller {
+    let mut poller = Poller {
         folders: Folders::new(&args.directory, &args.options, Policy::Ignore)?,
         publisher: publisher.clone(),
         groups: FolderGroups::new(plane),
@@ -133,7 +132,9 @@ pub(super) async fn follow(
         printed: Vec::new(),
         published: None,
     };
-    let follower = Follower::spawn("directory", PolledDirectory(Arc::new(poller.into())), drop);
+    let reader = ReaderThread::start(move || poller.poll())
+        .map_err(|error| format!("cannot start a thread for the directory: {error}"))?;
+    let follower = Follower::spawn("directory", PolledDirectory(reader), drop);
     publisher.show_source(&follower);
     Ok(Following { follower, flags })
 }
@@ -230,16 +231,14 @@ impl Resources {
 }
 
 /// The poller publishes by itself, because some groups can be valid while the directory as a whole is not.
-struct PolledDirectory(Arc<Mutex<Poller>>);
+struct PolledDirectory(ReaderThread<Polled>);
 
 impl ModelSource for PolledDirectory {
     type Model = ();
 
     async fn watch(&mut self, feed: &mut Feed<()>) -> Result<Infallible, BoxError> {
         loop {
-            let poller = Arc::clone(&self.0);
-            let poll = move || lock(&poller).poll();
-            match spawn_blocking(poll).await?? {
+            match self.0.read().await? {
                 Polled::Unchanged => feed.confirm(),
                 Polled::Changing => {}
                 Polled::Read { is_first, result } => {
