@@ -85,6 +85,13 @@ impl Group {
                     .note_reached(&stream.node, stream.kept, target);
                 // The target of an overtaken rollout is older than the model.
                 let has_model = stream.kept == Some(Kept::Config(rollout.to));
+                if !has_model && rollout.was_overtaken_in_last_step(target, plan) {
+                    // This configuration has passed its steps, so a failure of the next one must not take it from the node.
+                    stream.kept = Some(Kept::Config(target));
+                    if let Some(before) = self.arrivals.reached.get_mut(&stream.node) {
+                        *before = stream.kept;
+                    }
+                }
                 return Some(Kept::Config(if has_model { rollout.to } else { target }));
             }
         }

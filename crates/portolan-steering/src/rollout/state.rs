@@ -217,6 +217,16 @@ impl Rollout {
         self.overtaken.iter().rev().map(|(id, _)| *id)
     }
 
+    /// Whether the rollout of this configuration had passed all soak times when it was overtaken.
+    pub(crate) fn was_overtaken_in_last_step(&self, config: ConfigId, plan: &RolloutPlan) -> bool {
+        let last = plan.steps.last();
+        if last.is_some_and(|step| !step.soak_time.is_zero()) {
+            return false;
+        }
+        let mut overtaken = self.overtaken.iter();
+        overtaken.any(|(id, step)| *id == config && step + 1 >= plan.steps.len())
+    }
+
     /// The number of nodes that this rollout drafted.
     pub(super) fn drafts(&self) -> usize {
         self.drafted.len().saturating_sub(self.inherited)
