@@ -9,6 +9,7 @@ pub(crate) enum GapKind {
     Unavailable,
     Invalid,
     Fault,
+    GateUnavailable,
     Deletion,
     InvalidPart,
     OmittedPart,
@@ -27,6 +28,7 @@ pub(crate) enum GapKind {
     Expiring,
     MissingExtension,
     UnreportedLoad,
+    Refused,
     NoNodes,
     Unknown,
 }
@@ -40,6 +42,7 @@ impl GapKind {
             | Cause::Inconsistent
             | Cause::GateDenied => Self::Invalid,
             Cause::Panicked | Cause::TimedOut | Cause::Malformed => Self::Fault,
+            Cause::GateUnavailable => Self::GateUnavailable,
             Cause::MassDeletion | Cause::EndpointLoss => Self::Deletion,
             Cause::Repaired | Cause::PartFailed => Self::InvalidPart,
             Cause::PartOmitted => Self::OmittedPart,
@@ -79,7 +82,10 @@ impl GapKind {
 
     /// Whether the group's model is older than the content of the source, so that a release would send the wrong one.
     pub(crate) fn outdates_model(self) -> bool {
-        matches!(self, Self::Invalid | Self::Fault | Self::Deletion)
+        matches!(
+            self,
+            Self::Invalid | Self::Fault | Self::GateUnavailable | Self::Deletion
+        )
     }
 
     /// Whether the nodes do not get the configuration of the source until an operator acts.
@@ -104,7 +110,7 @@ impl GapKind {
     }
 }
 
-const ADVICE: [(GapKind, &str, &str); 21] = [
+const ADVICE: [(GapKind, &str, &str); 23] = [
     (
         GapKind::Unavailable,
         "The source is unavailable",
@@ -119,6 +125,11 @@ const ADVICE: [(GapKind, &str, &str); 21] = [
         GapKind::Fault,
         "The control plane fails on a change",
         "Revert the last change of the source, and correct the code that failed. If a call never returns, restart the control plane.",
+    ),
+    (
+        GapKind::GateUnavailable,
+        "A gate cannot check the change",
+        "Remove the cause that the reason names, such as a full disk. The control plane keeps retrying, and the nodes keep their configuration.",
     ),
     (
         GapKind::Deletion,
@@ -204,6 +215,11 @@ const ADVICE: [(GapKind, &str, &str); 21] = [
         GapKind::UnreportedLoad,
         "Rollouts cannot see the errors of a cluster",
         "A change that makes these requests fail passes the check of error rates. Watch the proxies' own metrics during a rollout, or add a health check that reads them.",
+    ),
+    (
+        GapKind::Refused,
+        "Connections are refused",
+        "Raise the limit of open files or of connections, or add a replica. The refused proxies get no configuration, and are not listed here.",
     ),
     (
         GapKind::NoNodes,

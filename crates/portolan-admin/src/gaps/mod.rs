@@ -182,7 +182,7 @@ impl Origins {
         if let Some(refused) = self.xds.refused_connections() {
             let cause = "connections_refused";
             gaps.push(Gap::new(
-                GapKind::Unknown,
+                GapKind::Refused,
                 cause,
                 &refused.reason,
                 refused.since,

@@ -148,7 +148,7 @@ impl Gate<String> for ExpectationFileGate {
             return Ok(());
         }
         let file = ExpectationFile::read(&self.path)
-            .map_err(|found| GateError::new(format!("--expect: {found}")))?;
+            .map_err(|found| GateError::no_verdict(format!("--expect: {found}")))?;
         let all = Expectations::new(file.rows.into_iter().map(|(_, row)| row));
         let all = external_clusters(proposal.next(), &self.external)
             .into_iter()
