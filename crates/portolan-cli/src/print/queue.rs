@@ -73,6 +73,7 @@ pub(super) fn push(stream: Stream, line: String) {
 
 fn write_lines() {
     let mut reported = 0;
+    let mut is_log_working = true;
     loop {
         let (stream, line) = next_line();
         let written = match stream {
@@ -82,8 +83,10 @@ fn write_lines() {
         if written.is_err() {
             DROPPED.fetch_add(1, Ordering::Relaxed);
         }
+        if matches!(stream, Stream::Stderr) {
+            is_log_working = written.is_ok();
+        }
         // The report waits until the log works and has caught up. Otherwise it would be dropped too, and cause the next one.
-        let is_log_working = written.is_ok() && matches!(stream, Stream::Stderr);
         let has_caught_up = lock(&QUEUE).lines.is_empty();
         let lines = dropped_lines() - reported;
         if is_log_working && has_caught_up && lines > 0 {

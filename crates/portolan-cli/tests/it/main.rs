@@ -12,6 +12,8 @@ mod explain;
 mod folders;
 mod load_reports;
 mod losses;
+#[cfg(unix)]
+mod machine;
 mod on_call;
 mod operate;
 mod production;
