@@ -22,6 +22,19 @@ use crate::static_config::StaticConfig;
 const DEFAULT_HOST: &str = "127.0.0.1";
 /// Envoy does not start without a cluster for its node.
 const DEFAULT_CLUSTER: &str = "default";
+/// Envoy's default list, and the algorithm for a server with a P-521 key, which that list lacks.
+const SIGNATURE_ALGORITHMS: [&str; 10] = [
+    "ecdsa_secp256r1_sha256",
+    "rsa_pss_rsae_sha256",
+    "rsa_pkcs1_sha256",
+    "ecdsa_secp384r1_sha384",
+    "rsa_pss_rsae_sha384",
+    "rsa_pkcs1_sha384",
+    "ecdsa_secp521r1_sha512",
+    "rsa_pss_rsae_sha512",
+    "rsa_pkcs1_sha512",
+    "rsa_pkcs1_sha1",
+];
 
 /// Prints a bootstrap: for Envoy as YAML, with --grpc for a gRPC client as JSON.
 ///
@@ -143,7 +156,10 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
     };
     if let Some(ca) = &args.ca {
         let tls = |host: &str| {
-            let tls = build::upstream_tls_from_file(host, ca);
+            let mut tls = build::upstream_tls_from_file(host, ca);
+            let common = tls.common_tls_context.get_or_insert_default();
+            let parameters = common.tls_params.get_or_insert_default();
+            parameters.signature_algorithms = SIGNATURE_ALGORITHMS.map(String::from).into();
             match args.cert.as_ref().zip(args.key.as_ref()) {
                 Some((certificate, key)) => tls.with_client_certificate_files(certificate, key),
                 None => tls,

@@ -123,3 +123,14 @@ fn a_bootstrap_can_have_metadata_and_load_reports() {
         assert!(text.contains(error), "{text}");
     }
 }
+
+#[test]
+fn envoy_accepts_tls_1_3_and_p_521_keys_from_each_replica() {
+    let text = bootstrap(&["--ca=ca.crt", "--replica=a:1", "--replica=b:1"]);
+    for setting in [
+        "tls_maximum_protocol_version: TLSv1_3",
+        "ecdsa_secp521r1_sha512",
+    ] {
+        assert_eq!(text.matches(setting).count(), 2, "{text}");
+    }
+}
