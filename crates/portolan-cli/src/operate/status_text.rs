@@ -160,7 +160,7 @@ fn describe_nodes(status: &FleetOverview, max: usize, lines: &mut Lines) {
     }
     // Of the disconnected nodes, the last ones are the most likely to run still.
     let ended = |attention, node: &NodeJson<'_>| {
-        Some(Reverse(node.verdict.since)).filter(|_| attention == Attention::Disconnected)
+        (attention == Attention::Disconnected).then_some(Reverse(node.verdict.since))
     };
     nodes.sort_by_key(|&(attention, node)| (attention, ended(attention, node)));
     let mut listed = nodes.len();

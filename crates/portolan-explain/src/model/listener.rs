@@ -173,7 +173,7 @@ impl ListenerModel {
                 !it.prefix_ranges.is_empty()
             }),
         }
-        let name = Some(request.server_name()).filter(|_| is_inspected);
+        let name = is_inspected.then_some(request.server_name());
         chains.keep(|it| name_rank(&it.server_names, name.as_deref().unwrap_or_default()));
         let transport = if is_inspected { "tls" } else { "raw_buffer" };
         chains.keep(|it| match it.transport_protocol.as_str() {
