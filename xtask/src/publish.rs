@@ -3,26 +3,44 @@
 //! `cargo publish --workspace` knows the order, but it fails if one crate is already published, and the registry accepts only
 //! five new crates at once. So this command repeats it without the published crates.
 
+mod readmes;
+
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use self::readmes::EditedFiles;
 use crate::adapters;
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, capture};
 
 /// After its first five new crates, the registry accepts one in ten minutes.
 const PAUSE: Duration = Duration::from_secs(610);
 /// More pauses without a published crate mean another limit, such as that of versions in a day.
 const MAX_PAUSES_IN_VAIN: u32 = 3;
+const ALLOW_DIRTY: &str = "--allow-dirty";
 
 /// `arguments` go to `cargo publish`.
 pub(crate) fn run(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+    let repository = std::env::var("PORTOLAN_REPOSITORY").context(
+        "set PORTOLAN_REPOSITORY to the URL of the repository, for the links of the crates",
+    )?;
+    // Cargo cannot check this itself, because the edits below make the tree dirty.
+    let may_be_dirty = arguments.contains(&ALLOW_DIRTY);
+    let changes = capture(workspace.command("git").args(["status", "--porcelain"]))?;
+    ensure!(
+        may_be_dirty || changes.trim().is_empty(),
+        "commit or restore these files, or pass {ALLOW_DIRTY}:\n{changes}"
+    );
+    let _edited = EditedFiles::for_registry(workspace, repository.trim_end_matches('/'))?;
     for directory in [".", adapters::DIRECTORY] {
         let attempt = |published: &[String]| {
             // The gate `package` builds the packages, once and not in each attempt.
             let mut cargo = workspace.cargo(["publish", "--workspace", "--no-verify"]);
             cargo.args(["--color", "never"]).args(arguments);
+            if !may_be_dirty {
+                cargo.arg(ALLOW_DIRTY);
+            }
             cargo.args(published.iter().flat_map(|name| ["--exclude", name]));
             let output = cargo.current_dir(workspace.path(directory)).output();
             let output = output.context("cannot run cargo")?;
