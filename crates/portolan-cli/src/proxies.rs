@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use portolan::consistency::schema::{RegexLimit, Validator};
-use portolan::consistency::{Checks, Policy};
+use portolan::consistency::{Checks, FindingKind, Policy};
 use portolan::core::TypeUrl;
 use portolan::core::well_known::{CLUSTER, SECRET};
 use portolan::envoy_gate::EnvoyGate;
@@ -97,6 +97,24 @@ impl Proxies {
         own.secrets.iter().find(|secret| secret.name == name)
     }
 
+    /// The checks of the publish loop, for the log and the fleet page. The files have passed [all checks](Self::checks) before.
+    pub(crate) fn publication_checks(&self) -> Checks {
+        // `--external Cluster` means that the proxies have further clusters, and not that the files have none.
+        self.reference_checks()
+            .with_policy(FindingKind::ServedElsewhere, Policy::Ignore)
+    }
+
+    fn reference_checks(&self) -> Checks {
+        let mut checks = Checks::new(EnvoyReferences::default());
+        for (url, name) in &self.external {
+            checks = match name {
+                Some(name) => checks.with_external(url.clone(), [name.as_str()]),
+                None => checks.with_external_type(url.clone()),
+            };
+        }
+        checks
+    }
+
     /// The checks that `check`, `serve` and `export` share.
     pub(crate) fn checks(&self) -> Checks {
         // A served file is not the bootstrap of its proxies, so Envoy's default does not follow from it.
@@ -112,15 +130,10 @@ impl Proxies {
             // Otherwise the skipped violations could use up the limit of a resource, and hide a real one.
             validator = validator.with_most(usize::MAX);
         }
-        let mut checks = Checks::new(EnvoyReferences::default())
+        let mut checks = self
+            .reference_checks()
             .with_schema(validator)
             .with_most_shown(usize::MAX);
-        for (url, name) in &self.external {
-            checks = match name {
-                Some(name) => checks.with_external(url.clone(), [name.as_str()]),
-                None => checks.with_external_type(url.clone()),
-            };
-        }
         for (kind, field) in &self.skipped_checks {
             checks = match field {
                 Some(field) => checks.with_ignored_field(*kind, field),

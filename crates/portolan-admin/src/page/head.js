@@ -34,8 +34,8 @@ export function showHeadline(summary, problems) {
     problem ?? (late ? `${number(late)} of ${number(nodes)} not on the latest` : calm);
   const part = (state, text) =>
     summary[state] > 0 && h(`a.${state}`, { href: address.link({ state }) }, text);
-  const others = nodes > 0 ? "more " : "";
-  const disconnected = part("disconnected", `${number(summary.disconnected)} ${others}disconnected`);
+  const more = nodes > 0 ? "more " : "";
+  const disconnected = part("disconnected", `${number(summary.disconnected)} ${more}disconnected`);
   if (summary.latest === nodes && !problem && !rollout) {
     render(headline, allOnLatest(nodes), disconnected && ["; ", disconnected]);
     return;

@@ -171,6 +171,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         resources.translate(group, out, &translated)
     };
     let mut builder = ControlPlane::builder(binding.clone(), translate)
+        .with_checks(args.directory.proxies().publication_checks())
         .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard));
     if !binding.patterns.is_empty() {
         builder = builder.with_admission(binding);

@@ -129,3 +129,21 @@ fn the_example_directory_is_served_with_rest() {
     let response = exchange(&server.address, "POST /v3/discovery:listeners", &[], body);
     assert!(response.contains(r#""name":"ingress""#), "{response}");
 }
+
+#[tokio::test]
+async fn an_external_resource_is_not_logged_as_missing() {
+    for external in ["ClusterLoadAssignment=web", "ClusterLoadAssignment"] {
+        let directory = TempDir::new().unwrap();
+        let cluster = format!(
+            "- \"@type\": {CLUSTER}\n  name: web\n  type: EDS\n  eds_cluster_config: {{eds_config: {{ads: {{}}}}}}\n"
+        );
+        fs::write(directory.path().join("all.yaml"), cluster).unwrap();
+        let mut server = Server::start_with(directory.path(), &["--external", external]);
+        let mut client = server.client("edge").await;
+        assert_eq!(client.accept_names().await, ["web"]);
+        // The warning would precede this line.
+        server.program.find("published as");
+        let log = server.program.seen().join("\n");
+        assert!(!log.contains("inconsistent resources"), "{log}");
+    }
+}
