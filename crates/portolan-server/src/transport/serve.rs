@@ -1,4 +1,5 @@
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,7 +138,31 @@ impl Serve {
     ///
     /// # Errors
     /// Returns the error of tonic's transport.
-    pub async fn until(mut self, signal: impl Future) -> Result<(), Error> {
+    pub async fn until(self, signal: impl Future) -> Result<(), Error> {
+        let (stop, stopped) = oneshot::channel();
+        let mut served = self.boxed(stopped);
+        let signal = async move {
+            signal.await;
+        };
+        tokio::select! {
+            result = &mut served => return result,
+            () = signal => {}
+        }
+        let _ = stop.send(());
+        served.await
+    }
+
+    /// Rust compiles a future in the crate that polls it. Behind this box, the servers of tonic, hyper and h2 are compiled here
+    /// once, and not again in each build of the user's program.
+    #[inline(never)]
+    fn boxed(
+        self,
+        signal: oneshot::Receiver<()>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
+        Box::pin(self.run(signal))
+    }
+
+    async fn run(mut self, signal: oneshot::Receiver<()>) -> Result<(), Error> {
         // tonic spawns a task for each connection, which would outlive this future if it is dropped.
         let connections = CloseOnDrop(self.incoming.connections());
         let window = self.xds.drain_window();
