@@ -1,6 +1,6 @@
 //! Decides which calls of `flush` return.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 
 use portolan_core::GroupKey;
 
@@ -20,7 +20,7 @@ struct Flush<G> {
     number: u64,
     /// The groups with updates from before the call that are not translated yet, and the revision that each of them
     /// waits for. The call does not wait for later updates.
-    behind: BTreeMap<G, Revision>,
+    behind: VecDeque<(G, Revision)>,
 }
 
 impl<G: GroupKey> Flushes<G> {
@@ -32,7 +32,7 @@ impl<G: GroupKey> Flushes<G> {
     }
 
     /// Records call `number` of `flush`, and the groups that were behind at the time of the call.
-    pub(crate) fn called(&mut self, number: u64, behind: BTreeMap<G, Revision>) {
+    pub(crate) fn called(&mut self, number: u64, behind: VecDeque<(G, Revision)>) {
         let slot = match self.next {
             None => &mut self.next,
             Some(_) => &mut self.later,
@@ -58,11 +58,11 @@ impl<G: GroupKey> Flushes<G> {
 impl<G: GroupKey> Flush<G> {
     fn is_settled(&mut self, attempted: impl Fn(&G) -> Option<Revision>) -> bool {
         // A group that has caught up does not fall behind again for this call, so it is not checked again.
-        while let Some(first) = self.behind.first_entry() {
-            if attempted(first.key()).is_some_and(|attempted| attempted < *first.get()) {
+        while let Some((group, awaited)) = self.behind.front() {
+            if attempted(group).is_some_and(|attempted| attempted < *awaited) {
                 return false;
             }
-            first.remove();
+            self.behind.pop_front();
         }
         true
     }
@@ -70,9 +70,11 @@ impl<G: GroupKey> Flush<G> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
-    type Attempted = BTreeMap<&'static str, Revision>;
+    type Attempted = VecDeque<(&'static str, Revision)>;
 
     fn revision(number: u64) -> Revision {
         (0..number).fold(Revision::NONE, |revision, _| revision.next())
@@ -89,7 +91,7 @@ mod tests {
         flushes: &mut Flushes<&'static str>,
         attempted: &[(&'static str, u64)],
     ) -> Option<u64> {
-        let attempted = of(attempted);
+        let attempted = BTreeMap::from_iter(of(attempted));
         flushes.settle(|name| attempted.get(name).copied())
     }
 

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -35,7 +35,7 @@ struct Shared<G> {
 
 #[derive(Debug)]
 struct State<G> {
-    entries: BTreeMap<G, Entry>,
+    entries: HashMap<G, Entry>,
     changed: BTreeSet<G>,
     abandoned: BTreeSet<G>,
     closed: bool,
@@ -91,7 +91,7 @@ impl<G: GroupKey> WatchedGroups<G> {
     pub fn none() -> Self {
         Self(Arc::new(Shared {
             state: Mutex::new(State {
-                entries: BTreeMap::new(),
+                entries: HashMap::new(),
                 changed: BTreeSet::new(),
                 abandoned: BTreeSet::new(),
                 closed: false,

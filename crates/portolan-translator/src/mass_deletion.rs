@@ -128,7 +128,7 @@ impl MassDeletionGuard {
         for kind in MemberKind::ALL.into_iter().filter(|_| self.counts_members) {
             losses.extend(self.member_loss(kind, proposal, &mut id));
         }
-        losses.sort_by(|one, other| one.type_url.cmp(&other.type_url));
+        Loss::sort_by_type(&mut losses);
         let endpoint_loss = self.endpoint_loss(proposal);
         let counts_endpoints = endpoint_loss.is_some();
         let error = match losses.is_empty() {
@@ -296,6 +296,11 @@ pub struct Loss {
 }
 
 impl Loss {
+    /// Not part of its generic caller, which would compile the sort again in each program.
+    fn sort_by_type(losses: &mut [Self]) {
+        losses.sort_by(|one, other| one.type_url.cmp(&other.type_url));
+    }
+
     /// Adds the names to the id of the deletion, since they are not among the removed resources.
     fn of(type_url: TypeUrl, held: usize, lost: &[Name], id: &mut DefaultHasher) -> Self {
         lost.iter()

@@ -1,6 +1,6 @@
 //! The changes that the loop has not read yet, without the model itself.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use portolan_core::GroupKey;
@@ -85,13 +85,13 @@ pub(crate) struct PendingChanges<G, D> {
     /// The newest change of each lane.
     pub(crate) lanes: [Revision; Lane::ALL.len()],
     pub(crate) all_groups: Revisions,
-    pub(crate) by_group: BTreeMap<G, Revisions>,
+    pub(crate) by_group: HashMap<G, Revisions>,
     /// In the order of the updates, with the affected groups; `None` for all groups.
     pub(crate) details: Vec<(Option<BTreeSet<G>>, Detail<D>)>,
 }
 
 impl<G: GroupKey, D> PendingChanges<G, D> {
-    pub(crate) const fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             lanes: [Revision::NONE; Lane::ALL.len()],
             all_groups: Revisions {
@@ -101,7 +101,7 @@ impl<G: GroupKey, D> PendingChanges<G, D> {
                 urgent: Revision::NONE,
                 confirmed: None,
             },
-            by_group: BTreeMap::new(),
+            by_group: HashMap::new(),
             details: Vec::new(),
         }
     }

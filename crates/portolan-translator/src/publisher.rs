@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -342,7 +342,7 @@ pub(crate) struct Inbox<M, G, D> {
 }
 
 impl<M, G: GroupKey, D> Inbox<M, G, D> {
-    pub(crate) const fn empty() -> Self {
+    pub(crate) fn empty() -> Self {
         Self {
             model: None,
             revision: Revision::NONE,
@@ -369,7 +369,7 @@ impl<M, G: GroupKey, D> Inbox<M, G, D> {
 
 /// The last report of each group that the loop translates.
 #[derive(Debug)]
-pub(crate) struct LastReports<G>(Mutex<BTreeMap<G, Last>>);
+pub(crate) struct LastReports<G>(Mutex<HashMap<G, Last>>);
 
 #[derive(Clone, Debug)]
 struct Last {
@@ -380,7 +380,7 @@ struct Last {
 
 impl<G: GroupKey> LastReports<G> {
     pub(crate) fn new() -> Self {
-        Self(Mutex::new(BTreeMap::new()))
+        Self(Mutex::new(HashMap::new()))
     }
 
     pub(crate) fn insert(&self, group: &G, report: Arc<PublishReport>) {
@@ -413,13 +413,18 @@ impl<G: GroupKey> LastReports<G> {
 
     fn all(&self) -> BTreeMap<G, Arc<PublishReport>> {
         let reports = self.lock();
-        let reports = reports.iter();
-        reports
-            .map(|(group, last)| (group.clone(), Arc::clone(&last.report)))
-            .collect()
+        let mut unsorted = Vec::with_capacity(reports.len());
+        for (group, last) in reports.iter() {
+            unsorted.push((group.clone(), Arc::clone(&last.report)));
+        }
+        // The loop needs this lock for each report, so the sorting happens without it.
+        drop(reports);
+        let mut sorted = BTreeMap::new();
+        sorted.extend(unsorted);
+        sorted
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<G, Last>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<G, Last>> {
         lock(&self.0)
     }
 }

@@ -229,9 +229,14 @@ impl<G: GroupKey> Reports<G> {
     }
 
     /// The reports about `revision` and newer models.
-    pub(crate) fn since(mut self, revision: Revision) -> Self {
-        self.0.retain(|_, report| report.revision >= revision);
-        self
+    pub(crate) fn since(self, revision: Revision) -> Self {
+        let mut newer = BTreeMap::new();
+        for (group, report) in self.0 {
+            if report.revision >= revision {
+                newer.insert(group, report);
+            }
+        }
+        Self(newer)
     }
 
     /// An error if any group [failed](Self::failed).

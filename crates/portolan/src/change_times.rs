@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::OnceLock;
 
 use dashmap::DashMap;
@@ -24,7 +24,7 @@ pub(crate) struct ChangeTimes<K: GroupKey> {
 #[derive(Debug, Default)]
 struct Group {
     /// The last publication that each stream has answered. The first one is the initial configuration, and no change.
-    settled: BTreeMap<ViewId, Option<Generation>>,
+    settled: HashMap<ViewId, Option<Generation>>,
     /// The last publications with the times of their changes.
     published: VecDeque<(Generation, Instant)>,
 }

@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use portolan_consistency::{Checker, Checks, Finding, FindingKind, Policy, Report, Severity};
@@ -18,7 +18,7 @@ pub(crate) type Findings = Option<Arc<Report>>;
 #[derive(Debug)]
 pub(crate) struct Consistency<G> {
     checks: Option<Arc<Checks>>,
-    checkers: Mutex<BTreeMap<G, Checker>>,
+    checkers: Mutex<HashMap<G, Checker>>,
 }
 
 impl<G> Default for Consistency<G> {
@@ -53,7 +53,7 @@ impl<G> Consistency<G> {
         }
     }
 
-    fn checkers(&self) -> MutexGuard<'_, BTreeMap<G, Checker>> {
+    fn checkers(&self) -> MutexGuard<'_, HashMap<G, Checker>> {
         lock(&self.checkers)
     }
 }

@@ -1,6 +1,6 @@
 //! The nodes that have disconnected lately. A proxy without a stream keeps serving, so a rotation of roots must know what it lacks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,9 +18,9 @@ const MAX_NODES: usize = 10_000;
 pub(super) struct Departures<G> {
     /// By a rising number, so oldest first.
     all: BTreeMap<u64, Departure<G>>,
-    by_node: BTreeMap<Arc<str>, u64>,
+    by_node: HashMap<Arc<str>, u64>,
     /// The last stream of each node, as it was at its end.
-    by_group: BTreeMap<G, BTreeMap<u64, Arc<StreamState>>>,
+    by_group: HashMap<G, BTreeMap<u64, Arc<StreamState>>>,
     next_number: u64,
 }
 
@@ -35,8 +35,8 @@ impl<G: GroupKey> Departures<G> {
     pub(super) fn new() -> Self {
         Self {
             all: BTreeMap::new(),
-            by_node: BTreeMap::new(),
-            by_group: BTreeMap::new(),
+            by_node: HashMap::new(),
+            by_group: HashMap::new(),
             next_number: 0,
         }
     }

@@ -21,7 +21,7 @@ mod retries;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -324,7 +324,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
     }
 
     /// The groups that were not translated since the last change that affects them, and the revision of this change.
-    pub(crate) fn behind(&self) -> BTreeMap<G, Revision> {
+    pub(crate) fn behind(&self) -> VecDeque<(G, Revision)> {
         let wanted = self.groups.iter().filter_map(|(name, group)| {
             let newest = group.own.newest.max(self.all_groups.newest);
             (group.attempted < newest).then(|| (name.clone(), newest))

@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 
 use portolan_core::{PeerQueue, QueuePlace};
@@ -11,11 +11,22 @@ const PASSING_PER_GROUP: u64 = 8;
 /// number of groups. Outdated groups are served by their [`Turn`], and otherwise first in, first out.
 #[derive(Debug)]
 pub(super) struct Queue<G> {
-    new: PeerQueue<G>,
-    stale: BTreeMap<(Turn, u64), G>,
+    groups: HashMap<Ticket, G>,
+    order: Order,
+}
+
+/// The order of the queue. It holds tickets instead of groups, so that its trees are not compiled again for each type of group.
+#[derive(Debug, Default)]
+struct Order {
+    new: PeerQueue<Ticket>,
+    stale: BTreeSet<(Turn, Ticket)>,
     pushed: u64,
     popped: u64,
 }
+
+/// The number of a call of `push`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) struct Ticket(u64);
 
 /// The number of started jobs after which a change precedes all later ones.
 ///
@@ -40,56 +51,84 @@ pub(super) enum Class {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Place {
     New(QueuePlace),
-    Stale(Turn, u64),
+    Stale(Turn, Ticket),
 }
 
 impl<G> Queue<G> {
     /// The turn of a change that arrives now, and affects this number of groups.
     pub(super) fn turn_of(&self, groups: usize) -> Turn {
-        Turn(self.popped + PASSING_PER_GROUP * groups as u64)
+        Turn(self.order.popped + PASSING_PER_GROUP * groups as u64)
     }
 
     pub(super) fn push(&mut self, group: G, class: Class) -> Place {
-        match class {
-            Class::New(peer) => Place::New(self.new.push(peer, group)),
-            Class::Stale(turn) => {
-                self.pushed += 1;
-                self.stale.insert((turn, self.pushed), group);
-                Place::Stale(turn, self.pushed)
-            }
-        }
+        let (ticket, place) = self.order.push(class);
+        self.groups.insert(ticket, group);
+        place
     }
 
     pub(super) fn remove(&mut self, place: Place) {
-        match place {
-            Place::New(place) => self.new.remove(place),
-            Place::Stale(turn, number) => self.stale.remove(&(turn, number)),
-        };
+        if let Some(ticket) = self.order.remove(place) {
+            self.groups.remove(&ticket);
+        }
     }
 
     pub(super) fn pop(&mut self) -> Option<G> {
-        let mut stale = || Some(self.stale.pop_first()?.1);
-        let group = match self.popped % 2 {
-            0 => self.new.pop().or_else(stale),
-            _ => stale().or_else(|| self.new.pop()),
-        }?;
-        self.popped += 1;
-        Some(group)
+        let ticket = self.order.pop()?;
+        self.groups.remove(&ticket)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.new.is_empty() && self.stale.is_empty()
+        self.groups.is_empty()
     }
 }
 
 impl<G> Default for Queue<G> {
     fn default() -> Self {
         Self {
-            new: PeerQueue::default(),
-            stale: BTreeMap::new(),
-            pushed: 0,
-            popped: 0,
+            groups: HashMap::new(),
+            order: Order::default(),
         }
+    }
+}
+
+impl Order {
+    fn push(&mut self, class: Class) -> (Ticket, Place) {
+        self.pushed += 1;
+        let ticket = Ticket(self.pushed);
+        let place = match class {
+            Class::New(peer) => Place::New(self.new.push(peer, ticket)),
+            Class::Stale(turn) => {
+                self.stale.insert((turn, ticket));
+                Place::Stale(turn, ticket)
+            }
+        };
+        (ticket, place)
+    }
+
+    fn remove(&mut self, place: Place) -> Option<Ticket> {
+        match place {
+            Place::New(place) => self.new.remove(place),
+            Place::Stale(turn, ticket) => {
+                self.stale.remove(&(turn, ticket));
+                Some(ticket)
+            }
+        }
+    }
+
+    fn pop(&mut self) -> Option<Ticket> {
+        let new_groups_are_next = self.popped.is_multiple_of(2);
+        let ticket = if new_groups_are_next {
+            self.new.pop().or_else(|| self.pop_stale())?
+        } else {
+            self.pop_stale().or_else(|| self.new.pop())?
+        };
+        self.popped += 1;
+        Some(ticket)
+    }
+
+    fn pop_stale(&mut self) -> Option<Ticket> {
+        let (_, ticket) = self.stale.pop_first()?;
+        Some(ticket)
     }
 }
 

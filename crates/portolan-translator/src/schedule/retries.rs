@@ -1,6 +1,7 @@
 //! When a group is translated again although the model has not changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
+use std::hash::Hash;
 use std::time::Duration;
 
 const FIRST_DELAY: Duration = Duration::from_secs(1);
@@ -10,7 +11,7 @@ const MAX_DELAY: Duration = Duration::from_secs(16);
 #[derive(Debug)]
 pub(super) struct Retries<G> {
     /// A group stays here during its retry, so that the next delay is longer.
-    groups: BTreeMap<G, Retry>,
+    groups: HashMap<G, Retry>,
     pending: BTreeSet<(Duration, G)>,
 }
 
@@ -20,7 +21,7 @@ struct Retry {
     delay: Duration,
 }
 
-impl<G: Clone + Ord> Retries<G> {
+impl<G: Clone + Hash + Ord> Retries<G> {
     /// Plans the next attempt of a group, with twice the delay of its previous one.
     pub(super) fn plan(&mut self, group: &G, now: Duration) {
         let delay = match self.remove(group) {
@@ -58,7 +59,7 @@ impl<G: Clone + Ord> Retries<G> {
 impl<G> Default for Retries<G> {
     fn default() -> Self {
         Self {
-            groups: BTreeMap::new(),
+            groups: HashMap::new(),
             pending: BTreeSet::new(),
         }
     }

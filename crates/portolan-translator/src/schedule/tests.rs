@@ -233,7 +233,7 @@ fn a_change_that_names_groups_does_not_affect_others() {
     );
     assert!(schedule.is_idle(), "the change is not released");
     schedule.release(at(0));
-    assert_eq!(schedule.behind(), BTreeMap::from([("b", revision(2))]));
+    assert_eq!(schedule.behind(), [("b", revision(2))]);
     assert_eq!(work_off(&mut schedule), ["b"]);
     update(&mut schedule, 3);
     assert_eq!(work_off(&mut schedule), ["a", "b"]);
@@ -254,10 +254,10 @@ fn a_group_is_behind_until_the_changes_that_affect_it_were_translated() {
     change(&mut schedule, 2, Change::config().in_groups(["a"]));
     change(&mut schedule, 3, Change::config().in_groups(["b"]));
     let behind = [("a", revision(2)), ("b", revision(3))];
-    assert_eq!(schedule.behind(), BTreeMap::from(behind));
+    assert_eq!(schedule.behind(), behind);
     schedule.release(at(0));
     assert_eq!(run(&mut schedule, Ending::Failed), None);
-    assert_eq!(schedule.behind(), BTreeMap::from([behind[1]]));
+    assert_eq!(schedule.behind(), [behind[1]]);
     assert_eq!(schedule.attempted(&"a"), Some(revision(3)));
 }
 
