@@ -110,6 +110,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-types",
         ],
     ),
+    (CASES, &[]),
     (
         HARNESS,
         &["portolan-core", "portolan-resources", "portolan-types"],
@@ -151,6 +152,9 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// The package that the tests of all others can use.
 pub(crate) const HARNESS: &str = "portolan-harness";
+
+/// The package that decides how many random cases the tests of all others run.
+const CASES: &str = "portolan-cases";
 
 /// Packages that can use all libraries.
 const LEAVES: &[&str] = &[
@@ -226,7 +230,7 @@ fn wrong_arrows(packages: &[Package]) -> Vec<String> {
         let allowed: BTreeSet<&str> = allowed.unwrap_or_default().iter().copied().collect();
         // A crate can depend on itself to test additional features.
         let mut below = below(name);
-        below.extend([name, HARNESS]);
+        below.extend([name, CASES, HARNESS]);
         for target in package
             .dependencies
             .iter()

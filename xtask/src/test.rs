@@ -21,6 +21,8 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let mut cargo = workspace.cargo(arguments.split_whitespace());
     // These options change only the report: all programs run, and the gate `conformance` needs the names of their tests.
     cargo.args(["--no-fail-fast", "--", "--format", "pretty"]);
+    // Without this variable, the slow random tests run only a share of their cases.
+    cargo.env("PORTOLAN_ALL_CASES", "1");
     let mut child = cargo
         .stdout(Stdio::piped())
         .spawn()

@@ -29,7 +29,9 @@ fn duration() -> Duration {
     let seconds = std::env::var("CHURN_SECONDS")
         .ok()
         .and_then(|text| text.parse().ok());
-    Duration::from_secs(seconds.unwrap_or(30))
+    // On a busy machine, the clients need some seconds for their first streams.
+    let default = portolan_cases::count(30).max(10).into();
+    Duration::from_secs(seconds.unwrap_or(default))
 }
 
 fn cluster(number: u64, revision: u64) -> ResourceBuilder {

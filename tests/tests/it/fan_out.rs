@@ -78,7 +78,8 @@ async fn all_streams_converge_and_share_one_encoding() -> Result<(), TestError> 
 
     let mut clients = open_clients(&plane, 10).await?;
     let few = count_encodings(&plane, &mut clients, 1).await?;
-    clients.extend(open_clients(&plane, 990).await?);
+    let further = portolan_cases::count(990) as usize;
+    clients.extend(open_clients(&plane, further).await?);
     let many = count_encodings(&plane, &mut clients, 2).await?;
     assert_eq!(few, 1, "one resource changed, so one chunk is encoded anew");
     assert_eq!(

@@ -63,7 +63,8 @@ async fn kill_9_loses_no_publication_and_no_rollback() {
         return publish_until_killed(directory).await;
     }
     let directory = tempfile::tempdir().unwrap();
-    let kills = env::var("PORTOLAN_KILLS").map_or(50, |kills| kills.parse().unwrap());
+    let default = portolan_cases::count(50);
+    let kills = env::var("PORTOLAN_KILLS").map_or(default, |kills| kills.parse().unwrap());
     let (mut published, mut frozen) = (0, 0);
     for kill in 0..kills {
         let mut command = Command::new(env::current_exe().unwrap());

@@ -38,7 +38,7 @@ async fn follow(address: SocketAddr, holds: watch::Sender<String>) -> Result<(),
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn b09_the_last_of_many_publications_arrives_however_fast_the_client_acks()
 -> Result<(), TestError> {
-    const ROUNDS: u64 = 100;
+    const ROUNDS: u32 = 100;
     const PUBLISHERS: u64 = 64;
     const EACH: u64 = 32;
     let plane = Arc::new(TestControlPlane::start(GROUP).await?);
@@ -46,7 +46,7 @@ async fn b09_the_last_of_many_publications_arrives_however_fast_the_client_acks(
     let address = plane.address();
     let client =
         tokio::spawn(async move { follow(address, holds).await.map_err(|e| e.to_string()) });
-    for round in 0..ROUNDS {
+    for round in 0..u64::from(portolan_cases::count(ROUNDS)) {
         let mut publishers = JoinSet::new();
         for publisher in 0..PUBLISHERS {
             let plane = Arc::clone(&plane);

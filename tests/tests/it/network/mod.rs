@@ -19,7 +19,8 @@ static PANICS: AtomicUsize = AtomicUsize::new(0);
 
 /// The range of seeds: `NETWORK_SEEDS`, such as `20`, or `7..8` for a single one.
 fn seeds() -> std::ops::Range<u64> {
-    let seeds = std::env::var("NETWORK_SEEDS").unwrap_or_else(|_| "20".to_owned());
+    let default = portolan_cases::count(20).to_string();
+    let seeds = std::env::var("NETWORK_SEEDS").unwrap_or(default);
     let (from, to) = seeds.split_once("..").unwrap_or(("0", &seeds));
     let number = |text: &str| text.parse().expect("NETWORK_SEEDS is a number or a range");
     number(from)..number(to)

@@ -295,6 +295,7 @@ pub(crate) fn steps_aside(events: &[Event]) -> Vec<(StepAsideReason, Option<&str
 
 /// Settings for random histories. The environment can override the number of cases and the seed.
 pub(crate) fn histories(cases: u32) -> ProptestConfig {
+    let cases = portolan_cases::count(cases);
     ProptestConfig {
         failure_persistence: None,
         rng_seed: RngSeed::Fixed(setting("PORTOLAN_TRANSITION_SEED", 1)),

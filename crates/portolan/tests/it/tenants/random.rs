@@ -177,7 +177,7 @@ pub(super) fn config() -> ProptestConfig {
     match std::env::var_os("PROPTEST_CASES") {
         Some(_) => default,
         None => ProptestConfig {
-            cases: 32,
+            cases: portolan_cases::count(32),
             rng_seed: RngSeed::Fixed(7),
             ..default
         },

@@ -227,7 +227,7 @@ fn config() -> ProptestConfig {
     match std::env::var_os("PROPTEST_CASES") {
         Some(_) => default,
         None => ProptestConfig {
-            cases: 48,
+            cases: portolan_cases::count(48),
             rng_seed: RngSeed::Fixed(7),
             ..default
         },
