@@ -166,6 +166,7 @@ const LEAVES: &[&str] = &[
     "portolan-fuzz-targets",
     "portolan-load",
     "portolan-tests",
+    "portolan-wire-tests",
 ];
 
 /// Packages that use none of the libraries.

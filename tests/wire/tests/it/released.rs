@@ -133,7 +133,7 @@ async fn each_metric_of_the_reference_has_a_help_text() -> Result<(), TestError>
     let recorder = PrometheusBuilder::new().build_recorder();
     let _guard = metrics::set_default_local_recorder(&recorder);
     cause_all_metrics().await?;
-    let rows = include_str!("../../../docs/reference/metrics.md").lines();
+    let rows = include_str!("../../../../docs/reference/metrics.md").lines();
     let names = rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next());
     let documented: BTreeSet<_> = names.filter(|it| it.starts_with("portolan_")).collect();
     assert_eq!(described_metrics(&recorder.handle().render()), documented);
