@@ -16,12 +16,12 @@ const ACTIONS: usize = 24;
 
 #[test]
 fn steering_invents_nothing_converges_shows_its_holds_and_obeys_operators() {
-    check("0..24", history);
+    check(24, history);
 }
 
 #[test]
 fn running_nodes_keep_their_resources_if_new_nodes_connect_first_after_a_restart_without_a_store() {
-    check("0..12", async |seed| {
+    check(12, async |seed| {
         let mut world = World::start(seed).await;
         for _ in 0..3 {
             world.act().await;
@@ -35,7 +35,7 @@ fn running_nodes_keep_their_resources_if_new_nodes_connect_first_after_a_restart
 
 #[test]
 fn no_node_steps_back_after_a_failover_or_a_restart_with_a_store_of_any_age() {
-    check("0..8", async |seed| {
+    check(8, async |seed| {
         let mut replicas = Standbys::start(seed).await;
         for _ in 0..ACTIONS {
             replicas.act().await;
@@ -47,7 +47,7 @@ fn no_node_steps_back_after_a_failover_or_a_restart_with_a_store_of_any_age() {
 
 #[test]
 fn many_groups_share_verdicts_and_rollbacks_with_the_same_properties() {
-    check("0..4", async |seed| {
+    check(4, async |seed| {
         let mut fleet = Fleet::start(seed).await;
         for _ in 0..ACTIONS {
             fleet.act().await;
@@ -57,8 +57,9 @@ fn many_groups_share_verdicts_and_rollbacks_with_the_same_properties() {
     });
 }
 
-fn check(seeds: &str, history: impl AsyncFn(u64) -> BTreeMap<&'static str, String>) {
-    let seeds = std::env::var("PORTOLAN_SEEDS").unwrap_or_else(|_| seeds.to_owned());
+fn check(histories: u32, history: impl AsyncFn(u64) -> BTreeMap<&'static str, String>) {
+    let default = format!("0..{}", portolan_cases::count(histories));
+    let seeds = std::env::var("PORTOLAN_SEEDS").unwrap_or(default);
     let (first, end) = seeds.split_once("..").expect("a range of seeds");
     let mut found = BTreeMap::<_, Vec<_>>::new();
     for seed in first.parse().unwrap()..end.parse().unwrap() {
