@@ -22,6 +22,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser};
 use clap_complete::Shell;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 
 /// An xDS control plane for Envoy and gRPC that serves the resources in a directory, and the commands to operate any control
 /// plane that is built on Portolan.
@@ -47,6 +48,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    // A build of the whole workspace also has ring, which the server would prefer. The call fails only if it is not the first.
+    let _ = aws_lc_rs::default_provider().install_default();
     let text = match Command::parse() {
         Command::Serve(args) => return serve::run(*args),
         Command::Check(args) => return check::run(args),

@@ -74,6 +74,8 @@ impl Identity {
     /// The certificate and the key for tonic.
     #[must_use]
     pub fn for_tonic(&self) -> tonic::transport::Identity {
+        // A build of the whole workspace has both providers, and tonic's server then panics unless one is installed.
+        let _ = ring::default_provider().install_default();
         tonic::transport::Identity::from_pem(&self.chain, &self.key)
     }
 
