@@ -10,6 +10,7 @@ use crate::{Generation, Name, TypeUrl};
 /// The differences between a client and the publication that its stream has loaded. The default has none, and allocates nothing.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "only our crates use it")]
 pub struct DeliveryRecord {
     /// The publication, in the numbers of the stream. Those of a part of its source differ.
     pub generation: Generation,
@@ -66,6 +67,7 @@ impl RejectedResource {
 /// The share of one resource in the NACK of its response.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "only our crates use it")]
 pub enum Blame {
     /// The message lists the resource, or no other resource can have caused the NACK.
     Invalid,
@@ -78,6 +80,7 @@ pub enum Blame {
 /// A secret that a client waits for in vain.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "only our crates use it")]
 pub struct MissingSecret {
     /// The name of the secret.
     pub name: Name,

@@ -2,6 +2,7 @@ use bytes::Bytes;
 
 /// The versions in a request. The first request for a type has those of the resources from an earlier stream.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::exhaustive_enums, reason = "only our crates use it")]
 pub enum ReportedVersions<'a> {
     /// SotW: the version or the label of the last set that the client ACKed.
     OfSet(&'a str),

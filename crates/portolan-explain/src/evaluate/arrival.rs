@@ -32,7 +32,9 @@ pub(crate) struct Arrival {
 impl Evaluator {
     pub(crate) fn listener_for(&self, request: &HttpRequest) -> ListenerChoice {
         let address = request.address();
-        let url_port = request.url_port.unwrap_or(default_port(request.is_tls));
+        let url_port = request
+            .url_port
+            .unwrap_or_else(|| default_port(request.is_tls));
         match self.listener_at(address, request.port()) {
             ListenerChoice::One(arrival)
                 if self.listeners[arrival.listener].restores_destination
