@@ -17,7 +17,7 @@ use crate::terminal::escape;
 
 pub(super) enum ConfigFiles {
     Directory(Box<Folders>),
-    File(Content, Merged),
+    File(Box<Content>, Merged),
 }
 
 impl ConfigFiles {
@@ -61,7 +61,7 @@ impl ConfigFiles {
         let merged = merge(std::slice::from_ref(&content));
         match merged.conflicts().first() {
             Some(conflict) => Err(escape(&conflict.to_string())),
-            None => Ok(Self::File(content, merged)),
+            None => Ok(Self::File(Box::new(content), merged)),
         }
     }
 
@@ -127,7 +127,7 @@ impl ConfigFiles {
         let mut found: Vec<_> = sources.iter().map(of_source).collect();
         match self {
             Self::Directory(folders) => folders.locate(&mut found),
-            Self::File(content, _) => findings::locate(&mut found, |_| Some(content)),
+            Self::File(content, _) => findings::locate(&mut found, |_| Some(&**content)),
         }
         for (source, found) in sources.iter_mut().zip(found) {
             if let Some((file, (line, _))) = found.file.zip(found.position) {

@@ -1,5 +1,7 @@
 //! A workload is deleted from the model while its proxy is connected.
 
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
 use std::path::Path;
 use std::time::Duration;
 
