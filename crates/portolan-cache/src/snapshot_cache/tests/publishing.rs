@@ -340,6 +340,10 @@ fn set_if_absent_publishes_only_while_the_group_has_no_snapshot() {
 }
 
 #[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the cache has no threads, but its users do"
+)]
 fn set_if_absent_never_replaces_a_concurrent_publication() {
     for _ in 0..200 {
         let (writer, reader) = cache();
