@@ -212,7 +212,7 @@ impl<'a> Way<'a> {
             self.budget.spend(100 * alternatives.len());
             let mut configs = Vec::new();
             for levels in alternatives {
-                let active = filter.active(levels, &request.path, self.budget);
+                let active = filter.active(levels, request, self.budget);
                 configs.push(active.map(|filter| filter.config));
             }
             if configs.iter().all(Option::is_none) {

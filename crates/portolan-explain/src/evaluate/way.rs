@@ -107,7 +107,7 @@ impl<'a> Way<'a> {
         match self.evaluator.listener_for(self.request) {
             ListenerChoice::One(arrival) => self.arrive(arrival),
             ListenerChoice::Ambiguous => self.doubt(format_args!(
-                "the listener for port {port} depends on the address that the client connects to"
+                "the listener for port {port} depends on the address that the client connects to; name it with --connect-to"
             )),
             ListenerChoice::Missing => self.find_no_listener(port),
         }

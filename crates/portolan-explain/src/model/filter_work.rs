@@ -3,23 +3,27 @@
 //! Control planes put one JWT or RBAC filter into the connection manager, and its rules into the routes. A route that loses
 //! its rule is open, although the filter still runs. So such a filter counts as off. The rules themselves are not evaluated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_types::Any;
-use portolan_types::envoy::config::core::v3::{DataSource, data_source};
+use portolan_types::envoy::config::core::v3::{
+    DataSource, RuntimeFeatureFlag, RuntimeFractionalPercent, data_source,
+};
 use portolan_types::envoy::config::rbac::v3::Rbac as RbacRules;
 use portolan_types::envoy::config::rbac::v3::rbac::Action;
 use portolan_types::envoy::config::route::v3::RouteMatch;
 use portolan_types::envoy::config::route::v3::route_match::PathSpecifier;
+use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::per_route_config::RequirementSpecifier;
 use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::requirement_rule::RequirementType;
 use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::{
-    JwtAuthentication, RequirementRule,
+    JwtAuthentication, PerRouteConfig, RequirementRule,
 };
 use portolan_types::envoy::extensions::filters::http::rbac::v3::{Rbac, RbacPerRoute};
 use prost::Message;
 use prost::bytes::Bytes;
 
-use super::rule::{Clause, RouteRule};
+use super::manager::Prepared;
+use super::rule::{Clause, RouteRule, Subject};
 use super::{extension_type, http_type};
 use crate::budget::Budget;
 
@@ -29,8 +33,14 @@ pub(crate) enum FilterWork {
     Always,
     /// The filter works only for the routes that configure it.
     OnlyForRoutes,
-    /// The first matching rule decides.
-    Jwt(Vec<JwtRule>),
+    /// The filter denies no request, and no route can change that.
+    Never,
+    Jwt {
+        /// The first matching rule decides.
+        rules: Vec<JwtRule>,
+        /// The names of the requirements that demand nothing.
+        empty_requirements: BTreeSet<String>,
+    },
     /// Whether each script has code.
     Lua {
         default_has_code: bool,
@@ -41,7 +51,9 @@ pub(crate) enum FilterWork {
 #[derive(Debug)]
 pub(crate) struct JwtRule {
     pub(crate) path: Clause,
-    /// An earlier filter can change headers and the query, so these conditions are never decided.
+    /// The conditions for the method and the query.
+    conditions: Vec<Clause>,
+    /// Earlier filters often add headers, so the conditions for these are never decided.
     has_other_conditions: bool,
     has_requirement: bool,
 }
@@ -68,8 +80,22 @@ struct LuaPerRoute {
 #[derive(Clone, PartialEq, Message)]
 struct LocalRateLimit {
     /// Without it, the filter applies to 0 % of the requests.
-    #[prost(bytes = "bytes", optional, tag = "4")]
-    filter_enabled: Option<Bytes>,
+    #[prost(message, optional, tag = "4")]
+    filter_enabled: Option<RuntimeFractionalPercent>,
+    /// Without it, the filter only counts the requests above the limit.
+    #[prost(message, optional, tag = "5")]
+    filter_enforced: Option<RuntimeFractionalPercent>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ExtAuthz {
+    /// Without it, the filter applies to all requests.
+    #[prost(message, optional, tag = "9")]
+    filter_enabled: Option<RuntimeFractionalPercent>,
+    #[prost(message, optional, tag = "11")]
+    deny_at_disable: Option<RuntimeFeatureFlag>,
+    #[prost(bool, tag = "32")]
+    shadow_mode: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -89,6 +115,9 @@ impl FilterWork {
                 return JwtAuthentication::decode(value).map_or(Self::Always, Self::of_jwt);
             }
             "lua.v3.Lua" => return Lua::decode(value).map_or(Self::Always, Self::of_lua),
+            "ext_authz.v3.ExtAuthz" => {
+                return ExtAuthz::decode(value).map_or(Self::Always, Self::of_ext_authz);
+            }
             "rbac.v3.RBAC" => Rbac::decode(value).is_ok_and(|rbac| !http_rbac_can_deny(&rbac)),
             "local_ratelimit.v3.LocalRateLimit" => limits_nothing(value),
             "oauth2.v3.OAuth2" => value.is_empty(),
@@ -105,7 +134,32 @@ impl FilterWork {
         if config.filter_state_rules.is_some() {
             return Self::Always;
         }
-        Self::Jwt(config.rules.into_iter().filter_map(JwtRule::new).collect())
+        let mut empty_requirements = BTreeSet::new();
+        for (name, requirement) in config.requirement_map {
+            if requirement.requires_type.is_none() {
+                empty_requirements.insert(name);
+            }
+        }
+        let mut rules = Vec::new();
+        for rule in config.rules {
+            rules.extend(JwtRule::new(rule, &empty_requirements));
+        }
+        Self::Jwt {
+            rules,
+            empty_requirements,
+        }
+    }
+
+    fn of_ext_authz(config: ExtAuthz) -> Self {
+        let is_disabled = config.filter_enabled.as_ref().is_some_and(is_zero);
+        let denies_when_disabled = config
+            .deny_at_disable
+            .is_some_and(|flag| flag.default_value == Some(true));
+        if config.shadow_mode || (is_disabled && !denies_when_disabled) {
+            Self::Never
+        } else {
+            Self::Always
+        }
     }
 
     fn of_lua(config: Lua) -> Self {
@@ -120,12 +174,32 @@ impl FilterWork {
     }
 
     /// Whether the filter can do something with a request. `of_route` is its most specific configuration for the route.
-    pub(crate) fn applies(&self, of_route: Option<&Any>, path: &str, budget: &Budget) -> bool {
+    pub(crate) fn applies(
+        &self,
+        of_route: Option<&Any>,
+        request: &Prepared<'_>,
+        budget: &Budget,
+    ) -> bool {
         let Some(config) = of_route else {
-            return self.applies_by_default(path, budget);
+            return self.applies_by_default(request, budget);
         };
         let value = config.value.clone();
         match (http_type(config), self) {
+            (_, Self::Never) => false,
+            (
+                "jwt_authn.v3.PerRouteConfig",
+                Self::Jwt {
+                    empty_requirements, ..
+                },
+            ) => {
+                let own = PerRouteConfig::decode(value).unwrap_or_default();
+                match own.requirement_specifier {
+                    Some(RequirementSpecifier::RequirementName(name)) => {
+                        !empty_requirements.contains(&name)
+                    }
+                    _ => true,
+                }
+            }
             ("rbac.v3.RBACPerRoute", _) => match RbacPerRoute::decode(value) {
                 Ok(own) => own.rbac.as_ref().is_some_and(http_rbac_can_deny),
                 Err(_) => true,
@@ -142,7 +216,7 @@ impl FilterWork {
                 };
                 match own.source_code {
                     Some(source) => is_script(&source),
-                    None if own.name.is_empty() => self.applies_by_default(path, budget),
+                    None if own.name.is_empty() => self.applies_by_default(request, budget),
                     // Envoy runs nothing for an unknown name.
                     None => named_have_code.get(&own.name) == Some(&true),
                 }
@@ -151,11 +225,11 @@ impl FilterWork {
         }
     }
 
-    fn applies_by_default(&self, path: &str, budget: &Budget) -> bool {
+    fn applies_by_default(&self, request: &Prepared<'_>, budget: &Budget) -> bool {
         match self {
             Self::Always => true,
-            Self::OnlyForRoutes => false,
-            Self::Jwt(rules) => may_need_token(rules, path, budget),
+            Self::OnlyForRoutes | Self::Never => false,
+            Self::Jwt { rules, .. } => may_need_token(rules, request, budget),
             Self::Lua {
                 default_has_code, ..
             } => *default_has_code,
@@ -165,7 +239,7 @@ impl FilterWork {
     /// The rules by which the filter treats the paths of one route differently.
     pub(crate) fn jwt_rules(&self) -> &[JwtRule] {
         match self {
-            Self::Jwt(rules) => rules,
+            Self::Jwt { rules, .. } => rules,
             _ => &[],
         }
     }
@@ -173,10 +247,9 @@ impl FilterWork {
 
 impl JwtRule {
     /// `None` for a rule that only matches `CONNECT`.
-    fn new(rule: RequirementRule) -> Option<Self> {
+    fn new(rule: RequirementRule, empty_requirements: &BTreeSet<String>) -> Option<Self> {
         let matcher = rule.r#match.unwrap_or_default();
-        let mut has_other_conditions =
-            !matcher.headers.is_empty() || !matcher.query_parameters.is_empty();
+        let mut has_other_conditions = false;
         let mut path_specifier = matcher.path_specifier;
         // Unlike a route, this filter compares a prefix with the path and the query.
         if let Some(PathSpecifier::Prefix(prefix)) = &mut path_specifier
@@ -185,38 +258,64 @@ impl JwtRule {
             prefix.truncate(query);
             has_other_conditions = true;
         }
-        let only_path = RouteMatch {
+        // The filter ignores the other fields of a match.
+        let read_by_filter = RouteMatch {
             path_specifier,
             case_sensitive: matcher.case_sensitive,
+            headers: matcher.headers,
+            query_parameters: matcher.query_parameters,
             ..RouteMatch::default()
         };
-        let of_path = RouteRule::new(&only_path, false);
-        if of_path.never.is_some() {
+        let route_rule = RouteRule::new(&read_by_filter, false);
+        if route_rule.never.is_some() {
             return None;
         }
+        let mut clauses = route_rule.clauses.into_iter();
+        let path = clauses.next()?;
+        let mut conditions = Vec::new();
+        for clause in clauses {
+            match &clause.subject {
+                Subject::Header(name) if name != ":method" => has_other_conditions = true,
+                _ => conditions.push(clause),
+            }
+        }
         Some(Self {
-            path: of_path.clauses.into_iter().next()?,
+            path,
+            conditions,
             has_other_conditions,
             has_requirement: match rule.requirement_type {
                 Some(RequirementType::Requires(requirement)) => requirement.requires_type.is_some(),
-                Some(RequirementType::RequirementName(_)) => true,
+                Some(RequirementType::RequirementName(name)) => !empty_requirements.contains(&name),
                 None => false,
             },
         })
     }
+
+    /// `None` if the request does not decide it.
+    fn matches(&self, request: &Prepared<'_>, budget: &Budget) -> Option<bool> {
+        let mut is_certain = !self.has_other_conditions;
+        for clause in std::iter::once(&self.path).chain(&self.conditions) {
+            match request.holds(clause, &request.path, budget) {
+                Some(true) => {}
+                Some(false) => return Some(false),
+                None => is_certain = false,
+            }
+        }
+        if is_certain { Some(true) } else { None }
+    }
 }
 
-fn may_need_token(rules: &[JwtRule], path: &str, budget: &Budget) -> bool {
+fn may_need_token(rules: &[JwtRule], request: &Prepared<'_>, budget: &Budget) -> bool {
     for rule in rules {
-        let path_matches = rule.path.holds(&[path], budget);
-        if path_matches == Some(false) {
+        let matches = rule.matches(request, budget);
+        if matches == Some(false) {
             continue;
         }
         if rule.has_requirement {
             return true;
         }
         // This rule exempts the request, so Envoy does not look at the later ones.
-        if path_matches == Some(true) && !rule.has_other_conditions {
+        if matches == Some(true) {
             return false;
         }
     }
@@ -245,7 +344,16 @@ fn can_deny(rules: &RbacRules) -> bool {
 }
 
 fn limits_nothing(config: Bytes) -> bool {
-    LocalRateLimit::decode(config).is_ok_and(|limit| limit.filter_enabled.is_none())
+    let Ok(limit) = LocalRateLimit::decode(config) else {
+        return false;
+    };
+    limit.filter_enabled.as_ref().is_none_or(is_zero)
+        || limit.filter_enforced.as_ref().is_none_or(is_zero)
+}
+
+/// A runtime value can raise the share, but a guard must not depend on one that the evaluator cannot see.
+fn is_zero(share: &RuntimeFractionalPercent) -> bool {
+    share.default_value.unwrap_or_default().numerator == 0
 }
 
 fn is_script(source: &DataSource) -> bool {

@@ -15,6 +15,7 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 use prost::Message;
 
 use super::filter_work::FilterWork;
+use super::manager::Prepared;
 use super::{digest, extension_type, http_type, private_type};
 use crate::budget::Budget;
 
@@ -122,11 +123,11 @@ impl ChainedFilter {
         }
     }
 
-    /// `None` if the filter is off, or has nothing to do for this path. The most specific overrides are first.
+    /// `None` if the filter is off, or has nothing to do for this request. The most specific overrides are first.
     pub(crate) fn active(
         &self,
         levels: &[&Overrides],
-        path: &str,
+        request: &Prepared<'_>,
         budget: &Budget,
     ) -> Option<ActiveFilter> {
         let own: Vec<_> = levels
@@ -145,7 +146,7 @@ impl ChainedFilter {
         // An entry without a configuration only enables the filter, so a less specific one can still configure it.
         let of_route = own.iter().find_map(|entry| configuration_in(entry));
         if of_route.as_ref().is_some_and(switches_off)
-            || !self.work.applies(of_route.as_ref(), path, budget)
+            || !self.work.applies(of_route.as_ref(), request, budget)
         {
             return None;
         }

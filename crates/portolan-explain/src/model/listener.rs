@@ -169,8 +169,8 @@ impl ListenerModel {
         });
         match address {
             Some(address) => chains.keep(|it| longest_range(&it.prefix_ranges, address)),
-            None => chains.undecided("the address that the client connects to", |it| {
-                !it.prefix_ranges.is_empty()
+            None => chains.undecided("the address that the client connects to", |matcher| {
+                !matcher.prefix_ranges.is_empty() && !self.is_within(&matcher.prefix_ranges)
             }),
         }
         let name = is_inspected.then_some(request.server_name());
@@ -199,6 +199,20 @@ impl ListenerModel {
             chain: chains.left.first().map(|(at, _)| *at).or(default),
             doubt: chains.doubt,
         }
+    }
+
+    /// Whether the ranges contain each destination of this listener, as those of Istio's passthrough chains do.
+    fn is_within(&self, ranges: &[CidrRange]) -> bool {
+        let has_all_of = |is_ipv4: bool| {
+            ranges.iter().any(|range| {
+                let start = range.address_prefix.parse::<IpAddr>();
+                range.prefix_len.unwrap_or_default() == 0
+                    && start.is_ok_and(|start| start.is_ipv4() == is_ipv4)
+            })
+        };
+        // An IPv6 socket can also take IPv4 connections.
+        let has_ipv6 = self.addresses.iter().any(|(address, _)| address.is_ipv6());
+        has_all_of(true) && (!has_ipv6 || has_all_of(false))
     }
 }
 

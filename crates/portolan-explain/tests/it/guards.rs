@@ -34,6 +34,8 @@ fn worst(old: &Snapshot, new: &Snapshot) -> String {
 
 #[test]
 fn a_filter_without_work_is_off() {
+    let all = json!({"default_value": {"numerator": 100}});
+    let none = json!({"default_value": {"numerator": 0}});
     for (message, fields, expected) in [
         ("rbac.v3.RBAC", json!({}), false),
         ("rbac.v3.RBAC", json!({"shadow_rules": {}}), false),
@@ -60,9 +62,36 @@ fn a_filter_without_work_is_off() {
         ),
         (
             "local_ratelimit.v3.LocalRateLimit",
-            json!({"filter_enabled": {}}),
+            json!({"filter_enabled": all, "filter_enforced": all}),
             true,
         ),
+        (
+            "local_ratelimit.v3.LocalRateLimit",
+            json!({"filter_enabled": all}),
+            false,
+        ),
+        (
+            "local_ratelimit.v3.LocalRateLimit",
+            json!({"filter_enabled": none, "filter_enforced": all}),
+            false,
+        ),
+        ("ext_authz.v3.ExtAuthz", json!({}), true),
+        (
+            "ext_authz.v3.ExtAuthz",
+            json!({"filter_enabled": all}),
+            true,
+        ),
+        (
+            "ext_authz.v3.ExtAuthz",
+            json!({"filter_enabled": none}),
+            false,
+        ),
+        (
+            "ext_authz.v3.ExtAuthz",
+            json!({"filter_enabled": none, "deny_at_disable": {"default_value": true}}),
+            true,
+        ),
+        ("ext_authz.v3.ExtAuthz", json!({"shadow_mode": true}), false),
         (
             "lua.v3.Lua",
             json!({"default_source_code": {"inline_string": "-- for routes\n"}}),
@@ -113,6 +142,53 @@ fn the_first_jwt_rule_for_the_path_decides() {
             is_active(jwt(rules.clone()), to("a", "/"), path),
             expected,
             "{path}"
+        );
+    }
+}
+
+#[test]
+fn a_jwt_rule_for_another_method_or_query_does_not_guard_a_request() {
+    let method = |name| json!([{"name": ":method", "string_match": {"exact": name}}]);
+    for (matcher, expected) in [
+        (json!({"prefix": "/", "headers": method("GET")}), true),
+        (json!({"prefix": "/", "headers": method("POST")}), false),
+        (
+            json!({"prefix": "/", "query_parameters": [{"name": "a"}]}),
+            true,
+        ),
+        (
+            json!({"prefix": "/", "query_parameters": [{"name": "b"}]}),
+            false,
+        ),
+    ] {
+        let filter = jwt(json!([{"match": matcher, "requirement_name": "r"}]));
+        assert_eq!(
+            is_active(filter, to("a", "/"), "/?a=1"),
+            expected,
+            "{matcher}"
+        );
+    }
+}
+
+#[test]
+fn an_empty_named_requirement_does_not_guard_a_request() {
+    for (name, expected) in [("empty", false), ("token", true)] {
+        let requirements = json!({"empty": {}, "token": {"provider_name": "p"}});
+        let with_rules = |rules| {
+            let fields = json!({"rules": rules, "requirement_map": requirements});
+            filter("f", "jwt_authn.v3.JwtAuthentication", fields)
+        };
+        let by_rule = with_rules(json!([{"match": {"prefix": "/"}, "requirement_name": name}]));
+        assert_eq!(is_active(by_rule, to("a", "/"), "/"), expected, "{name}");
+        let route = with_override(
+            to("a", "/"),
+            "jwt_authn.v3.PerRouteConfig",
+            json!({"requirement_name": name}),
+        );
+        assert_eq!(
+            is_active(with_rules(json!([])), route, "/"),
+            expected,
+            "{name}"
         );
     }
 }

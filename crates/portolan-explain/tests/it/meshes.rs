@@ -62,6 +62,26 @@ fn sidecar(cluster: &str) -> Snapshot {
 }
 
 #[test]
+fn a_chain_for_all_destinations_needs_no_address() {
+    for (address, prefixes, expected) in [
+        ("0.0.0.0", &["0.0.0.0"][..], RequestOutcome::Forward),
+        ("::", &["0.0.0.0", "::"], RequestOutcome::Forward),
+        ("::", &["0.0.0.0"], RequestOutcome::Unknown),
+    ] {
+        let range = |prefix| json!({"address_prefix": prefix, "prefix_len": 0});
+        let mut chain = tcp("a");
+        chain["filter_chain_match"] =
+            json!({"prefix_ranges": Vec::from_iter(prefixes.iter().map(range))});
+        let snapshot = snapshot(&[at("all", address, 80, &[chain])]);
+        assert_eq!(
+            explain(&snapshot, "/").outcome(),
+            expected,
+            "{address} {prefixes:?}"
+        );
+    }
+}
+
+#[test]
 fn a_sidecar_takes_redirected_connections() {
     let evaluator = Evaluator::new(&sidecar("a"));
     let request = |url: &str| HttpRequest::new(url).unwrap();
