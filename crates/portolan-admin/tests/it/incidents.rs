@@ -247,14 +247,15 @@ fn what_the_nodes_had_during_a_quarantine_survives_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_change_has_its_steps_after_an_absence_of_all_nodes() {
+async fn new_nodes_get_a_change_from_before_their_start_and_can_be_rolled_back() {
     let mut plane = Plane::start(in_steps(), "11", &["edge"]).await;
     plane.nodes.tasks.shutdown().await;
     sleep(Duration::from_secs(90)).await;
     plane.commit("22", 2).await;
     plane.connect("edge", "other").await;
     plane.connect("edge", "canary").await;
-    assert_eq!(plane.versions(), "2211");
+    // A group without nodes runs no rollout, and these nodes have no earlier configuration to keep.
+    assert_eq!(plane.versions(), "2222");
     plane.roll_back().await;
     assert_eq!(plane.versions(), "1111");
 }

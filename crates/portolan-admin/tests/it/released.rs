@@ -2,6 +2,7 @@
 //! changed.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -10,8 +11,10 @@ use portolan_admin::{Admin, Replica};
 use portolan_cache::SnapshotCache;
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{NodeId, ResourceBuilder, Snapshot, SnapshotWriter};
+use portolan_harness::Delta;
 use portolan_resources::{TypedResource as _, build};
-use portolan_steering::{DiskStore, RolloutPlan, Steering, Step};
+use portolan_server::XdsServer;
+use portolan_steering::{DiskStore, RolloutPlan, SteeredCache, Steering, Step};
 use serde_json::{Value, json};
 
 use crate::bed::{Bed, connect, json};
@@ -158,6 +161,11 @@ async fn the_routes_of_steering_have_the_released_names() {
         .with_quarantine()
         .with_rollout(plan)
         .start(writer, reader);
+    let steered = Arc::new(steered);
+    // A group without nodes runs no rollout.
+    let xds = XdsServer::builder(Arc::<SteeredCache<_>>::clone(&steered)).build();
+    let node = build::node("rolling", "edge");
+    let _node = Delta::open_as(xds.ads(), node, &[CLUSTER]).await.unwrap();
     for cluster in ["a", "b"] {
         let mut snapshot = Snapshot::builder();
         snapshot

@@ -57,9 +57,9 @@ async fn a_release_reads_the_files_and_is_refused_while_those_of_its_group_are_i
     let text = expect(&url, &["release", "edge", "-y"], "", 0, "Done.");
     assert!(text.contains("added cluster wrong"), "{text}");
     expect(&url, &["status", "edge"], "", 0, "OK.");
-    // The invalid folder has no nodes.
-    let (_, text) = eventually(&url, &["status"], "typo.json");
-    assert!(!text.contains("frozen"), "{text}");
+    // The invalid folder has no nodes, but its next node would get the frozen endpoints.
+    let (_, text) = eventually(&url, &["status"], "frozen");
+    assert!(text.contains("typo.json"), "{text}");
 
     expect(&url, &["history", "edge"], "", 0, "never served");
     expect(
