@@ -52,6 +52,10 @@ impl Stream {
                 .insert(fixture::endpoints(name, 1).into())
                 .expect("the name is new");
         }
+        // For a missing secret, the session would also read the references of the endpoints, to find the resource that needs it.
+        snapshot
+            .insert(fixture::secret("s").into())
+            .expect("the name is new");
         let read = Arc::<Counted>::default();
         let config = SessionConfig::default().with_references(read.clone());
         let mut stream = Self {
