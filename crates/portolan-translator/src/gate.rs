@@ -119,7 +119,10 @@ impl<'a, G> Proposal<'a, G> {
 /// The error of a gate that denies a snapshot. The fault is in the data or in the model, unless the gate has
 /// [no verdict](Self::no_verdict).
 #[derive(Debug)]
-pub struct GateError {
+pub struct GateError(Failure);
+
+#[derive(Debug)]
+struct Failure {
     reason: BoxError,
     has_verdict: bool,
 }
@@ -127,10 +130,10 @@ pub struct GateError {
 impl GateError {
     /// Creates an error from a text or an error value. Observers can downcast the value with [`reason`](Self::reason).
     pub fn new(reason: impl Into<BoxError>) -> Self {
-        Self {
+        Self(Failure {
             reason: reason.into(),
             has_verdict: true,
-        }
+        })
     }
 
     /// Creates the error of a gate that could not judge the snapshot. The fault is in the environment, such as a full disk.
@@ -138,33 +141,33 @@ impl GateError {
     /// The loop denies the snapshot, reports [`Cause::GateUnavailable`](crate::Cause::GateUnavailable), and translates the group
     /// again after a second. This delay doubles up to 16 s.
     pub fn no_verdict(reason: impl Into<BoxError>) -> Self {
-        Self {
+        Self(Failure {
             reason: reason.into(),
             has_verdict: false,
-        }
+        })
     }
 
     /// Whether the gate has judged the snapshot. `false` for an error from [`no_verdict`](Self::no_verdict).
     #[must_use]
     pub const fn has_verdict(&self) -> bool {
-        self.has_verdict
+        self.0.has_verdict
     }
 
     /// The reason.
     #[must_use]
     pub fn reason(&self) -> &(dyn Error + Send + Sync + 'static) {
-        &*self.reason
+        &*self.0.reason
     }
 }
 
 impl fmt::Display for GateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.reason, f)
+        fmt::Display::fmt(&self.0.reason, f)
     }
 }
 
 impl Error for GateError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.reason.source()
+        self.0.reason.source()
     }
 }

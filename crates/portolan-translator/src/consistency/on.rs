@@ -18,14 +18,14 @@ pub(crate) type Findings = Option<Arc<Report>>;
 #[derive(Debug)]
 pub(crate) struct Consistency<G> {
     checks: Option<Arc<Checks>>,
-    checkers: Mutex<HashMap<G, Checker>>,
+    checkers: Box<Mutex<HashMap<G, Checker>>>,
 }
 
 impl<G> Default for Consistency<G> {
     fn default() -> Self {
         Self {
             checks: None,
-            checkers: Mutex::default(),
+            checkers: Box::default(),
         }
     }
 }
@@ -34,7 +34,7 @@ impl<G> Consistency<G> {
     pub(crate) fn of(checks: Checks) -> Self {
         Self {
             checks: Some(Arc::new(checks)),
-            checkers: Mutex::default(),
+            checkers: Box::default(),
         }
     }
 
@@ -49,7 +49,7 @@ impl<G> Consistency<G> {
     pub(crate) fn detached(&self) -> Self {
         Self {
             checks: self.checks.clone(),
-            checkers: Mutex::default(),
+            checkers: Box::default(),
         }
     }
 

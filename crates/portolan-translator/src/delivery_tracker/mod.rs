@@ -67,7 +67,8 @@ use crate::tracked::PartStatus;
 /// ```
 pub struct DeliveryTracker<G> {
     groups: DashMap<G, Group>,
-    departures: Mutex<Departures<G>>,
+    /// Boxed, so that the tracker is `Unpin` for each `G`.
+    departures: Box<Mutex<Departures<G>>>,
     waits: AtomicU64,
     /// Notifies the watches of parts. The value counts the events that can change a status that all nodes had ACKed.
     changes: AssertUnwindSafe<watch::Sender<u64>>,
@@ -79,7 +80,7 @@ impl<G: GroupKey> DeliveryTracker<G> {
     pub fn new() -> Self {
         Self {
             groups: DashMap::new(),
-            departures: Mutex::new(Departures::new()),
+            departures: Box::new(Mutex::new(Departures::new())),
             waits: AtomicU64::new(0),
             changes: AssertUnwindSafe(watch::Sender::new(0)),
         }
