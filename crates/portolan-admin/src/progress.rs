@@ -18,6 +18,7 @@ use portolan_steering::{ConfigId, HoldCause, Steering};
 
 use crate::api::{NamedReason, NamedReasons, NodeState, NodeVerdict, ProgressJson};
 use crate::fleet::{Fleet, Note, Notes};
+use crate::gaps::GapKind;
 use crate::groups::group_of;
 use crate::history::{Histories, is_configuration};
 use crate::query::Query;
@@ -92,6 +93,11 @@ impl ProgressJson {
             }
         }
 
+        let gaps = fleet.origins.gaps();
+        let mut ended_groups = BTreeSet::new();
+        for gap in gaps.iter().filter(|gap| gap.kind == GapKind::NoSuchGroup) {
+            ended_groups.extend(gap.group.as_deref());
+        }
         let status = fleet.xds.status();
         let types = status.resource_types();
         let mut notes = Notes::default();
@@ -100,6 +106,14 @@ impl ProgressJson {
             let own_group = group_of(&connected);
             let name = own_group.unwrap_or_default();
             if !is_meant(name) || node.is_some_and(|id| id != connected.id()) {
+                continue;
+            }
+            if ended_groups.contains(name) {
+                // The node has ACKed its last response, but no command reaches it. A command for the fleet does not concern it.
+                if group.is_some() || node.is_some() {
+                    let reason = "gets nothing, because the model has no such group";
+                    progress.waiting.push(connected.id(), reason);
+                }
                 continue;
             }
             let changed = changed.get(name).copied().unwrap_or_default();
@@ -114,7 +128,6 @@ impl ProgressJson {
             }
         }
 
-        let gaps = fleet.origins.gaps();
         let has_nodes = |name: &str| groups_with_nodes.contains(name);
         let now = SystemTime::now();
         for (name, drain) in fleet.drains.notes(&fleet.origins, &gaps, has_nodes, now) {

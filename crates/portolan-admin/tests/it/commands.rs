@@ -7,14 +7,14 @@ use axum::body::Body;
 use http::{Request, StatusCode};
 use portolan_admin::{Admin, Commands, Token};
 use portolan_cache::SnapshotCache;
+use portolan_core::SnapshotBuilder;
 use portolan_core::node_hash::NodeCluster;
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
-use portolan_core::{ResourceError, SnapshotBuilder};
 use portolan_harness::Delta;
 use portolan_resources::{AddTyped as _, build};
 use portolan_server::XdsServer;
 use portolan_steering::{RolloutPlan, Steering, SteeringBuilder, Step};
-use portolan_translator::{GroupWatch, PublishLoop, Publisher};
+use portolan_translator::{BoxError, GroupWatch, NoSuchGroup, PublishLoop, Publisher};
 use portolan_types::envoy::service::status::v3::ClientStatusRequest;
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
 use serde_json::{Value, json};
@@ -38,7 +38,13 @@ pub(crate) const COMMANDS: [&str; 8] = [
 /// The names of clusters. A route leads to the last one.
 type Model = Vec<&'static str>;
 
-fn translate(model: &Model, _: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
+/// The only entry of a model without the group.
+const ENDED: &str = "ended";
+
+fn translate(model: &Model, _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+    if model == &[ENDED] {
+        return Err(NoSuchGroup.into());
+    }
     for name in model {
         out.add(&build::eds_cluster(*name))?;
     }
@@ -373,4 +379,15 @@ async fn the_token_of_the_page_permits_only_reading() {
         plane.post("rollback", &headers, &body(json!({}))).await.0,
         StatusCode::UNAUTHORIZED
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_of_an_ended_group_does_not_count_as_acked() {
+    let plane = Plane::start(Steering::builder()).await;
+    plane.publisher.publish(vec![ENDED]).await.unwrap();
+    for (query, waiting) in [("?group=edge", 1), ("", 0)] {
+        let progress = plane.bed.json(&format!("/api/v1/progress{query}")).await;
+        assert_eq!(progress["acked"], 0, "{progress}");
+        assert_eq!(progress["waiting"]["count"], waiting, "{progress}");
+    }
 }
