@@ -11,7 +11,6 @@ use portolan_admin::{Admin, Replica};
 use portolan_cache::SnapshotCache;
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{NodeId, ResourceBuilder, Snapshot, SnapshotWriter};
-use portolan_harness::Delta;
 use portolan_resources::{TypedResource as _, build};
 use portolan_server::XdsServer;
 use portolan_steering::{DiskStore, RolloutPlan, SteeredCache, Steering, Step};
@@ -164,8 +163,8 @@ async fn the_routes_of_steering_have_the_released_names() {
     let steered = Arc::new(steered);
     // A group without nodes runs no rollout.
     let xds = XdsServer::builder(Arc::<SteeredCache<_>>::clone(&steered)).build();
-    let node = build::node("rolling", "edge");
-    let _node = Delta::open_as(xds.ads(), node, &[CLUSTER]).await.unwrap();
+    let mut node = connect(&xds, "rolling", "edge").await;
+    node.subscribe(&CLUSTER, &["*"]);
     for cluster in ["a", "b"] {
         let mut snapshot = Snapshot::builder();
         snapshot

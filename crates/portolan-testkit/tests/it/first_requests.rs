@@ -134,7 +134,8 @@ fn most_references_of_the_first_clusters_are_read_at_the_first_request_for_secre
     for mut stream in [Variant::Sotw, Variant::Delta].map(Stream::new) {
         assert!(stream.read.0.load(Ordering::Relaxed) < LEN / 2);
         stream.request(&SECRET, vec!["s".to_owned()]);
-        assert_eq!(stream.read.0.load(Ordering::Relaxed), LEN);
+        // The clusters, and the secret.
+        assert_eq!(stream.read.0.load(Ordering::Relaxed), LEN + 1);
     }
 }
 
