@@ -46,7 +46,7 @@ impl<T: Send + 'static> ReaderThread<T> {
     }
 
     /// Calls the function once. Its panic becomes an error.
-    pub(crate) async fn read(&mut self) -> io::Result<T> {
+    pub(crate) async fn read(&self) -> io::Result<T> {
         let (reply, result) = oneshot::channel();
         if let Some(requests) = &self.requests {
             // A failed send drops the reply, which the next line reports.

@@ -29,7 +29,7 @@ pub fn rbac<S: Into<String>>(policies: impl IntoIterator<Item = (S, Policy)>) ->
     }
 }
 
-/// Replaces the policies of an [`rbac`] filter for a route, a virtual host or a route configuration. Pass it to
+/// Replaces the policies of an [`rbac()`] filter for a route, a virtual host or a route configuration. Pass it to
 /// [`with_filter_config`](super::FilterConfigExt::with_filter_config) with the name of that filter.
 ///
 /// A change of routes applies to the next request, also on an open connection. Give the filter itself no policies, so that a route
