@@ -88,9 +88,9 @@ async fn a_damaged_page_is_set_aside_and_neither_stops_endpoints_nor_ends_a_roll
 #[tokio::test(start_paused = true)]
 async fn an_empty_file_counts_as_a_failing_store_until_the_configuration_changes_or_the_next_start()
 {
-    for restarts in [false, true] {
+    for (content, restarts) in [("", false), ("", true), ("S", true)] {
         let directory = tempdir().unwrap();
-        fs::write(directory.path().join("db"), "").unwrap();
+        fs::write(directory.path().join("db"), content).unwrap();
         let (mut replica, _) = fleet(on_disk(&directory), 1).await;
         replica.publish(&with(&model("a"), [fixture::endpoints("a", "second")]));
         let holds = replica.0.steering().holds();

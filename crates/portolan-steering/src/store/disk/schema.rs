@@ -37,10 +37,10 @@ pub(super) fn create_private(path: &Path) -> io::Result<std::fs::File> {
     options.write(true).create_new(true).open(path)
 }
 
-/// Whether an existing file is empty, and no other process is just creating it.
+/// Whether an existing file is empty, and no other process is just creating it. SQLite takes a file of one byte as empty.
 pub(super) fn stays_empty(path: &Path) -> bool {
     let began = Instant::now();
-    while std::fs::metadata(path).is_ok_and(|file| file.len() == 0) {
+    while std::fs::metadata(path).is_ok_and(|file| file.len() <= 1) {
         if began.elapsed() >= FIRST_WRITE {
             return true;
         }
