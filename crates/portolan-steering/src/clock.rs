@@ -1,10 +1,13 @@
-use std::sync::Mutex;
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use portolan_core::internal::lock;
 
 /// A smaller difference between the wall clock and the monotonic one is no step.
 const MIN_STEP: Duration = Duration::from_secs(1);
+/// The number of remembered steps in each direction.
+const MAX_STEPS: usize = 256;
 
 /// Tokio's clock, which never goes back, and the time of day that follows from it.
 ///
@@ -17,11 +20,34 @@ pub(crate) struct Clock {
     wall: Mutex<WallClock>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct WallClock {
     /// The time of day at the start, by the present setting of the wall clock.
     start: SystemTime,
-    set_back: Duration,
+    /// The steps forward that no step back has undone, oldest first.
+    forward: VecDeque<ClockStep>,
+    /// The last steps back, oldest first.
+    back: VecDeque<ClockStep>,
+    /// The number of all steps back since the start.
+    back_count: usize,
+}
+
+/// A step of the wall clock, or a part of one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClockStep {
+    pub(crate) length: Duration,
+    /// The times up to this one were not read from the wrong clock: they are those of an earlier process, or from before the step
+    /// forward.
+    pub(crate) right_until: SystemTime,
+}
+
+impl ClockStep {
+    /// A time from before this step back, by the new setting. Times keep their order.
+    pub(crate) fn correct(&self, time: SystemTime) -> SystemTime {
+        let earliest = self.right_until.min(time);
+        let moved = time.checked_sub(self.length).unwrap_or(earliest);
+        earliest.max(moved)
+    }
 }
 
 impl Clock {
@@ -29,10 +55,7 @@ impl Clock {
         Self {
             started: tokio::time::Instant::now(),
             really_started: std::time::Instant::now(),
-            wall: Mutex::new(WallClock {
-                start: SystemTime::now(),
-                set_back: Duration::ZERO,
-            }),
+            wall: Mutex::new(WallClock::new(SystemTime::now())),
         }
     }
 
@@ -48,35 +71,84 @@ impl Clock {
         self.wall().start + elapsed
     }
 
-    /// The sum of the steps by which the wall clock was set back since the start.
-    pub(crate) fn set_back(&self) -> Duration {
-        self.wall().set_back
+    /// The number of steps back since the start.
+    pub(crate) fn step_count(&self) -> usize {
+        self.wall().back_count
     }
 
-    fn wall(&self) -> WallClock {
+    /// The steps back after the first `known` ones, oldest first. Adds them to `known`.
+    pub(crate) fn steps_back_after(&self, known: &mut usize) -> Vec<ClockStep> {
+        let wall = self.wall();
+        let new = wall.back_count - std::mem::replace(known, wall.back_count);
+        let first = wall.back.len().saturating_sub(new);
+        wall.back.range(first..).copied().collect()
+    }
+
+    fn wall(&self) -> MutexGuard<'_, WallClock> {
         let mut wall = lock(&self.wall);
         let before = self.really_started.elapsed();
         let now = SystemTime::now();
         // A thread that is interrupted between the two clocks must not see a step.
         let was_interrupted = self.really_started.elapsed().saturating_sub(before) > MIN_STEP / 10;
         if !was_interrupted && let Some(start) = now.checked_sub(before) {
-            wall.follow(start);
+            wall.follow(start, self.elapsed());
         }
-        *wall
+        wall
     }
 }
 
 impl WallClock {
-    fn follow(&mut self, start: SystemTime) {
+    fn new(start: SystemTime) -> Self {
+        Self {
+            start,
+            forward: VecDeque::new(),
+            back: VecDeque::new(),
+            back_count: 0,
+        }
+    }
+
+    fn follow(&mut self, start: SystemTime, elapsed: Duration) {
         match start.duration_since(self.start) {
-            Ok(forward) if forward >= MIN_STEP => self.start = start,
+            Ok(length) if length >= MIN_STEP => {
+                let step = ClockStep {
+                    length,
+                    right_until: self.start + elapsed,
+                };
+                remember(&mut self.forward, step);
+                self.start = start;
+            }
             Err(back) if back.duration() >= MIN_STEP => {
                 self.start = start;
-                self.set_back += back.duration();
+                self.set_back(back.duration());
             }
             _ => {}
         }
     }
+
+    /// A step back first undoes the steps forward, from the newest one. Only its rest concerns all times of this process.
+    fn set_back(&mut self, mut rest: Duration) {
+        while !rest.is_zero() {
+            let mut step = self.forward.pop_back().unwrap_or(ClockStep {
+                length: rest,
+                right_until: self.start,
+            });
+            if step.length > rest {
+                let length = step.length.saturating_sub(rest);
+                self.forward.push_back(ClockStep { length, ..step });
+                step.length = rest;
+            }
+            rest = rest.saturating_sub(step.length);
+            remember(&mut self.back, step);
+            self.back_count += 1;
+        }
+    }
+}
+
+fn remember(steps: &mut VecDeque<ClockStep>, step: ClockStep) {
+    if steps.len() >= MAX_STEPS {
+        steps.pop_front();
+    }
+    steps.push_back(step);
 }
 
 #[cfg(test)]
@@ -103,10 +175,35 @@ mod tests {
     fn the_time_follows_a_step_of_the_wall_clock_in_both_directions() {
         let slow = started_at(|start| start - HOUR);
         assert!(error_of(&slow) < HOUR / 60);
-        assert_eq!(slow.set_back(), Duration::ZERO);
+        assert_eq!(slow.step_count(), 0);
         let fast = started_at(|start| start + HOUR);
         assert!(error_of(&fast) < HOUR / 60);
-        assert!(fast.set_back().abs_diff(HOUR) < HOUR / 60);
+        let steps = fast.steps_back_after(&mut 0);
+        assert!(steps[0].length.abs_diff(HOUR) < HOUR / 60);
+    }
+
+    #[test]
+    fn a_step_back_spares_the_times_from_before_the_step_forward_that_it_undoes() {
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        // The process begins at 1,000. At 1,050, the clock steps to 1,150. Then it returns wholly, partly, in two steps, or further.
+        let cases: [(&[u64], _); 4] = [
+            (&[1_000], [500, 1_020, 1_055]),
+            (&[1_040], [500, 1_020, 1_095]),
+            (&[1_040, 1_000], [500, 1_020, 1_055]),
+            (&[990], [500, 1_010, 1_045]),
+        ];
+        for (starts, expected) in cases {
+            let mut wall = WallClock::new(at(1_000));
+            wall.follow(at(1_100), Duration::from_secs(50));
+            for start in starts {
+                wall.follow(at(*start), Duration::from_secs(60));
+            }
+            let mut times = [500, 1_020, 1_155].map(at);
+            for step in &wall.back {
+                times = times.map(|time| step.correct(time));
+            }
+            assert_eq!(times, expected.map(at), "{starts:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -115,6 +212,6 @@ mod tests {
         let start = clock.time();
         tokio::time::sleep(HOUR).await;
         assert!(clock.time() >= start + HOUR);
-        assert_eq!(clock.set_back(), Duration::ZERO);
+        assert_eq!(clock.step_count(), 0);
     }
 }

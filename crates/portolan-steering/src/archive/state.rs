@@ -1,11 +1,12 @@
 //! The configurations, sent sets and decisions of a group.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
 use super::timeline::{Answers, Period};
 use super::updates::Updates;
+use crate::clock::ClockStep;
 use crate::config::{Config, ConfigId, Target};
 use crate::config_types::ConfigTypes;
 use crate::decisions::DecisionChange;
@@ -243,14 +244,9 @@ impl Archive {
         true
     }
 
-    /// The wall clock was set back by `step`. By its new setting, this process began at `started`. The times keep their order.
-    pub(crate) fn set_back(&mut self, step: Duration, started: SystemTime) {
-        let correct = |time: &mut SystemTime| {
-            // The step does not apply to the times of an earlier process, but these cannot be later than the start of this one.
-            let of_earlier_process = started.min(*time);
-            let of_this_process = time.checked_sub(step).unwrap_or(of_earlier_process);
-            *time = of_earlier_process.max(of_this_process);
-        };
+    /// The wall clock was set back. The times keep their order.
+    pub(crate) fn set_back(&mut self, step: ClockStep) {
+        let correct = |time: &mut SystemTime| *time = step.correct(*time);
         for config in self.history.iter_mut().chain(&mut self.copies) {
             correct(&mut config.since);
         }
@@ -324,7 +320,7 @@ impl Archive {
 
 #[cfg(test)]
 mod tests {
-    use std::time::UNIX_EPOCH;
+    use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
 
@@ -342,7 +338,10 @@ mod tests {
             history: history.into(),
             ..Archive::default()
         };
-        archive.set_back(Duration::from_secs(100), at(900));
+        archive.set_back(ClockStep {
+            length: Duration::from_secs(100),
+            right_until: at(900),
+        });
         let expected = [500, 900, 920].map(at);
         assert!(
             archive

@@ -64,8 +64,8 @@ pub(crate) struct Group {
     pub(super) arrivals: Arrivals,
     /// The last time at which the group had a stream. The epoch if it never had one.
     pub(super) last_used: SystemTime,
-    /// The steps back of the wall clock that the archive includes.
-    pub(super) clock_set_back: Duration,
+    /// The number of steps back of the wall clock that the archive includes.
+    pub(super) clock_steps: usize,
 }
 
 /// The origin of the model.
@@ -103,7 +103,7 @@ impl Group {
         let mut group = Self {
             arrivals: Arrivals::default(),
             last_used: archive.last_use(settings.clock.time()),
-            clock_set_back: settings.clock.set_back(),
+            clock_steps: settings.clock.step_count(),
             settings,
             fleet,
             membership: Membership::default(),

@@ -37,14 +37,9 @@ impl Group {
     ///
     /// A step forward changes no earlier time, because the machine may have been suspended, and the times were then right.
     pub(super) fn follow_clock(&mut self) {
-        let clock = &self.settings.clock;
-        let set_back = clock.set_back();
-        let step = set_back.saturating_sub(self.clock_set_back);
-        if step.is_zero() {
-            return;
+        for step in self.settings.clock.steps_back_after(&mut self.clock_steps) {
+            self.archive.set_back(step);
+            self.is_unsaved = true;
         }
-        self.clock_set_back = set_back;
-        self.archive.set_back(step, clock.time_at(Duration::ZERO));
-        self.is_unsaved = true;
     }
 }
