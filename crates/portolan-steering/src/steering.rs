@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
@@ -83,6 +84,15 @@ impl Steering {
     pub fn placed_nodes(&self, group: &str) -> Vec<PlacedNode> {
         let driver = self.groups.get(group);
         driver.map_or_else(Vec::new, |driver| driver.group().placed_nodes())
+    }
+
+    /// Counts the streams of a group by the configuration that they have unless a rollout reaches them. `None` is a configuration
+    /// that this replica does not know or cannot send. The result is empty while all nodes must have the served configuration.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn kept_configs(&self, group: &str) -> BTreeMap<Option<ConfigId>, usize> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(BTreeMap::new, |driver| driver.group().kept_configs())
     }
 
     /// Whether a group has had a node within the time for which it keeps its history.

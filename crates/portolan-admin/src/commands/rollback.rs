@@ -1,13 +1,13 @@
 //! Rolls one group or the whole fleet back.
 
-use portolan_steering::{GroupRollback, Revision, Until};
+use portolan_steering::{ConfigId, GroupRollback, Revision, Until};
 
 use super::Desk;
 use super::plan::{Plan, nothing_to_do};
 use super::request::{Arguments, Signature};
 use super::steering::problem;
 use crate::api::AffectedGroup;
-use crate::history::Entry;
+use crate::history::{Entry, History};
 use crate::reply::Problem;
 
 impl Desk {
@@ -28,7 +28,9 @@ impl Desk {
         let status = steering
             .status(&group)
             .ok_or_else(|| Problem::unknown_group(&group))?;
+        let has_other_streams = history.streams_without(&[to]) > 0;
         if status.served == to
+            && !has_other_streams
             && status
                 .rollback
                 .is_some_and(|rollback| rollback.until == until)
@@ -54,21 +56,24 @@ impl Desk {
             (status.model == to)
                 .then(|| format!("{to} is the newest model, so this only freezes the group")),
         );
-        warnings.extend(doubt(target));
+        warnings.extend(doubt(target, history.streams_with(to)));
+        let from = history.replaced_by(to);
+        warnings.extend(not_previewed(&history, from.json.id, to));
         warnings.extend(history.updates_since(named).map(|updates| {
             format!("a rollback does not restore {updates}, which changed later; revert them in the source")
         }));
         let effect = match &status.rollout {
             Some(rollout) => format!("the rollout of {} ends, and all nodes get {to}", rollout.to),
-            None => format!("from {} to {title}", history.served().title()),
+            None => format!("from {} to {title}", from.title()),
         };
         // During a rollout, the canaries lose most.
         let canaries = status
             .rollout
             .and_then(|rollout| history.find(&rollout.to.to_string()).ok());
-        let diff = canaries
-            .unwrap_or_else(|| history.served())
-            .preview_to(target);
+        let diff = canaries.unwrap_or(from).preview_to(target);
+        // An empty difference would be wrong for streams with an unknown configuration.
+        let is_diff_known = canaries.is_some() || from.json.id != to || !has_other_streams;
+        let diff = Some(diff).filter(|_| is_diff_known);
         let groups = vec![AffectedGroup {
             name: group.clone(),
             effect,
@@ -82,7 +87,7 @@ impl Desk {
             groups,
             action,
         );
-        (plan.report.warnings, plan.report.diff, plan.report.to) = (warnings, Some(diff), Some(to));
+        (plan.report.warnings, plan.report.diff, plan.report.to) = (warnings, diff, Some(to));
         Ok(plan)
     }
 
@@ -176,12 +181,21 @@ fn title(named: &Entry, sent: &Entry) -> String {
     }
 }
 
+fn not_previewed(history: &History, from: ConfigId, to: ConfigId) -> Option<String> {
+    let streams = history.streams_without(&[from, to]);
+    (streams > 0).then(|| {
+        format!("streams that have another configuration than this preview shows, and get {to} too: {streams}")
+    })
+}
+
 /// The reason why a target may not work on all nodes.
-fn doubt(target: &Entry) -> Option<String> {
+fn doubt(target: &Entry, streams_with_it: usize) -> Option<String> {
     let (to, reception) = (target.json.id, target.reception?);
     match (reception.has_ack, reception.has_nack) {
         (_, true) => Some(format!("nodes have NACKed {to}")),
-        (false, _) => Some(format!("no node on this replica has ever had {to}")),
+        (false, _) if streams_with_it == 0 => {
+            Some(format!("no node on this replica has ever had {to}"))
+        }
         _ if reception.periods_ago.is_none() => Some(format!("only canaries have had {to}")),
         _ => None,
     }

@@ -5,8 +5,10 @@ mod drains;
 #[cfg(feature = "explain")]
 mod explain;
 mod fields;
+mod kept;
 mod updates;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -66,7 +68,12 @@ impl Histories {
             let status = steering.status(group)?;
             Some(Entry::all_steered(steering, &status, &published))
         });
+        let kept = self
+            .steering
+            .as_ref()
+            .map(|steering| steering.kept_configs(group));
         let history = History {
+            kept: kept.unwrap_or_default(),
             name: group.to_owned(),
             steered: steered.is_some(),
             entries: steered.unwrap_or_else(|| Entry::all_published(group, &published)),
@@ -84,6 +91,8 @@ pub(crate) struct History {
     name: String,
     steered: bool,
     entries: Vec<Entry>,
+    /// See [`Steering::kept_configs`].
+    kept: BTreeMap<Option<ConfigId>, usize>,
 }
 
 #[derive(Debug)]
@@ -147,6 +156,9 @@ impl History {
     /// The last earlier configuration that all nodes had. If nodes lack the model, they still have that one. A repeated
     /// rollback therefore does not go further back by accident.
     fn previous(&self) -> Result<&Entry, Problem> {
+        if let Some(kept) = self.kept_by_most()? {
+            return Ok(kept);
+        }
         let older = &self.entries[1..];
         let served = older.iter().find(|entry| entry.json.served);
         // A node that NACKs all recent configurations must not send the group back to the time before them.

@@ -20,3 +20,4 @@ mod production;
 mod proxies;
 mod released;
 mod serve;
+mod standby;

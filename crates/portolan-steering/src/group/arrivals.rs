@@ -9,6 +9,8 @@
 //!
 //! If `v3` had passed on the first replica, the nodes would arrive with it, and no rollout would start.
 
+use std::collections::BTreeMap;
+
 use super::canaries::outcome;
 use super::kept::{Arrivals, Kept};
 use super::recognition::Recognized;
@@ -190,6 +192,27 @@ impl Group {
         streams
             .filter(|stream| stream.kept.is_some() && stream.kept != served)
             .count()
+    }
+
+    /// Counts the streams by the configuration that they have unless a rollout reaches them. `None` is an unknown configuration.
+    pub(crate) fn kept_configs(&self) -> BTreeMap<Option<ConfigId>, usize> {
+        let mut counts = BTreeMap::new();
+        if self.situation() == Situation::Binding {
+            return counts;
+        }
+        for stream in self
+            .streams
+            .values()
+            .filter(|stream| stream.ended.is_none())
+        {
+            let config = match stream.kept {
+                Some(Kept::Config(config)) => Some(config),
+                Some(Kept::Unsendable) => None,
+                None => self.served(),
+            };
+            *counts.entry(config).or_default() += 1;
+        }
+        counts
     }
 
     fn situation(&self) -> Situation {

@@ -102,6 +102,9 @@ async fn a_change_that_failed_elsewhere_reaches_only_the_canaries_which_then_ret
         reason.contains("6 streams keep the configuration"),
         "{reason}"
     );
+    let steering = replica.0.steering();
+    let kept = Some(steering.config_id(&model("b")));
+    assert_eq!(steering.kept_configs(GROUP), [(kept, 6)].into());
 }
 
 #[tokio::test(start_paused = true)]
