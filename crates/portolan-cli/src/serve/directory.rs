@@ -118,7 +118,7 @@ pub(super) async fn follow(
     let mut poller = Poller {
         folders: Folders::new(&args.directory, &args.options, Policy::Ignore)?,
         publisher: publisher.clone(),
-        groups: FolderGroups::new(plane),
+        groups: FolderGroups::new(plane, !args.allow_mass_deletion),
         xds: plane.xds().clone(),
         readiness,
         has_store,
@@ -146,6 +146,8 @@ pub(super) struct Resources {
     /// The resources of nodes without a folder.
     common: Offer,
     groups: BTreeMap<String, Offer>,
+    /// The vanished folders that are [in reserve](super::folder_groups).
+    reserve: BTreeMap<String, Offer>,
     /// The folders that nodes have used and that were then deleted, while there are no shared files.
     deleted: BTreeSet<String>,
     protected: Arc<Protected>,
@@ -166,7 +168,7 @@ impl Resources {
         translated: &Translated,
     ) -> Result<(), BoxError> {
         translated.select(&self.protected, group);
-        let offer = match self.groups.get(group) {
+        let offer = match self.offer_of_folder(group) {
             Some(offer) => offer,
             None if self.deleted.contains(group) => return Ok(()),
             None => {
@@ -193,6 +195,10 @@ impl Resources {
 
     pub(super) fn has_secrets(&self) -> bool {
         self.has_secrets
+    }
+
+    fn offer_of_folder(&self, folder: &str) -> Option<&Offer> {
+        self.groups.get(folder).or_else(|| self.reserve.get(folder))
     }
 
     fn warn_of_unmatched(&self, group: &str) {
@@ -225,6 +231,7 @@ impl Resources {
         let mut offers = self.groups.values().zip(other.groups.values());
         is_same(&self.common, &other.common)
             && self.groups.keys().eq(other.groups.keys())
+            && self.reserve.keys().eq(other.reserve.keys())
             && self.protected.is_like(&other.protected)
             && offers.all(|(one, other)| is_same(one, other))
     }
@@ -413,7 +420,7 @@ impl Poller {
         }
     }
 
-    /// Returns whether a vanished folder has left the memory.
+    /// Returns whether a vanished folder has left the memory or the reserve.
     fn forget_unused(&mut self) -> bool {
         let protected = Arc::clone(&self.protected.borrow());
         self.groups.forget_unused(&self.folders, &protected)
@@ -425,7 +432,10 @@ impl Poller {
         }
         let previous = Arc::clone(&self.protected.borrow());
         let next = previous.next(&self.folders, &self.groups, self.has_store);
-        for name in next.vanished().filter(|name| !previous.has_vanished(name)) {
+        for name in next.vanished() {
+            if previous.has_vanished(name) || self.groups.is_in_reserve(name) {
+                continue;
+            }
             let message = "the folder has vanished, and its nodes keep its resources";
             let hint = "restore the folder, or let `portolan confirm` delete them".to_owned();
             let found = Found::new(Severity::Warning, "vanished", message).with_hint(hint);
@@ -458,10 +468,28 @@ impl Poller {
                 .update_with(Arc::clone(&resources), Change::config());
             update.map_err(|error| error.to_string())?;
             let valid = resources.groups.iter().filter(|(_, offer)| offer.is_ok());
-            self.groups.register(valid.map(|(name, _)| name));
+            self.groups
+                .register(valid.chain(&resources.reserve).map(|(name, _)| name));
             self.published = Some(resources);
         }
         Ok(())
+    }
+
+    fn reserve(&self, protected: &Protected) -> BTreeMap<String, Offer> {
+        let mut reserve = BTreeMap::new();
+        for name in self.groups.in_reserve() {
+            let published = self.published.as_ref();
+            let Some(Ok(last)) = published.and_then(|published| published.offer_of_folder(name))
+            else {
+                continue;
+            };
+            let snapshot = match self.folders.shared().last_served() {
+                Some(shared) => protected.refreshed(name, last, shared),
+                None => last.clone(),
+            };
+            reserve.insert(name.clone(), Ok(snapshot));
+        }
+        reserve
     }
 
     fn resources(&self) -> Resources {
@@ -490,6 +518,7 @@ impl Poller {
             directory: self.folders.path().to_owned(),
             common: offer(shared),
             groups,
+            reserve: self.reserve(&protected),
             deleted,
             protected,
             has_secrets: self.folders.groups().any(|(_, group)| group.has_secrets()),

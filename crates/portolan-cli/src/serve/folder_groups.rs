@@ -1,8 +1,11 @@
 //! Follows each folder as a group, also without nodes, and forgets the groups of vanished folders that no node uses.
 //!
 //! A standby replica has no nodes. It still needs the history of each folder, or it could not take a rollback before a failover.
+//! It also cannot tell whether the nodes of another replica use a vanished folder. Such a folder therefore stays *in reserve* for a
+//! while: its group keeps its resources and its history, and nothing is denied. With its first node, it is a vanished folder in use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
 
 use portolan::ControlPlane;
 use portolan::steering::Steering;
@@ -12,32 +15,51 @@ use super::directory::Resources;
 use super::protection::Protected;
 use crate::folders::Folders;
 
+/// The number of folders in reserve. Those that vanished first leave first.
+const MAX_RESERVE: usize = 64;
+/// The retention of the history.
+const RESERVE_TIME: Duration = Duration::from_secs(24 * 3600);
+
 pub(super) struct FolderGroups {
     publisher: Publisher<Resources, String>,
     /// Without steering, a group has no history, so only its nodes are a reason to translate it.
     steering: Option<Steering>,
-    /// The folders that exist, and the vanished ones that are still in use.
+    /// The folders that exist, and the vanished ones that are still in use or in reserve.
     known: BTreeSet<String>,
     registered: BTreeSet<String>,
+    /// The folders in reserve and when they vanished, oldest first. They stay registered.
+    reserve: VecDeque<(String, Instant)>,
+    /// Without the deletion guard, a node must not get the resources of a vanished folder.
+    is_guarded: bool,
 }
 
 impl FolderGroups {
-    pub(super) fn new(plane: &ControlPlane<Resources, String>) -> Self {
+    pub(super) fn new(plane: &ControlPlane<Resources, String>, is_guarded: bool) -> Self {
         Self {
             publisher: plane.publisher().clone(),
             steering: plane.steering().cloned(),
             known: BTreeSet::new(),
             registered: BTreeSet::new(),
+            reserve: VecDeque::new(),
+            is_guarded,
         }
     }
 
-    /// Whether a folder exists, or has vanished while a node has used it within the retention of the history.
+    /// Whether a folder exists, is in reserve, or has vanished while a node has used it within the retention of the history.
     pub(super) fn is_known(&self, folder: &str) -> bool {
         self.known.contains(folder)
     }
 
-    /// Returns whether it has forgotten a folder. Call it before the publication without these folders, or else the deletion guard
-    /// denies this publication for groups that no node uses.
+    pub(super) fn in_reserve(&self) -> impl Iterator<Item = &String> {
+        self.reserve.iter().map(|(name, _)| name)
+    }
+
+    pub(super) fn is_in_reserve(&self, folder: &str) -> bool {
+        self.in_reserve().any(|name| name == folder)
+    }
+
+    /// Returns whether a folder was forgotten or has left the reserve. Call it before the publication without these folders, or else
+    /// the deletion guard denies this publication for groups that no node uses.
     pub(super) fn forget_unused(&mut self, folders: &Folders, protected: &Protected) -> bool {
         let existing: BTreeSet<&str> = folders.groups().filter_map(|(name, _)| name).collect();
         // After a restart, only the store knows a vanished folder.
@@ -47,9 +69,10 @@ impl FolderGroups {
                 self.known.insert(name.to_owned());
             }
         }
+        let has_left_reserve = self.update_reserve(&existing);
         let mut unused = Vec::new();
         for name in &self.known {
-            if existing.contains(name.as_str()) {
+            if existing.contains(name.as_str()) || self.is_in_reserve(name) {
                 continue;
             }
             if self.registered.remove(name) {
@@ -63,7 +86,29 @@ impl FolderGroups {
             self.known.remove(name);
             self.publisher.forget_group(name);
         }
-        !unused.is_empty()
+        has_left_reserve || !unused.is_empty()
+    }
+
+    /// Returns whether a folder has left the reserve.
+    fn update_reserve(&mut self, existing: &BTreeSet<&str>) -> bool {
+        if !self.is_guarded {
+            return false;
+        }
+        let mut reserve = self.reserve.clone();
+        for name in &self.registered {
+            if !existing.contains(name.as_str()) && !self.is_in_reserve(name) {
+                reserve.push_back((name.clone(), Instant::now()));
+            }
+        }
+        reserve.retain(|(name, since)| {
+            !existing.contains(name.as_str())
+                && !self.is_in_use(name)
+                && since.elapsed() < RESERVE_TIME
+        });
+        reserve.drain(..reserve.len().saturating_sub(MAX_RESERVE));
+        let has_left = self.reserve.iter().any(|entry| !reserve.contains(entry));
+        self.reserve = reserve;
+        has_left
     }
 
     /// Registers the folders that have resources. Call it after their publication, or else their history starts without them.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
 use portolan::core::internal::lock;
+use portolan::core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan::core::{Name, Resource, Snapshot, TypeUrl, Version};
 use portolan::translator::Protection;
 
@@ -115,6 +116,20 @@ impl Protected {
         let sets = self.served.get(folder).into_iter().flat_map(Snapshot::sets);
         sets.flat_map(|(_, set)| set.iter())
             .any(|resource| has(snapshot, resource))
+    }
+
+    /// The last resources of a vanished folder, with the current shared endpoints and secrets, which also pass a denial.
+    pub(super) fn refreshed(&self, folder: &str, last: &Snapshot, shared: &Snapshot) -> Snapshot {
+        let mut next = last.edit();
+        for url in [&ENDPOINT, &LOCALITY_ENDPOINT, &SECRET] {
+            let own = self.served.get(folder).and_then(|own| own.set(url));
+            for resource in shared.set(url).into_iter().flat_map(|set| set.iter()) {
+                if own.is_none_or(|own| own.get(resource.name()).is_none()) {
+                    next.put_entry(resource.clone());
+                }
+            }
+        }
+        next.build()
     }
 
     /// Whether both protect the same groups.

@@ -77,14 +77,60 @@ async fn a_folder_without_nodes_takes_a_rollback() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vanished_folder_that_no_node_has_used_is_forgotten_without_a_confirmation() {
+async fn only_the_oldest_of_many_vanished_folders_without_nodes_is_forgotten() {
     let directory = with_folder();
+    let others = Vec::from_iter((0..64).map(|at| format!("other-{at:02}")));
+    for name in &others {
+        fs::create_dir(directory.path().join(name)).unwrap();
+        write(directory.path(), &format!("{name}/own.yaml"), &["own"]);
+    }
     let (server, url) = serve(directory.path(), &[]);
     eventually(&url, &["history", "edge"], "model");
     fs::remove_dir_all(directory.path().join("edge")).unwrap();
+    for name in &others {
+        fs::remove_dir_all(directory.path().join(name)).unwrap();
+    }
     eventually(&url, &["history", "edge"], "has no group");
+    eventually(&url, &["history", "other-00"], "model");
     let mut client = server.client("edge").await;
     assert_eq!(client.accept_names().await, ["shared"]);
+}
+
+/// Removes the folder "edge", and waits until the server has read that.
+fn remove_folder(directory: &Path, url: &str) {
+    fs::remove_dir_all(directory.join("edge")).unwrap();
+    fs::create_dir(directory.join("later")).unwrap();
+    write(directory, "later/own.yaml", &["own"]);
+    eventually(url, &["history", "later"], "model");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_vanished_folder_without_nodes_is_no_problem_until_its_first_node_needs_a_confirmation() {
+    let directory = with_folder();
+    let assign = |file, name, port| write_assignment(&directory.path().join(file), name, port);
+    assign("web.yaml", "web", 1);
+    let (server, url) = serve(directory.path(), &[]);
+    eventually(&url, &["history", "edge"], "model");
+    remove_folder(directory.path(), &url);
+    assign("web.yaml", "web", 2);
+    eventually(&url, &["history", "edge"], "web");
+    assert_eq!(portolan(&url, &["status"], "").0, 0);
+
+    let mut client = server.client("edge").await;
+    assert_eq!(client.accept_names().await, ["own", "shared"]);
+    confirm(&url, "1 of 2 envoy.config.cluster.v3.Cluster (own)");
+    assert_eq!(client.accept().await.unwrap().removed_resources, ["own"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_without_nodes_keeps_its_history_while_it_is_away() {
+    let directory = with_folder();
+    let (_server, url) = serve(directory.path(), &[]);
+    eventually(&url, &["history", "edge"], "model");
+    remove_folder(directory.path(), &url);
+    fs::create_dir(directory.path().join("edge")).unwrap();
+    write(directory.path(), "edge/own.yaml", &["own", "bad"]);
+    eventually(&url, &["diff", "edge"], "bad");
 }
 
 #[tokio::test(flavor = "multi_thread")]
