@@ -26,24 +26,38 @@ struct WallClock {
     start: SystemTime,
     /// The steps forward that no step back has undone, oldest first.
     forward: VecDeque<ClockStep>,
-    /// The last steps back, oldest first.
-    back: VecDeque<ClockStep>,
-    /// The number of all steps back since the start.
-    back_count: usize,
+    /// The length of the last step back that undid no step forward, until a step forward follows.
+    last_dip: Option<Duration>,
+    /// The last steps that move earlier times, oldest first: each step back, and each step forward that undoes one.
+    corrections: VecDeque<ClockStep>,
+    /// The number of all corrections since the start.
+    correction_count: usize,
 }
 
 /// A step of the wall clock, or a part of one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClockStep {
+    pub(crate) direction: Direction,
     pub(crate) length: Duration,
     /// The times up to this one were not read from the wrong clock: they are those of an earlier process, or from before the step
     /// forward.
     pub(crate) right_until: SystemTime,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Back,
+    Forward,
+}
+
 impl ClockStep {
-    /// A time from before this step back, by the new setting. Times keep their order.
+    /// A time from before this step, by the new setting. Times keep their order.
     pub(crate) fn correct(&self, time: SystemTime) -> SystemTime {
+        if self.direction == Direction::Forward {
+            // The step back has moved no time below `right_until`.
+            let was_moved = time >= self.right_until;
+            return if was_moved { time + self.length } else { time };
+        }
         let earliest = self.right_until.min(time);
         let moved = time.checked_sub(self.length).unwrap_or(earliest);
         earliest.max(moved)
@@ -71,17 +85,17 @@ impl Clock {
         self.wall().start + elapsed
     }
 
-    /// The number of steps back since the start.
+    /// The number of corrections since the start.
     pub(crate) fn step_count(&self) -> usize {
-        self.wall().back_count
+        self.wall().correction_count
     }
 
-    /// The steps back after the first `known` ones, oldest first. Adds them to `known`.
-    pub(crate) fn steps_back_after(&self, known: &mut usize) -> Vec<ClockStep> {
+    /// The corrections after the first `known` ones, oldest first. Adds them to `known`.
+    pub(crate) fn corrections_after(&self, known: &mut usize) -> Vec<ClockStep> {
         let wall = self.wall();
-        let new = wall.back_count - std::mem::replace(known, wall.back_count);
-        let first = wall.back.len().saturating_sub(new);
-        wall.back.range(first..).copied().collect()
+        let new = wall.correction_count - std::mem::replace(known, wall.correction_count);
+        let first = wall.corrections.len().saturating_sub(new);
+        wall.corrections.range(first..).copied().collect()
     }
 
     fn wall(&self) -> MutexGuard<'_, WallClock> {
@@ -102,19 +116,16 @@ impl WallClock {
         Self {
             start,
             forward: VecDeque::new(),
-            back: VecDeque::new(),
-            back_count: 0,
+            last_dip: None,
+            corrections: VecDeque::new(),
+            correction_count: 0,
         }
     }
 
     fn follow(&mut self, start: SystemTime, elapsed: Duration) {
         match start.duration_since(self.start) {
             Ok(length) if length >= MIN_STEP => {
-                let step = ClockStep {
-                    length,
-                    right_until: self.start + elapsed,
-                };
-                remember(&mut self.forward, step);
+                self.set_forward(length, elapsed);
                 self.start = start;
             }
             Err(back) if back.duration() >= MIN_STEP => {
@@ -125,10 +136,37 @@ impl WallClock {
         }
     }
 
+    /// A step forward moves no earlier time, because the machine may have been suspended. A step of the same length as the last step
+    /// back is its correction, though, and restores the times that it has moved.
+    fn set_forward(&mut self, length: Duration, elapsed: Duration) {
+        let last_dip = self.last_dip.take();
+        let undoes_dip = last_dip.is_some_and(|dip| dip.abs_diff(length) < MIN_STEP);
+        let mut step = ClockStep {
+            direction: Direction::Forward,
+            length,
+            right_until: self.start,
+        };
+        if undoes_dip {
+            self.add_correction(step);
+        } else {
+            step.right_until += elapsed;
+            remember(&mut self.forward, step);
+        }
+    }
+
+    fn add_correction(&mut self, step: ClockStep) {
+        remember(&mut self.corrections, step);
+        self.correction_count += 1;
+    }
+
     /// A step back first undoes the steps forward, from the newest one. Only its rest concerns all times of this process.
     fn set_back(&mut self, mut rest: Duration) {
         while !rest.is_zero() {
+            if self.forward.is_empty() {
+                self.last_dip = Some(rest);
+            }
             let mut step = self.forward.pop_back().unwrap_or(ClockStep {
+                direction: Direction::Back,
                 length: rest,
                 right_until: self.start,
             });
@@ -138,8 +176,8 @@ impl WallClock {
                 step.length = rest;
             }
             rest = rest.saturating_sub(step.length);
-            remember(&mut self.back, step);
-            self.back_count += 1;
+            step.direction = Direction::Back;
+            self.add_correction(step);
         }
     }
 }
@@ -178,7 +216,7 @@ mod tests {
         assert_eq!(slow.step_count(), 0);
         let fast = started_at(|start| start + HOUR);
         assert!(error_of(&fast) < HOUR / 60);
-        let steps = fast.steps_back_after(&mut 0);
+        let steps = fast.corrections_after(&mut 0);
         assert!(steps[0].length.abs_diff(HOUR) < HOUR / 60);
     }
 
@@ -199,10 +237,26 @@ mod tests {
                 wall.follow(at(*start), Duration::from_secs(60));
             }
             let mut times = [500, 1_020, 1_155].map(at);
-            for step in &wall.back {
+            for step in &wall.corrections {
                 times = times.map(|time| step.correct(time));
             }
             assert_eq!(times, expected.map(at), "{starts:?}");
+        }
+    }
+
+    #[test]
+    fn a_step_forward_restores_the_times_only_if_it_undoes_a_step_back() {
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        // The process begins at 1,000, and its clock steps back by 100. Then the clock is corrected, or the machine is suspended.
+        for (start, expected) in [(1_000, [500, 1_020]), (1_500, [500, 920])] {
+            let mut wall = WallClock::new(at(1_000));
+            wall.follow(at(900), Duration::from_secs(50));
+            wall.follow(at(start), Duration::from_secs(60));
+            let mut times = [500, 1_020].map(at);
+            for step in &wall.corrections {
+                times = times.map(|time| step.correct(time));
+            }
+            assert_eq!(times, expected.map(at), "{start}");
         }
     }
 

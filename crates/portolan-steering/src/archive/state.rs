@@ -244,8 +244,8 @@ impl Archive {
         true
     }
 
-    /// The wall clock was set back. The times keep their order.
-    pub(crate) fn set_back(&mut self, step: ClockStep) {
+    /// The wall clock has stepped. The times keep their order.
+    pub(crate) fn correct_times(&mut self, step: ClockStep) {
         let correct = |time: &mut SystemTime| *time = step.correct(*time);
         for config in self.history.iter_mut().chain(&mut self.copies) {
             correct(&mut config.since);
@@ -338,7 +338,8 @@ mod tests {
             history: history.into(),
             ..Archive::default()
         };
-        archive.set_back(ClockStep {
+        archive.correct_times(ClockStep {
+            direction: crate::clock::Direction::Back,
             length: Duration::from_secs(100),
             right_until: at(900),
         });

@@ -37,8 +37,8 @@ impl Group {
     ///
     /// A step forward changes no earlier time, because the machine may have been suspended, and the times were then right.
     pub(super) fn follow_clock(&mut self) {
-        for step in self.settings.clock.steps_back_after(&mut self.clock_steps) {
-            self.archive.set_back(step);
+        for step in self.settings.clock.corrections_after(&mut self.clock_steps) {
+            self.archive.correct_times(step);
             self.is_unsaved = true;
         }
     }
