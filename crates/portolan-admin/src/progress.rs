@@ -109,7 +109,8 @@ impl ProgressJson {
                 continue;
             }
             if ended_groups.contains(name) {
-                // The node has ACKed its last response, but no command reaches it. A command for the fleet does not concern it.
+                // The node has ACKed its last response, but no command reaches it. A command for the fleet does not wait for it.
+                notes.add(own_group, &Note::of_ended_group());
                 if group.is_some() || node.is_some() {
                     let reason = "gets nothing, because the model has no such group";
                     progress.waiting.push(connected.id(), reason);

@@ -255,7 +255,7 @@ pub struct ProblemJson {
 /// Something that an ACK does not cover, and that needs no operator.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct NoteJson {
-    /// `drain`, `removal` or `nack`.
+    /// `drain`, `removal`, `nack` or `ended`.
     pub kind: String,
     pub text: String,
     pub groups: Vec<String>,

@@ -51,6 +51,15 @@ impl Note {
         })
     }
 
+    pub(crate) fn of_ended_group() -> Self {
+        Self {
+            kind: "ended",
+            text: "the model has no such group, so its nodes get nothing and are not counted"
+                .to_owned(),
+            until: None,
+        }
+    }
+
     pub(crate) fn of_draining_nack() -> Self {
         Self {
             kind: "nack",

@@ -389,5 +389,6 @@ async fn a_node_of_an_ended_group_does_not_count_as_acked() {
         let progress = plane.bed.json(&format!("/api/v1/progress{query}")).await;
         assert_eq!(progress["acked"], 0, "{progress}");
         assert_eq!(progress["waiting"]["count"], waiting, "{progress}");
+        assert_eq!(progress["notes"][0]["kind"], "ended", "{progress}");
     }
 }
