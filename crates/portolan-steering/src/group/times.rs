@@ -35,7 +35,7 @@ impl Group {
 
     /// Corrects the history after the wall clock was set back. Its times would otherwise be later than those of the next changes.
     ///
-    /// A step forward changes no earlier time, because the machine may have been suspended, and the times were then right.
+    /// A step forward changes earlier times only if it undoes such a step. Otherwise the machine may have been suspended, and they were right.
     pub(super) fn follow_clock(&mut self) {
         for step in self.settings.clock.corrections_after(&mut self.clock_steps) {
             self.archive.correct_times(step);
