@@ -80,7 +80,7 @@ mod tests {
             assert!(threads.len() > 1, "first read");
             Ok(threads[0] == threads[1])
         };
-        let mut reader = ReaderThread::start(read).unwrap();
+        let reader = ReaderThread::start(read).unwrap();
         let error = reader.read().await.unwrap_err().to_string();
         assert!(error.contains("panicked: first read"), "{error}");
         assert!(reader.read().await.unwrap());
