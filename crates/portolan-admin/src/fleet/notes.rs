@@ -1,4 +1,4 @@
-//! What an ACK does not cover: connections that drain, and removals that are delayed. A note needs no operator.
+//! Notes on draining connections and delayed removals, which outlast an ACK. A note needs no operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;

@@ -10,9 +10,9 @@ use super::ResponseNames;
 /// The client chooses the messages, so their number has a limit.
 const MAX_MESSAGES: usize = 16;
 
-/// Which resources of one type have caused the client's NACKs, and with which message.
+/// The resources of one type that caused the client's NACKs, each with its message.
 ///
-/// Say the client NACKs `a` alone, and then a response with `b` and `c` with a message that lists `b`. Then `a` and `b` are invalid,
+/// Suppose the client NACKs `a` alone, and then a response with `b` and `c` with a message that lists `b`. Then `a` and `b` are invalid,
 /// each with its own message, and `c` is applied. Had the second message listed nothing, `b` and `c` would be suspects. The owner of
 /// one resource must not be shown the message for another one.
 #[derive(Debug, Default)]

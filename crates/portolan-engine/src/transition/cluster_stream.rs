@@ -19,7 +19,7 @@ use portolan_core::{Resource, ResourceSet};
 use super::context::Context;
 use super::resume::RESUME_TIME;
 
-/// Where a client gets its clusters.
+/// The source of a client's clusters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum ClusterStream {
     #[default]

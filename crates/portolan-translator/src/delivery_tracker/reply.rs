@@ -19,7 +19,7 @@ const BLOCKED: &str =
 /// A new node gets the secrets of all tenants in one response, and its NACK names none of them.
 const NACKED_WITH_OTHERS: &str = "a node NACKed a response with the resources of several parts, and did not name the invalid one";
 
-/// What the client of a stream has answered.
+/// The ACKs and NACKs of one stream's client.
 #[derive(Debug)]
 pub(super) struct StreamState {
     pub(super) node: Arc<str>,

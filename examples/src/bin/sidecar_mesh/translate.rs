@@ -10,7 +10,7 @@ use portolan::translator::{MassDeletionGuard, NoSuchGroup};
 pub(crate) const SERVICES: Table<Service> = Table::new("services");
 /// By the id of the workload, which is the name of its group.
 pub(crate) const WORKLOADS: Table<Workload> = Table::new("workloads");
-/// Who may call whom, by `destination/source`. Both are services.
+/// The permitted calls, by `destination/source`. Both are services.
 pub(crate) const PERMISSIONS: Table<()> = Table::new("permissions");
 /// By service.
 pub(crate) const CERTIFICATES: Table<Certificate> = Table::new("certificates");

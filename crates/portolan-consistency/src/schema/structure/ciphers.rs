@@ -35,13 +35,13 @@ const CIPHERS_OF_TLS_1_3: &str =
 const USUAL_CURVES: &str = "X25519 P-256 P-384 P-521";
 const OTHER_CURVES: &str = "MLKEM1024 X25519MLKEM768 prime256v1 secp384r1 secp521r1 x25519";
 
-/// How the further curves of OpenSSL and of an older BoringSSL start, in lower case.
+/// The name prefixes of the further curves of OpenSSL and of an older BoringSSL, in lower case.
 const OPENSSL_CURVES: &str = "b- brainpool default ffdhe k- mlkem p- prime secp sect x25519 x448";
 
 /// No library has a longer name, and the comparison with a long one would be slow.
 const MAX_NAME_BYTES: usize = 64;
 
-/// Which TLS libraries know a name.
+/// The TLS libraries that accept a name.
 enum Known {
     ToBoringSsl,
     OnlyToOthers,

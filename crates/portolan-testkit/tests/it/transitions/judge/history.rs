@@ -32,7 +32,7 @@ pub(super) struct History {
     pub(super) steps: Vec<Step>,
 }
 
-/// Where Envoy gets its clusters and endpoints.
+/// The source of Envoy's clusters and endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Clusters {
     OnAds,
