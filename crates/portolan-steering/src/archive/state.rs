@@ -4,9 +4,9 @@ use std::time::SystemTime;
 
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
+use super::clock_steps::LastStepBack;
 use super::timeline::{Answers, Period};
 use super::updates::Updates;
-use crate::clock::ClockStep;
 use crate::config::{Config, ConfigId, Target};
 use crate::config_types::ConfigTypes;
 use crate::decisions::DecisionChange;
@@ -40,6 +40,8 @@ pub(crate) struct Archive {
     pub(crate) key: Option<u64>,
     /// About the last time at which the group had a stream, or the epoch if it never had one. Earlier releases stored none.
     pub(crate) last_used: Option<SystemTime>,
+    /// Earlier releases stored none.
+    pub(crate) last_step_back: Option<LastStepBack>,
 }
 
 /// The state of a group when a model arrives.
@@ -244,22 +246,6 @@ impl Archive {
         true
     }
 
-    /// The wall clock has stepped. The times keep their order.
-    pub(crate) fn correct_times(&mut self, step: ClockStep) {
-        let correct = |time: &mut SystemTime| *time = step.correct(*time);
-        for config in self.history.iter_mut().chain(&mut self.copies) {
-            correct(&mut config.since);
-        }
-        for period in &mut self.timeline {
-            correct(&mut period.since);
-            correct(&mut period.born);
-        }
-        for update in &mut self.updates.0 {
-            correct(&mut update.first);
-            correct(&mut update.last);
-        }
-    }
-
     /// Earlier releases stored no timeline. The history is the best substitute, without the configurations that were withheld.
     pub(super) fn estimate_timeline(&mut self) {
         let decisions = self.ledger.decisions();
@@ -315,48 +301,5 @@ impl Archive {
             .rev()
             .filter(move |(sent, _)| sent == url)
             .map(|(_, set)| set)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::{Duration, UNIX_EPOCH};
-
-    use super::*;
-
-    #[test]
-    fn a_step_back_of_the_clock_moves_the_times_of_this_process_and_keeps_the_order() {
-        let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
-        // The process began at 1,000 by the old setting, which was 100 s fast.
-        let history = [500, 950, 1_020].map(|since| Config::new(Snapshot::empty(), at(since)));
-        let mut archive = Archive {
-            timeline: Vec::from_iter(
-                history
-                    .iter()
-                    .map(|config| Period::of(config, config.since, false)),
-            ),
-            history: history.into(),
-            ..Archive::default()
-        };
-        archive.correct_times(ClockStep {
-            direction: crate::clock::Direction::Back,
-            length: Duration::from_secs(100),
-            right_until: at(900),
-        });
-        let expected = [500, 900, 920].map(at);
-        assert!(
-            archive
-                .history
-                .iter()
-                .map(|config| config.since)
-                .eq(expected)
-        );
-        assert!(
-            archive
-                .timeline
-                .iter()
-                .map(|period| period.since)
-                .eq(expected)
-        );
     }
 }

@@ -71,6 +71,7 @@ impl Group {
             self.clear();
             self.archive = Archive {
                 key: self.archive.key,
+                last_step_back: self.archive.last_step_back,
                 earlier: earlier.map(|earlier| (earlier, self.settings.history)),
                 types: self.settings.types.clone(),
                 ..Archive::default()

@@ -64,7 +64,7 @@ pub(crate) struct Group {
     pub(super) arrivals: Arrivals,
     /// The last time at which the group had a stream. The epoch if it never had one.
     pub(super) last_used: SystemTime,
-    /// The number of steps back of the wall clock that the archive includes.
+    /// The number of steps of the wall clock that the archive includes.
     pub(super) clock_steps: usize,
 }
 
@@ -100,10 +100,17 @@ impl Group {
         settings: Arc<Settings>,
     ) -> Self {
         archive.types = settings.types.clone();
+        // A new group has no time to move, but it must know a step back whose correction is still to come.
+        let is_new = archive.model().is_none();
+        let clock_steps = if is_new {
+            0
+        } else {
+            settings.clock.step_count()
+        };
         let mut group = Self {
             arrivals: Arrivals::default(),
             last_used: archive.last_use(settings.clock.time()),
-            clock_steps: settings.clock.step_count(),
+            clock_steps,
             settings,
             fleet,
             membership: Membership::default(),

@@ -33,13 +33,14 @@ impl Group {
         !self.streams.is_empty() || unused_for.unwrap_or_default() < RETENTION
     }
 
-    /// Corrects the history after the wall clock was set back. Its times would otherwise be later than those of the next changes.
-    ///
-    /// A step forward changes earlier times only if it undoes such a step. Otherwise the machine may have been suspended, and they were right.
+    /// Corrects the times of the history after steps of the wall clock.
     pub(super) fn follow_clock(&mut self) {
-        for step in self.settings.clock.corrections_after(&mut self.clock_steps) {
-            self.archive.correct_times(step);
-            self.is_unsaved = true;
+        for step in self.settings.clock.steps_after(&mut self.clock_steps) {
+            let before = self.archive.last_step_back;
+            self.archive.follow_step(step);
+            // No time moves without a change of the last step back.
+            let has_changed = self.archive.last_step_back != before;
+            self.is_unsaved |= has_changed && self.archive.model().is_some();
         }
     }
 }
