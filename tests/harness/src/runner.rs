@@ -1,7 +1,8 @@
 //! Runs the cases of an end-to-end program with `libtest-mimic`, so that it has the flags and the output of `cargo test`.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use libtest_mimic::{Arguments, Trial};
 
@@ -48,6 +49,8 @@ pub struct Runner {
     cases: Vec<Trial>,
     passed: u64,
     failed: u64,
+    /// The cases that have started and not passed.
+    not_passed: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Runner {
@@ -58,6 +61,7 @@ impl Runner {
             cases: Vec::new(),
             passed: 0,
             failed: 0,
+            not_passed: Arc::default(),
         }
     }
 
@@ -79,9 +83,17 @@ impl Runner {
         case: impl FnOnce() -> Result<(), TestError> + Send + 'static,
     ) {
         let name = name.into();
-        if self.selection.has(&name) {
-            self.cases.push(Trial::test(name, || Ok(case()?)));
+        if !self.selection.has(&name) {
+            return;
         }
+        let not_passed = Arc::clone(&self.not_passed);
+        self.cases.push(Trial::test(name.clone(), move || {
+            let names = || not_passed.lock().unwrap_or_else(PoisonError::into_inner);
+            names().insert(name.clone());
+            case()?;
+            names().remove(&name);
+            Ok(())
+        }));
     }
 
     /// Runs the cases that were added since the last batch, this many at once unless `--test-threads` is given.
@@ -108,7 +120,17 @@ impl Runner {
             (0, 0) => eprintln!("error: no case ran"),
             (passed, failed) => eprintln!("error: {failed} of {} cases failed", passed + failed),
         }
+        // A log that keeps only its end would otherwise lack the failures of the earlier batches.
+        for name in self.failed_cases() {
+            eprintln!("    {name}");
+        }
         ExitCode::FAILURE
+    }
+
+    fn failed_cases(&self) -> Vec<String> {
+        let names = self.not_passed.lock();
+        let names = names.unwrap_or_else(PoisonError::into_inner);
+        names.iter().cloned().collect()
     }
 }
 
@@ -133,6 +155,9 @@ mod tests {
             runner.add("fails", async || Err("as intended".into()));
             runner.add("panics", async || panic!("as intended"));
             runner.run(2);
+            let mut failed = vec!["fails", "panics"];
+            failed.retain(|name| name.contains(only));
+            assert_eq!(runner.failed_cases(), failed);
             runner.add("passes", async || Ok(()));
             assert_eq!(runner.finish(1), expected, "{only:?}");
         }
