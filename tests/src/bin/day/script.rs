@@ -197,8 +197,15 @@ impl World {
             self.setting == Setting::Rollouts && mistake == Mistake::LargeRegex;
         self.edit(culprit, Edit::Make(mistake)).await?;
         sleep(Duration::from_millis(random.u64(..500))).await;
-        let mut changed = self.wave(random).await?;
-        changed.push(culprit);
+        let mut changed = vec![culprit];
+        if mistake == Mistake::LargeRegex && self.setting == Setting::Quarantine {
+            // A move between the NACK and the quarantine's verdict is a stated limit. A neighbour's change arrives after the verdict.
+            let witness = self.free_tenant(random, tls).await?;
+            self.edit(witness, Edit::Toggle).await?;
+            changed.push(witness);
+            self.settle().await;
+        }
+        changed.extend(self.wave(random).await?);
         sleep(if held { HELD } else { Duration::ZERO }).await;
         self.settle().await;
         self.audit(&changed).await?;
