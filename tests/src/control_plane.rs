@@ -8,7 +8,7 @@ use portolan::core::{Snapshot, SnapshotBuilder, SnapshotWriter, Source, TypeUrl}
 use portolan::server::{LoadReports, SafeTimes, SessionConfig, Transitions, XdsServer};
 use portolan::steering::{DiskStore, Steering};
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::Server;
@@ -31,6 +31,8 @@ pub struct TestControlPlane {
     recorder: Arc<Recorder>,
     address: SocketAddr,
     running: Option<Running>,
+    /// Holds the port while the server is stopped. The system would otherwise give it to a concurrent case.
+    reservation: Option<TcpSocket>,
 }
 
 type Writer = Box<dyn SnapshotWriter<String>>;
@@ -109,6 +111,7 @@ impl TestControlPlane {
             recorder,
             address,
             running,
+            reservation: None,
         })
     }
 
@@ -199,6 +202,11 @@ impl TestControlPlane {
         if let Some(running) = self.running.take() {
             let _ = running.stop.send(());
             running.task.await??;
+            // A socket that does not listen refuses connections, like a closed port.
+            let reservation = TcpSocket::new_v4()?;
+            reservation.set_reuseaddr(true)?;
+            reservation.bind(self.address)?;
+            self.reservation = Some(reservation);
         }
         Ok(())
     }
@@ -216,6 +224,7 @@ impl TestControlPlane {
         fill(&mut builder)?;
         let _ = writer.set(&self.group, builder.build());
         self.writer = writer;
+        self.reservation = None;
         let listener = TcpListener::bind(self.address).await?;
         let session = self.session.clone();
         let source = put_together(reader, self.beside.as_ref());

@@ -3,7 +3,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use portolan::core::{Node, ResourceTypes};
-use portolan::server::{Callbacks, CloseReason, Event, Reason, ResponseInfo, StreamInfo};
+use portolan::engine::Nonce;
+use portolan::server::{Callbacks, CloseReason, Event, Reason, ResponseInfo, StreamInfo, Variant};
 
 /// An event of a stream, with the short name of its type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub enum Recorded {
         stream: u64,
         /// The type.
         kind: String,
+        /// Its nonce.
+        nonce: Nonce,
         /// Number of resources in it.
         resources: usize,
         /// Number of heartbeats in it.
@@ -32,6 +35,10 @@ pub enum Recorded {
         stream: u64,
         /// The type.
         kind: String,
+        /// The nonce of the response.
+        nonce: Nonce,
+        /// The protocol variant of the stream.
+        variant: Variant,
     },
     /// A response was NACKed.
     #[non_exhaustive]
@@ -150,25 +157,47 @@ impl Recorder {
 
     /// Checks that no response was NACKed, and that every response on an open stream was ACKed.
     ///
+    /// In SotW, an ACK also answers the earlier responses of its type. gRPC's C++ core keeps one nonce for each type, so it sends one
+    /// ACK for two responses that arrive while it is still writing a request.
+    ///
     /// # Errors
-    /// The first such response.
+    /// The first NACK, or the responses without an ACK.
     pub fn all_accepted(&self) -> Result<(), String> {
-        let mut unanswered = BTreeMap::<u64, i64>::new();
+        // The type of each response, by stream and nonce.
+        let mut unanswered = BTreeMap::<(u64, Nonce), String>::new();
         for event in self.since(0) {
             match event {
-                Recorded::Response { stream, .. } => *unanswered.entry(stream).or_default() += 1,
-                Recorded::Acked { stream, .. } => *unanswered.entry(stream).or_default() -= 1,
-                Recorded::Closed { stream } => drop(unanswered.remove(&stream)),
+                Recorded::Response {
+                    stream,
+                    kind,
+                    nonce,
+                    ..
+                } => _ = unanswered.insert((stream, nonce), kind),
+                Recorded::Acked {
+                    stream,
+                    kind,
+                    nonce,
+                    variant,
+                } => {
+                    unanswered.remove(&(stream, nonce));
+                    if variant == Variant::Sotw {
+                        unanswered.retain(|(sent_stream, sent_nonce), sent_kind| {
+                            let is_earlier = *sent_stream == stream && *sent_nonce < nonce;
+                            !(is_earlier && *sent_kind == kind)
+                        });
+                    }
+                }
+                Recorded::Closed { stream } => unanswered.retain(|(open, _), _| *open != stream),
                 Recorded::Nacked { kind, message, .. } => {
                     return Err(format!("{kind} was rejected: {message}"));
                 }
                 Recorded::Opened { .. } | Recorded::Transition { .. } => {}
             }
         }
-        match unanswered.values().all(|count| *count == 0) {
-            true => Ok(()),
-            false => Err(format!("unanswered, by stream: {unanswered:?}")),
+        if unanswered.is_empty() {
+            return Ok(());
         }
+        Err(format!("unanswered, by stream and nonce: {unanswered:?}"))
     }
 
     fn log(&self) -> MutexGuard<'_, Vec<(Duration, Recorded)>> {
@@ -206,6 +235,7 @@ impl Callbacks for Recorder {
         self.push(Recorded::Response {
             stream: stream.id(),
             kind: self.kind(response.type_url()),
+            nonce: response.nonce(),
             resources: response.resources(),
             heartbeats: response.heartbeats(),
             removed: response.removed(),
@@ -214,11 +244,16 @@ impl Callbacks for Recorder {
     }
 
     fn event(&self, stream: &StreamInfo, event: &Event) {
+        let variant = stream.variant();
         let stream = stream.id();
         let recorded = match event {
-            Event::Acked { type_url, .. } => Recorded::Acked {
+            Event::Acked {
+                type_url, nonce, ..
+            } => Recorded::Acked {
                 stream,
                 kind: self.kind(type_url),
+                nonce: *nonce,
+                variant,
             },
             Event::Nacked {
                 type_url, message, ..

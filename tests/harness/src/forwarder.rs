@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, split};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -21,6 +21,8 @@ pub struct Forwarder {
     tls: Option<TlsAcceptor>,
     shape: watch::Sender<Shape>,
     tasks: JoinSet<()>,
+    /// Hold the ports while they are closed. The system would otherwise give them to a concurrent case.
+    reservations: Vec<TcpSocket>,
 }
 
 /// The faults of the connections.
@@ -60,6 +62,7 @@ impl Forwarder {
             tls,
             shape: watch::Sender::default(),
             tasks: JoinSet::new(),
+            reservations: Vec::new(),
         };
         forwarder.reopen().await?;
         Ok(forwarder)
@@ -81,10 +84,14 @@ impl Forwarder {
     /// Closes all connections, and refuses new ones.
     pub async fn close(&mut self) {
         self.tasks.shutdown().await;
+        // If a port is lost nevertheless, `reopen` reports it.
+        let reserved = self.routes.iter().filter_map(|(own, _)| reserve(*own).ok());
+        self.reservations = reserved.collect();
     }
 
     /// Accepts connections again after [`close`](Self::close), on the same ports.
     pub async fn reopen(&mut self) -> Result<(), TestError> {
+        self.reservations.clear();
         for (own, server) in &mut self.routes {
             let listener = TcpListener::bind(*own).await?;
             *own = listener.local_addr()?;
@@ -143,6 +150,14 @@ impl fmt::Debug for Forwarder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Forwarder").field(&self.routes).finish()
     }
+}
+
+/// A socket that does not listen refuses connections, like a closed port.
+fn reserve(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
 }
 
 fn loopback(port: u16) -> SocketAddr {
