@@ -6,15 +6,17 @@
 
 use std::time::{Duration, SystemTime};
 
+use serde::{Deserialize, Serialize};
+
 use super::state::Archive;
 use crate::clock::{ClockStep, MIN_STEP};
 
 /// A step back that a step forward can still undo.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastStepBack {
-    pub(super) length: Duration,
+    length: Duration,
     /// The step has moved the times from this one on, or they were read after it.
-    pub(super) moved_from: SystemTime,
+    moved_from: SystemTime,
 }
 
 impl Archive {

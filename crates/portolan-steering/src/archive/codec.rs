@@ -14,7 +14,6 @@ use portolan_core::{
 };
 use prost::Message;
 
-use super::clock_steps::LastStepBack;
 use super::secrets::{Secrets, has_inline_secret};
 use super::state::Archive;
 use super::updates::{PastUpdate, Updates};
@@ -60,17 +59,9 @@ struct StoredArchive {
     /// Earlier releases stored none.
     #[prost(fixed64, optional, tag = "10")]
     last_used_nanos: Option<u64>,
-    /// Earlier releases stored none.
-    #[prost(message, optional, tag = "20")]
-    last_step_back: Option<StoredStepBack>,
-}
-
-#[derive(Message)]
-struct StoredStepBack {
-    #[prost(uint64, tag = "1")]
-    length_nanos: u64,
-    #[prost(uint64, tag = "2")]
-    moved_from_nanos: u64,
+    /// JSON. Earlier releases stored none.
+    #[prost(bytes = "vec", optional, tag = "20")]
+    last_step_back: Option<Vec<u8>>,
 }
 
 #[derive(Message)]
@@ -194,7 +185,9 @@ impl Encoder {
             answers: serde_json::to_vec(&archive.answers).expect("answers have no map"),
             updates: archive.updates.0.iter().map(StoredUpdate::of).collect(),
             last_used_nanos: archive.last_used.map(nanos_since_epoch),
-            last_step_back: archive.last_step_back.map(StoredStepBack::of),
+            last_step_back: archive
+                .last_step_back
+                .and_then(|step| serde_json::to_vec(&step).ok()),
             ..StoredArchive::default()
         };
         [
@@ -370,7 +363,9 @@ impl StoredArchive {
             last_used: self
                 .last_used_nanos
                 .map(|nanos| UNIX_EPOCH + Duration::from_nanos(nanos)),
-            last_step_back: self.last_step_back.map(StoredStepBack::restore),
+            last_step_back: self
+                .last_step_back
+                .and_then(|json| serde_json::from_slice(&json).ok()),
             types: ConfigTypes::default(),
             timeline: Vec::new(),
             answers: serde_json::from_slice(&self.answers).unwrap_or_default(),
@@ -421,22 +416,6 @@ fn restore_sets(
         sets.push((url, set.clone(), Arc::clone(omitted)));
     }
     Ok(sets)
-}
-
-impl StoredStepBack {
-    fn of(step: LastStepBack) -> Self {
-        Self {
-            length_nanos: nanos(step.length),
-            moved_from_nanos: nanos_since_epoch(step.moved_from),
-        }
-    }
-
-    fn restore(self) -> LastStepBack {
-        LastStepBack {
-            length: Duration::from_nanos(self.length_nanos),
-            moved_from: UNIX_EPOCH + Duration::from_nanos(self.moved_from_nanos),
-        }
-    }
 }
 
 impl StoredUpdate {
