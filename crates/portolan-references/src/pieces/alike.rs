@@ -1,6 +1,6 @@
 //! Finds the clusters whose requests the two versions treat differently.
 //!
-//! A change can move a cluster to a private backend and add the filter that protects it. The filter can be anywhere on the way
+//! A change can move a cluster to a private backend and add the filter that protects it. The filter can be anywhere on the path
 //! of a request, so a changed piece affects everything below it. The exception is a virtual host that only changes the clusters
 //! and weights of some routes: its other routes get the same requests as before. Neither do the statistics and logs of a
 //! listener count.
@@ -11,7 +11,7 @@ use portolan_core::internal::protobuf;
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Reference, Resource};
 
-use super::ways::{Depth, Stop, is_backend};
+use super::paths::{Depth, Stop, is_backend};
 use super::{DECIDING, NEW, OLD, Piece, Pieces};
 use crate::schema::{
     CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, INLINE_HOSTS, LISTENER_TUNING, NAMED_CLUSTERS,
@@ -39,12 +39,12 @@ struct Affected {
 }
 
 impl Pieces<'_> {
-    /// The changed resources because of which the versions treat the requests for a cluster or an assignment differently. In
-    /// doubt, they do. The cluster of a filter is used by all routes below the filter.
+    /// The changed resources because of which the versions treat the requests for a cluster or an assignment differently. A
+    /// difference that cannot be ruled out counts. The cluster of a filter is used by all routes below the filter.
     #[must_use]
     pub fn differences_for(&self, backend: &Piece) -> BTreeSet<Piece> {
         let effects = self.effects();
-        let known = [&effects.below, &effects.above].map(|it| it.get(backend));
+        let known = [&effects.below, &effects.above].map(|causes| causes.get(backend));
         let known = known.into_iter().flatten().flatten();
         known.chain(&effects.anywhere).cloned().collect()
     }
@@ -55,38 +55,51 @@ impl Pieces<'_> {
     }
 
     fn effects(&self) -> &Effects {
-        self.effects.get_or_init(|| {
-            let mut effects = Effects::default();
-            for resource in DECIDING.iter().flat_map(|url| self.changed_resources(url)) {
-                let affected = self.affected_by(&resource);
-                let mut is_anywhere = affected.is_anywhere;
-                for (references, backends) in [
-                    (affected.below, &mut effects.below),
-                    (affected.above, &mut effects.above),
-                ] {
-                    for (side, references) in references.into_iter().enumerate() {
-                        let mut found = BTreeSet::new();
-                        self.descend(side, references, Depth::Backends, &mut found);
-                        is_anywhere |= found.iter().any(|piece| self.chooses(piece));
-                        for backend in found.into_iter().filter(|it| is_backend(&it.type_url)) {
-                            backends
-                                .entry(backend)
-                                .or_default()
-                                .insert(resource.clone());
-                        }
-                    }
-                }
-                effects.anywhere.extend(is_anywhere.then_some(resource));
+        self.effects.get_or_init(|| self.find_effects())
+    }
+
+    fn find_effects(&self) -> Effects {
+        let mut effects = Effects::default();
+        for resource in DECIDING.iter().flat_map(|url| self.changed_resources(url)) {
+            let affected = self.affected_by(&resource);
+            let chooses_below = self.record_backends(&resource, affected.below, &mut effects.below);
+            let chooses_above = self.record_backends(&resource, affected.above, &mut effects.above);
+            if affected.is_anywhere || chooses_below || chooses_above {
+                effects.anywhere.insert(resource);
             }
-            effects
-        })
+        }
+        effects
+    }
+
+    /// Records `cause` for each backend to which the references of the two versions lead. Returns whether a route on the path
+    /// chooses its cluster at run time.
+    fn record_backends(
+        &self,
+        cause: &Piece,
+        references: [Vec<Reference>; 2],
+        causes: &mut BTreeMap<Piece, BTreeSet<Piece>>,
+    ) -> bool {
+        let mut chooses = false;
+        for (side, references) in references.into_iter().enumerate() {
+            let mut found = BTreeSet::new();
+            self.descend(side, references, Depth::Backends, &mut found);
+            chooses |= found.iter().any(|piece| self.chooses(piece));
+            for piece in found {
+                if is_backend(&piece.type_url) {
+                    causes.entry(piece).or_default().insert(cause.clone());
+                }
+            }
+        }
+        chooses
     }
 
     fn affected_by(&self, resource: &Piece) -> Affected {
-        let (url, mut affected) = (&resource.type_url, Affected::default());
+        let url = &resource.type_url;
+        let mut affected = Affected::default();
         let mut changed = BTreeSet::new();
         let is_tuned = self.is_rest_changed(resource) && self.is_only_tuned(resource);
         if is_tuned {
+            // No member treats its requests differently, but the logs can use other clusters.
             let rest = Stop::Rest(resource.clone());
             affected.below = [OLD, NEW].map(|side| self.references_of(side, &rest));
         }
@@ -100,11 +113,12 @@ impl Pieces<'_> {
         }
         // All requests of these pieces are affected, even if the pieces are unchanged.
         let mut wholly = BTreeSet::new();
-        if let Some(container) = changed.first().and_then(|it| self.container(it)) {
-            if changed
+        if let Some(container) = changed.first().and_then(|piece| self.container(piece)) {
+            let claims_differ = changed
                 .iter()
-                .any(|it| self.claims_of(OLD, it) != self.claims_of(NEW, it))
-            {
+                .any(|member| self.claims_of(OLD, member) != self.claims_of(NEW, member));
+            if claims_differ {
+                // Requests move between members. If it is unknown between which, the whole resource is affected.
                 wholly = self
                     .exchanging(&container)
                     .unwrap_or_else(|| [container].into());
@@ -118,11 +132,13 @@ impl Pieces<'_> {
             }
         }
         // The members of a resource have the same pieces above them.
-        for (stop, is_caller) in changed.first().into_iter().flat_map(|it| self.above(it)) {
-            if *url == EXTENSION_CONFIG
+        let above = changed.first().map(|piece| self.above(piece));
+        for (stop, is_caller) in above.unwrap_or_default() {
+            let has_changed_filter = *url == EXTENSION_CONFIG
                 && !is_caller
-                && self.filters_of(&stop).any(|it| it == *resource)
-            {
+                && self.filters_of(&stop).any(|filter| filter == *resource);
+            if has_changed_filter {
+                // All requests of the stop pass this filter.
                 wholly.insert(stop.piece().clone());
             }
             affected.above[NEW].extend(self.filter_clusters(&stop));
@@ -163,22 +179,28 @@ impl Pieces<'_> {
         let ([old], [new]) = (&hosts[OLD][..], &hosts[NEW][..]) else {
             return false;
         };
-        let [Some((rest, old)), Some((new_rest, new))] = [old, new].map(|it| take(it, &[ROUTES.1]))
+        let (Some((rest, old_routes)), Some((new_rest, new_routes))) =
+            (take(old, &[ROUTES.1]), take(new, &[ROUTES.1]))
         else {
             return false;
         };
-        let pairs = old.iter().zip(&new).filter(|(old, new)| old != new);
-        let is_retargeted = |(old, new): (&&[u8], &&[u8])| {
-            without_clusters(old).is_some_and(|old| Some(old) == without_clusters(new))
-        };
-        // Without a route that differs, the difference is one that this function cannot see.
-        let is_visible = pairs.clone().next().is_some();
-        if rest != new_rest
-            || old.len() != new.len()
-            || !is_visible
-            || !pairs.clone().all(is_retargeted)
-        {
+        if rest != new_rest || old_routes.len() != new_routes.len() {
             return false;
+        }
+        let pairs = old_routes
+            .iter()
+            .zip(&new_routes)
+            .filter(|(old, new)| old != new);
+        if pairs.clone().next().is_none() {
+            // No route differs, so the difference is one that this function cannot see.
+            return false;
+        }
+        for (old, new) in pairs.clone() {
+            let old = without_clusters(old);
+            if old.is_none() || old != without_clusters(new) {
+                // Another matcher can take requests from the later routes.
+                return false;
+            }
         }
         let read = |host: Vec<u8>| {
             let facts = self.references.facts(&VIRTUAL_HOST, &host.into());
@@ -232,8 +254,9 @@ fn without_clusters(route: &[u8]) -> Option<[Vec<u8>; 2]> {
 /// Whether a route of a virtual host chooses its cluster by a header or a plug-in.
 fn chooses(host: &[u8]) -> bool {
     let to_action = [ROUTES.1, ROUTE_ACTION_FIELD.1];
-    let exists =
-        |path: &[u32]| wire::at(host, &[&to_action, path].concat()).is_ok_and(|it| !it.is_empty());
+    let exists = |path: &[u32]| {
+        wire::at(host, &[&to_action, path].concat()).is_ok_and(|values| !values.is_empty())
+    };
     CHOSEN_CLUSTERS.iter().any(|at| exists(&[at.1]))
         || exists(&[NAMED_CLUSTERS[1].1, CLUSTER_WEIGHTS.1, WEIGHT_HEADER.1])
 }

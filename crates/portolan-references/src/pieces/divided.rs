@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::{LISTENER, ROUTE};
-use portolan_core::{Name, Resource, ResourceBuilder, TypeUrl};
+use portolan_core::{Name, Resource, TypeUrl};
 
 use super::Piece;
 use crate::schema::{
@@ -48,7 +48,8 @@ impl Divided {
     }
 
     fn read(url: &TypeUrl, body: &Bytes) -> Result<Self, Malformed> {
-        let (mut rest, mut divided) = (Vec::new(), Self::default());
+        let mut rest = Vec::new();
+        let mut divided = Self::default();
         for field in protobuf::fields(body).encoded() {
             match field? {
                 (number, Value::Bytes(member), _)
@@ -86,9 +87,14 @@ pub(super) fn join(
     for member in members.values().flatten() {
         wire::put_bytes(member.number, &member.body, &mut body);
     }
-    let builder = Resource::builder(like.type_url(), like.name(), body).on_demand(like.on_demand());
-    let builder = like.aliases().iter().fold(builder, ResourceBuilder::alias);
-    let builder = like.ttl().into_iter().fold(builder, ResourceBuilder::ttl);
+    let mut builder =
+        Resource::builder(like.type_url(), like.name(), body).on_demand(like.on_demand());
+    for alias in like.aliases() {
+        builder = builder.alias(alias);
+    }
+    if let Some(ttl) = like.ttl() {
+        builder = builder.ttl(ttl);
+    }
     let built = builder.build();
     built.expect("the name and the attributes are those of a resource")
 }
@@ -102,7 +108,9 @@ pub(super) fn member_at(resource: &Resource, path: &str) -> Option<Name> {
     };
     let mut fields = member_fields(resource.type_url()).iter();
     let At(_, number) = *fields.find(|at| at.0 == field)?;
-    if number != DEFAULT_CHAIN.1 && field == first {
+    let has_position = field != first;
+    if number != DEFAULT_CHAIN.1 && !has_position {
+        // The path means the whole list.
         return None;
     }
     let body = resource.body();
@@ -131,10 +139,11 @@ fn name_of(url: &TypeUrl, number: u32, member: &[u8]) -> Result<Name, Malformed>
     let (others, names) = wire::take(matchers, &[SERVER_NAMES.1]).ok_or(Malformed)?;
     let names = names.join(&b',');
     let names = wire::text(&names)?;
-    Ok(match others.is_empty() {
-        true => format!("({names})").into(),
-        false => format!("({names})#{:08x}", fnv(&others)).into(),
-    })
+    if others.is_empty() {
+        return Ok(format!("({names})").into());
+    }
+    // Chains with the same server names can differ in their other matchers.
+    Ok(format!("({names})#{:08x}", fnv(&others)).into())
 }
 
 /// A hash that is equal in all processes. A collision only makes two chains one piece.

@@ -1,9 +1,10 @@
 //! Builds the snapshot in which some pieces keep their old version.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{CLUSTER, LISTENER};
-use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, Snapshot, TypeUrl};
+use portolan_core::{Name, Reference, Resource, ResourceSet, ResourceSetEdit, Snapshot, TypeUrl};
 
 use super::claims::Claim;
 use super::divided::{self, Member};
@@ -17,7 +18,7 @@ impl Pieces<'_> {
     /// The new snapshot with these pieces as in the old one, or left out. They come from [`Self::waiting_with`].
     ///
     /// Removed resources remain if a kept piece refers to them. If another member would match the names that only a waiting
-    /// version claims, a stand-in gets them: a virtual host without routes, or a filter chain without filters.
+    /// version claims, a placeholder gets them: a virtual host without routes, or a filter chain without filters.
     pub fn mix<'p>(&self, held: impl IntoIterator<Item = &'p Piece>) -> Snapshot {
         let mut sets = BTreeMap::<_, ResourceSetEdit>::new();
         for ((url, name), entry) in self.reverted(held) {
@@ -36,81 +37,114 @@ impl Pieces<'_> {
         &self,
         held: impl IntoIterator<Item = &'p Piece>,
     ) -> BTreeMap<(TypeUrl, Name), Option<Resource>> {
-        let held: BTreeSet<_> = held.into_iter().filter(|it| self.is_changed(it)).collect();
+        let held: BTreeSet<_> = held
+            .into_iter()
+            .filter(|piece| self.is_changed(piece))
+            .collect();
         let resources: BTreeSet<_> = held.iter().map(|piece| piece.resource()).collect();
-        let entries = resources
-            .iter()
-            .map(|it| (it.key(), self.revert(it, &held)));
-        let mut entries: BTreeMap<_, _> = entries.collect();
-        let mut ahead: Vec<_> = entries.values().flatten().cloned().collect();
-        while let Some(referrer) = ahead.pop() {
-            for to in self.references(&referrer).iter() {
-                let (url, name) = (to.target(), to.name());
-                // Steering takes endpoints and secrets from the newest model.
-                let is_ours = !self.is_after_nack || decides(url) || *url == CLUSTER;
-                let is_missing = |set: &ResourceSet| set.identified_by(name).next().is_none();
-                if !is_ours || !self.sides[NEW].set(url).is_some_and(is_missing) {
+        let mut entries = BTreeMap::new();
+        for resource in &resources {
+            entries.insert(resource.key(), self.revert(resource, &held));
+        }
+        // A kept version can refer to removed resources, and those to further ones.
+        let mut unvisited: Vec<_> = entries.values().flatten().cloned().collect();
+        while let Some(referrer) = unvisited.pop() {
+            for reference in self.references(&referrer).iter() {
+                if !self.must_restore(reference) {
                     continue;
                 }
-                let old = self.sides[OLD].set(url).into_iter();
-                for removed in old.flat_map(|set| set.identified_by(name)) {
-                    entries.entry(Piece::of(removed).key()).or_insert_with(|| {
-                        ahead.push(removed.clone());
-                        Some(removed.clone())
-                    });
+                let Some(old) = self.sides[OLD].set(reference.target()) else {
+                    continue;
+                };
+                for removed in old.identified_by(reference.name()) {
+                    if let Entry::Vacant(entry) = entries.entry(Piece::of(removed).key()) {
+                        entry.insert(Some(removed.clone()));
+                        unvisited.push(removed.clone());
+                    }
                 }
             }
         }
         entries
     }
 
+    /// Whether the target of a kept reference must come from the old snapshot.
+    fn must_restore(&self, reference: &Reference) -> bool {
+        let url = reference.target();
+        let is_restorable = self.rules.restores_all_types || decides(url) || *url == CLUSTER;
+        let is_missing = |set: &ResourceSet| set.identified_by(reference.name()).next().is_none();
+        is_restorable && self.sides[NEW].set(url).is_some_and(is_missing)
+    }
+
+    /// The entry of one resource in the mixture, or `None` if it is left out.
     fn revert(&self, resource: &Piece, held: &BTreeSet<&Piece>) -> Option<Resource> {
-        let (old, versions) = (self.entry(OLD, resource), self.divided(resource));
-        let new = self
-            .resource(NEW, resource)
-            .zip(versions[NEW].rest.as_ref());
-        let is_whole = held.contains(resource) || old.is_some_and(Resource::is_pending);
-        let Some((new, rest)) = new.filter(|_| !is_whole) else {
+        let old = self.entry(OLD, resource);
+        // The members of a pending entry are unknown, so none of them can be kept alone.
+        if held.contains(resource) || old.is_some_and(Resource::is_pending) {
+            return old.cloned();
+        }
+        let versions = self.divided(resource);
+        let (Some(new), Some(rest)) = (self.resource(NEW, resource), &versions[NEW].rest) else {
+            // The change removes the resource, so no new version can take the kept members.
             return old.cloned();
         };
         let mut members = BTreeMap::new();
         for side in [OLD, NEW] {
-            let all = versions[side].members.iter();
-            let own = all.filter(|it| held.contains(&resource.with_member(it.0)) == (side == OLD));
-            members.extend(own.map(|(name, member)| (name.clone(), member.clone())));
+            for (name, member) in &versions[side].members {
+                let is_held = held.contains(&resource.with_member(name));
+                let source = if is_held { OLD } else { NEW };
+                if side == source {
+                    members.insert(name.clone(), member.clone());
+                }
+            }
         }
         let closed = self.to_close(resource, &|piece| held.contains(piece));
-        members.extend(match resource.type_url == LISTENER {
-            true => closed.iter().enumerate().map(closing_chain).collect(),
-            false => Vec::from_iter((!closed.is_empty()).then(|| closing_host(&closed))),
-        });
-        match versions[OLD].rest.as_ref() == Some(rest) && versions[OLD].members == members {
-            true => old.cloned(),
-            false => Some(divided::join(rest, &members, new)),
+        if resource.type_url == LISTENER {
+            for (position, claim) in closed.iter().enumerate() {
+                let (name, chain) = placeholder_chain(position, claim);
+                members.insert(name, vec![chain]);
+            }
+        } else if !closed.is_empty() {
+            members.insert(STAND_IN.into(), vec![placeholder_host(&closed)]);
         }
+        if versions[OLD].rest.as_ref() == Some(rest) && versions[OLD].members == members {
+            // Joining can reorder the fields, which would give the same content a new version.
+            return old.cloned();
+        }
+        Some(divided::join(rest, &members, new))
     }
 }
 
 /// A virtual host without routes answers 404.
-fn closing_host(claims: &[Claim]) -> (Name, Vec<Member>) {
+fn placeholder_host(claims: &[Claim]) -> Member {
     let mut host = Vec::new();
     put_bytes(HOST_NAME.1, STAND_IN.as_bytes(), &mut host);
     for claim in claims {
         put_bytes(DOMAINS.1, &claim.name, &mut host);
     }
-    let (number, body) = (INLINE_HOSTS.1, host.into());
-    (STAND_IN.into(), vec![Member { number, body }])
+    Member {
+        number: INLINE_HOSTS.1,
+        body: host.into(),
+    }
 }
 
 /// A filter chain without filters closes its connections.
-fn closing_chain((position, claim): (usize, &Claim)) -> (Name, Vec<Member>) {
-    let mut matchers = [&claim.place[1][..], &claim.place[0], &claim.detail].concat();
+fn placeholder_chain(position: usize, claim: &Claim) -> (Name, Member) {
+    let mut matchers = [
+        &claim.destination.ranges[..],
+        &claim.destination.port,
+        &claim.detail,
+    ]
+    .concat();
     if claim.name != b"*" {
         put_bytes(SERVER_NAMES.1, &claim.name, &mut matchers);
     }
-    let (name, mut chain) = (format!("{STAND_IN}.{position}"), Vec::new());
+    let name = format!("{STAND_IN}.{position}");
+    let mut chain = Vec::new();
     put_bytes(CHAIN_MATCH.1, &matchers, &mut chain);
     put_bytes(CHAIN_NAME.1, name.as_bytes(), &mut chain);
-    let (number, body) = (INLINE_CHAINS.1, chain.into());
-    (name.into(), vec![Member { number, body }])
+    let member = Member {
+        number: INLINE_CHAINS.1,
+        body: chain.into(),
+    };
+    (name.into(), member)
 }

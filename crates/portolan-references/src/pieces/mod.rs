@@ -10,19 +10,48 @@
 //! | Which snapshot results if they do? | [`Pieces::mix`] | `mix.rs` |
 //! | Do both versions treat the requests for a cluster alike? | [`Pieces::differences_for`] | `alike.rs` |
 //!
-//! The answers share `ways.rs`, which follows references, `claims.rs`, which selects a virtual host or filter chain as Envoy
-//! does, and `sockets.rs`, which selects a listener.
+//! # Example
+//!
+//! The listener `web` uses a route configuration with the virtual hosts `shop` and `blog`. A change removes the login filter
+//! from `web`, removes the route `/admin` from `shop`, and gives `blog` another cluster. The new `shop` fails a check.
+//!
+//! 1. `changed` finds three pieces: `web`, `shop` and `blog`.
+//! 2. `waiting_with([shop])` adds `web`. The old `shop` behind the new `web` would serve `/admin` without a login.
+//! 3. The kept `web` in turn holds the changed pieces below it, so the result also has `blog`.
+//! 4. `mix` of these pieces returns the new snapshot with their old versions. Changes of other listeners take effect.
+//!
+//! If `web` were unchanged, only `shop` would wait, and the mixture would have the old `shop` beside the new `blog`.
+//!
+//! # Words
+//!
+//! A *member* is a virtual host or a filter chain, and the *rest* is its resource without the members. A waiting piece is *kept*
+//! in its old version, or *left out* if it has none. A piece *holds* another one if that must wait with it. A piece is *above*
+//! another one if a request passes it first. A *placeholder* is a member that rejects the requests for a left-out member.
+//!
+//! # Shared files
+//!
+//! | file | job |
+//! |---|---|
+//! | `rules.rs` | the rules that differ after a NACK |
+//! | `piece.rs`, `divided.rs` | the name of a piece, and the encoded members of a resource |
+//! | `paths.rs` | follows references, upwards and downwards |
+//! | `claims.rs` | selects a virtual host or filter chain as Envoy does |
+//! | `exchanges.rs` | finds the members that take requests from each other |
+//! | `sockets.rs` | finds the listeners that take connections from each other |
+//! | `unstored.rs` | reads references without storing them |
 
 mod alike;
 mod claims;
 mod divided;
+mod exchanges;
 mod mix;
+mod paths;
 mod piece;
+mod rules;
 mod sockets;
 mod units;
 mod unstored;
 mod waiting;
-mod ways;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,9 +65,10 @@ use portolan_core::{References, Resource, Snapshot, TypeUrl};
 
 use self::divided::Divided;
 pub use self::piece::{Piece, PieceChange};
+use self::rules::Rules;
 pub use self::unstored::{UNSTORED, Unstored};
 
-/// The start of the names of the virtual host and the filter chains that close the names of withheld pieces.
+/// The start of the names of placeholders: the virtual host and the filter chains that reject the requests for withheld pieces.
 pub const STAND_IN: &str = "portolan.withheld";
 
 /// The indices of the two snapshots.
@@ -57,11 +87,10 @@ pub fn decides(url: &TypeUrl) -> bool {
 pub struct Pieces<'a> {
     sides: [&'a Snapshot; 2],
     references: &'a dyn References,
-    /// See [`Self::after_nack`].
-    is_after_nack: bool,
+    rules: Rules,
     divided: RefCell<BTreeMap<Piece, Rc<[Divided; 2]>>>,
     sockets: OnceCell<sockets::Sockets>,
-    rewiring: OnceCell<units::Rewiring>,
+    changed_references: OnceCell<units::ChangedReferences>,
     effects: OnceCell<alike::Effects>,
     index: OnceCell<unstored::Index<'a>>,
 }
@@ -73,10 +102,10 @@ impl<'a> Pieces<'a> {
         Self {
             sides: [old, new],
             references,
-            is_after_nack: false,
+            rules: Rules::BEFORE_SENDING,
             divided: RefCell::default(),
             sockets: OnceCell::new(),
-            rewiring: OnceCell::new(),
+            changed_references: OnceCell::new(),
             effects: OnceCell::new(),
             index: OnceCell::new(),
         }
@@ -93,12 +122,12 @@ impl<'a> Pieces<'a> {
         references: &'a dyn References,
     ) -> Self {
         Self {
-            is_after_nack: true,
+            rules: Rules::AFTER_NACK,
             ..Self::new(old, new, references)
         }
     }
 
-    /// The pieces of one type that differ, sorted, without stand-ins.
+    /// The pieces of one type that differ, sorted, without placeholders.
     ///
     /// An added or removed resource comes with all its members. A changed resource is itself listed only if something outside of
     /// its members changed.
@@ -115,8 +144,8 @@ impl<'a> Pieces<'a> {
             let names: BTreeSet<_> = old.members.keys().chain(new.members.keys()).collect();
             for name in names {
                 let members = [old, new].map(|side| side.members.get(name));
-                if members[OLD] != members[NEW] && !self.is_stand_in(name) {
-                    let change = PieceChange::between(members.map(|it| it.is_some()));
+                if members[OLD] != members[NEW] && !self.is_placeholder(name) {
+                    let change = PieceChange::between(members.map(|found| found.is_some()));
                     changed.push((whole.with_member(name), change));
                 }
             }
@@ -130,6 +159,7 @@ impl<'a> Pieces<'a> {
         let [old, new] = [OLD, NEW].map(|side| self.entry(side, piece));
         match (old, new, &piece.member) {
             (None, None, _) => false,
+            // The content of a pending entry is unknown. Two pending entries count as equal.
             (Some(old), Some(new), _) if old.is_pending() || new.is_pending() => {
                 old.is_pending() != new.is_pending()
             }
@@ -165,7 +195,7 @@ impl<'a> Pieces<'a> {
     fn changed_resources(&self, url: &TypeUrl) -> Vec<Piece> {
         let [old, new] = self
             .sides
-            .map(|it| it.set(url).cloned().unwrap_or_default());
+            .map(|snapshot| snapshot.set(url).cloned().unwrap_or_default());
         let diff = new.diff_from(&old);
         let mut changed: Vec<_> = diff.names().map(|name| Piece::whole(url, name)).collect();
         changed.sort();
@@ -178,23 +208,28 @@ impl<'a> Pieces<'a> {
     }
 
     fn resource(&self, side: usize, piece: &Piece) -> Option<&'a Resource> {
-        self.entry(side, piece).filter(|it| it.is_resource())
+        self.entry(side, piece).filter(|entry| entry.is_resource())
     }
 
     /// Whether a piece has an old version to keep. Otherwise it is left out if it waits.
     fn is_in_old(&self, piece: &Piece) -> bool {
-        let is_member = |name| self.divided(piece)[OLD].members.contains_key(name);
-        self.entry(OLD, piece)
-            .is_some_and(|old| old.is_pending() || piece.member.as_ref().is_none_or(is_member))
+        let Some(old) = self.entry(OLD, piece) else {
+            return false;
+        };
+        match &piece.member {
+            // The members of a pending entry are unknown, so it may have this one.
+            Some(name) => old.is_pending() || self.divided(piece)[OLD].members.contains_key(name),
+            None => true,
+        }
     }
 
     fn divides(&self, url: &TypeUrl) -> bool {
-        *url == ROUTE || (*url == LISTENER && !self.is_after_nack)
+        *url == ROUTE || (*url == LISTENER && self.rules.divides_listeners)
     }
 
-    /// After a NACK, stand-ins come from the publisher, and are members like any other.
-    fn is_stand_in(&self, member: &str) -> bool {
-        !self.is_after_nack && member.starts_with(STAND_IN)
+    /// After a NACK, placeholders come from the publisher, and are members like any other.
+    fn is_placeholder(&self, member: &str) -> bool {
+        self.rules.adds_placeholders && member.starts_with(STAND_IN)
     }
 
     /// Both versions of a piece's resource.

@@ -80,23 +80,21 @@ impl Piece {
             && (self.member.is_none() || other.member.is_none() || self.member == other.member)
     }
 
-    /// The virtual hosts or filter chains of a resource, without stand-ins. A body that is no protobuf message has none.
+    /// The virtual hosts or filter chains of a resource, without placeholders. A body that is no protobuf message has none.
     #[must_use]
     pub fn members(resource: &Resource) -> Vec<Self> {
-        let (whole, names) = (
-            Self::of(resource),
-            Divided::of(resource).members.into_keys(),
-        );
+        let whole = Self::of(resource);
+        let names = Divided::of(resource).members.into_keys();
         let names = names.filter(|name| !name.starts_with(STAND_IN));
         names.map(|name| whole.with_member(name)).collect()
     }
 
     /// The piece that contains the path of a finding or a reference, such as `virtual_hosts[3].routes[0]`. A path outside of the
-    /// members, or in a stand-in, belongs to the whole resource.
+    /// members, or in a placeholder, belongs to the whole resource.
     #[must_use]
     pub fn at(resource: &Resource, path: &str) -> Self {
         Self {
-            member: divided::member_at(resource, path).filter(|it| !it.starts_with(STAND_IN)),
+            member: divided::member_at(resource, path).filter(|name| !name.starts_with(STAND_IN)),
             ..Self::of(resource)
         }
     }

@@ -11,7 +11,7 @@ use crate::addresses::{self, Socket};
 /// The addresses of some resources, before and after a change.
 #[derive(Debug, Default)]
 pub(super) struct Sockets {
-    of: BTreeMap<Name, [Vec<Socket>; 2]>,
+    by_name: BTreeMap<Name, [Vec<Socket>; 2]>,
     /// The resources by the [keys](Socket::key) of their addresses. Only equal keys can collide.
     by_key: BTreeMap<String, BTreeSet<Name>>,
     /// The resources with a version whose addresses the reader does not know.
@@ -46,23 +46,28 @@ impl Pieces<'_> {
                 let names = sockets.by_key.entry(socket.key.clone()).or_default();
                 names.insert(piece.name.clone());
             }
-            sockets.of.insert(piece.name.clone(), versions);
+            sockets.by_name.insert(piece.name.clone(), versions);
         }
         sockets
     }
 
     /// A reader only returns keys. If it has no others than Envoy's, the body also has the IP addresses and the protocols.
     fn addresses(&self, resource: &Resource) -> Option<Vec<Socket>> {
-        let (url, body) = (resource.type_url(), resource.body());
+        let url = resource.type_url();
+        let body = resource.body();
         let keys = self.references.addresses(url, &body);
-        let exact = addresses::of_listener(&body).ok().filter(|exact| {
-            *url == LISTENER
-                && match &keys {
-                    Some(keys) => *keys == addresses::keys(exact),
-                    None => !exact.is_empty(),
-                }
-        });
-        exact.or_else(|| Some(keys?.into_iter().map(Socket::opaque).collect()))
+        if *url == LISTENER
+            && let Ok(exact) = addresses::of_listener(&body)
+        {
+            let reader_agrees = match &keys {
+                Some(keys) => *keys == addresses::keys(&exact),
+                None => !exact.is_empty(),
+            };
+            if reader_agrees {
+                return Some(exact);
+            }
+        }
+        Some(keys?.into_iter().map(Socket::opaque).collect())
     }
 }
 
@@ -74,14 +79,16 @@ impl Sockets {
     /// Two resources exchange connections if their addresses collide, and those of one of them change.
     pub(super) fn partners<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Name> + use<'a> {
         let mut partners = BTreeSet::new();
-        let moves = |versions: &[Vec<Socket>; 2]| versions[OLD] != versions[NEW];
-        if let Some(own) = self.of.get(name) {
-            for socket in own.iter().flatten() {
-                partners.extend(self.by_key[&socket.key].iter().filter(|name| {
-                    let other = &self.of[*name];
-                    (moves(own) || moves(other))
-                        && other.iter().flatten().any(|it| it.collides(socket))
-                }));
+        let Some(own) = self.by_name.get(name) else {
+            return partners.into_iter();
+        };
+        for socket in own.iter().flatten() {
+            for candidate in &self.by_key[&socket.key] {
+                let other = &self.by_name[candidate];
+                let either_moves = own[OLD] != own[NEW] || other[OLD] != other[NEW];
+                if either_moves && other.iter().flatten().any(|theirs| theirs.collides(socket)) {
+                    partners.insert(candidate);
+                }
             }
         }
         partners.into_iter()

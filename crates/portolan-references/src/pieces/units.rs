@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{NewReference, ResourceSet, TypeUrl};
 
-use super::ways::{is_backend, leads_on};
+use super::paths::{is_backend, leads_on};
 use super::{Piece, Pieces};
 
 impl Pieces<'_> {
@@ -19,73 +19,99 @@ impl Pieces<'_> {
     /// type that `collides` are also connected if they exchange addresses, or if the reader does not know their addresses.
     pub fn units(&self, changed: &[Piece], collides: impl Fn(&TypeUrl) -> bool) -> Vec<Vec<Piece>> {
         let mut sets = Partition::default();
-        let mut ahead = changed.to_vec();
-        ahead.retain(|piece| !is_backend(&piece.type_url));
-        ahead.iter().for_each(|piece| sets.join(piece, piece));
-        while let Some(piece) = ahead.pop() {
-            for (parent, _) in self.parents(&piece) {
-                if leads_on(&parent.type_url, &piece.type_url) {
-                    ahead.extend((!sets.ids.contains_key(&parent)).then(|| parent.clone()));
-                    sets.join(&piece, &parent);
-                }
-            }
-        }
+        self.join_by_references(changed, &mut sets);
         let types: BTreeSet<_> = changed.iter().map(|piece| &piece.type_url).collect();
-        for url in types.into_iter().filter(|url| collides(url)) {
-            let rivals: Vec<_> = changed.iter().filter(|it| it.type_url == *url).collect();
-            if rivals.len() < 2 || is_backend(url) {
-                continue;
-            }
-            let sockets = self.sockets_of(rivals.iter().copied());
-            for rival in &rivals {
-                if sockets.has_unknown() {
-                    sets.join(rivals[0], rival);
-                }
-                for name in sockets.partners(&rival.name) {
-                    sets.join(rival, &Piece::whole(url, name));
-                }
+        for url in types {
+            if collides(url) && !is_backend(url) {
+                self.join_by_addresses(url, changed, &mut sets);
             }
         }
         sets.into_sets()
     }
 
+    /// Joins each changed resource with all resources above it.
+    fn join_by_references(&self, changed: &[Piece], sets: &mut Partition) {
+        let mut unvisited = changed.to_vec();
+        unvisited.retain(|piece| !is_backend(&piece.type_url));
+        for piece in &unvisited {
+            // A resource without parents is a unit too.
+            sets.find(piece);
+        }
+        while let Some(piece) = unvisited.pop() {
+            for (parent, _) in self.parents(&piece) {
+                if !leads_on(&parent.type_url, &piece.type_url) {
+                    continue;
+                }
+                if !sets.ids.contains_key(&parent) {
+                    unvisited.push(parent.clone());
+                }
+                sets.join(&piece, &parent);
+            }
+        }
+    }
+
+    /// Joins the changed resources of one type that exchange addresses.
+    fn join_by_addresses(&self, url: &TypeUrl, changed: &[Piece], sets: &mut Partition) {
+        let rivals: Vec<_> = changed
+            .iter()
+            .filter(|piece| piece.type_url == *url)
+            .collect();
+        if rivals.len() < 2 {
+            return;
+        }
+        let sockets = self.sockets_of(rivals.iter().copied());
+        for rival in &rivals {
+            if sockets.has_unknown() {
+                // An unknown address can collide with any other.
+                sets.join(rivals[0], rival);
+            }
+            for name in sockets.partners(&rival.name) {
+                sets.join(rival, &Piece::whole(url, name));
+            }
+        }
+    }
+
     /// The resources whose old versions depend on one of these, directly or not.
-    pub fn old_users(&self, of: impl IntoIterator<Item = Piece>) -> BTreeSet<Piece> {
-        let (mut users, mut ahead) = (BTreeSet::new(), Vec::from_iter(of));
-        while let Some(piece) = ahead.pop() {
-            let old = self
-                .parents(&piece)
-                .into_iter()
-                .filter(|(_, is_old)| *is_old);
-            ahead.extend(
-                old.map(|(user, _)| user)
-                    .filter(|user| users.insert(user.clone())),
-            );
+    pub fn old_users(&self, used: impl IntoIterator<Item = Piece>) -> BTreeSet<Piece> {
+        let mut users = BTreeSet::new();
+        let mut unvisited = Vec::from_iter(used);
+        while let Some(piece) = unvisited.pop() {
+            for (parent, was_user) in self.parents(&piece) {
+                if was_user && users.insert(parent.clone()) {
+                    unvisited.push(parent);
+                }
+            }
         }
         users
     }
 
     /// The resources that refer to one in either version, each with whether its old version depended on it.
     fn parents(&self, piece: &Piece) -> Vec<(Piece, bool)> {
-        let Rewiring { dropped, added } = self.rewiring.get_or_init(|| self.find_rewiring());
+        let ChangedReferences { dropped, added } = self
+            .changed_references
+            .get_or_init(|| self.find_changed_references());
         let mut parents = Vec::new();
         if !dropped.is_empty() {
-            let former = self.identifiers(piece).into_iter();
-            let former = former.filter_map(|target| dropped.get(&target)).flatten();
-            parents.extend(former.map(|parent| (parent.clone(), true)));
+            // The index of the new snapshot lacks these references.
+            for target in self.identifiers(piece) {
+                for parent in dropped.get(&target).into_iter().flatten() {
+                    parents.push((parent.clone(), true));
+                }
+            }
         }
         self.for_each_referrer(piece, |target, referrer, reference| {
             let edge = (target.clone(), Piece::of(referrer));
-            let is_old =
-                (piece.type_url != CLUSTER || reference.is_needed()) && !added.contains(&edge);
-            parents.push((edge.1, is_old));
+            let is_dependency = piece.type_url != CLUSTER || reference.is_needed();
+            let was_user = is_dependency && !added.contains(&edge);
+            parents.push((edge.1, was_user));
         });
         parents
     }
 
     /// Callers with the same sets share the comparisons.
-    fn find_rewiring(&self) -> Rewiring {
-        let (mut rewiring, none) = (Rewiring::default(), ResourceSet::empty());
+    fn find_changed_references(&self) -> ChangedReferences {
+        let mut changed_references = ChangedReferences::default();
+        let none = ResourceSet::empty();
         let types = self.sides.iter().flat_map(|side| side.sets());
         for url in BTreeSet::from_iter(types.map(|(url, _)| url)) {
             let [old, new] = self.sides.map(|side| side.set(url).unwrap_or(&none));
@@ -96,20 +122,24 @@ impl Pieces<'_> {
                 )
             };
             new.for_each_new_reference(old, self.references, |to| {
-                rewiring.added.insert(edge(to));
+                changed_references.added.insert(edge(to));
             });
             new.for_each_dropped_reference(old, self.references, |to| {
                 let (target, referrer) = edge(to);
-                rewiring.dropped.entry(target).or_default().push(referrer);
+                changed_references
+                    .dropped
+                    .entry(target)
+                    .or_default()
+                    .push(referrer);
             });
         }
-        rewiring
+        changed_references
     }
 }
 
 /// The references that differ between the versions.
 #[derive(Debug, Default)]
-pub(super) struct Rewiring {
+pub(super) struct ChangedReferences {
     /// The referrers that no longer refer to a resource, by that resource.
     dropped: BTreeMap<Piece, Vec<Piece>>,
     /// Pairs of a resource and a referrer that did not need it before.
@@ -137,9 +167,11 @@ impl Partition {
         id
     }
 
-    fn join(&mut self, a: &Piece, b: &Piece) {
-        let (a, b) = (self.find(a), self.find(b));
-        self.parents[a.max(b)] = a.min(b);
+    fn join(&mut self, first: &Piece, second: &Piece) {
+        let first = self.find(first);
+        let second = self.find(second);
+        // The smaller id represents the set, so sets keep the order of their first pieces.
+        self.parents[first.max(second)] = first.min(second);
     }
 
     fn into_sets(mut self) -> Vec<Vec<Piece>> {

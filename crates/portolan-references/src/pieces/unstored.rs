@@ -30,7 +30,7 @@ impl References for Unstored {
     }
 }
 
-impl Pieces<'_> {
+impl<'a> Pieces<'a> {
     /// The references of a resource. Use it instead of [`Resource::facts`] if the reader can be [`UNSTORED`].
     #[must_use]
     pub fn references<'r>(&self, resource: &'r Resource) -> Cow<'r, [Reference]> {
@@ -47,31 +47,34 @@ impl Pieces<'_> {
         used: &Piece,
         mut visit: impl FnMut(&Piece, &Resource, &Reference),
     ) {
-        let own = self.is_unstored().then(|| {
-            self.index.get_or_init(|| {
-                let mut index = Index::new();
-                for resource in self.sides[NEW].sets().flat_map(|(_, set)| set.iter()) {
-                    for to in self.references(resource).into_owned() {
-                        index
-                            .entry(Piece::target_of(&to))
-                            .or_default()
-                            .push((resource, to));
-                    }
-                }
-                index
-            })
-        });
         for target in self.identifiers(used) {
-            match own {
-                Some(own) => {
-                    let referrers = own.get(&target).into_iter().flatten();
-                    referrers.for_each(|(referrer, to)| visit(&target, referrer, to));
+            if self.is_unstored() {
+                // The snapshot's index would store the references in the resources.
+                let index = self.index.get_or_init(|| self.build_index());
+                for (referrer, reference) in index.get(&target).into_iter().flatten() {
+                    visit(&target, referrer, reference);
                 }
-                None => self.sides[NEW]
-                    .referrers(self.references, &target.type_url, &target.name)
-                    .for_each(|it| visit(&target, it.resource(), it.reference())),
+            } else {
+                for referrer in
+                    self.sides[NEW].referrers(self.references, &target.type_url, &target.name)
+                {
+                    visit(&target, referrer.resource(), referrer.reference());
+                }
             }
         }
+    }
+
+    fn build_index(&self) -> Index<'a> {
+        let mut index = Index::new();
+        for (_, set) in self.sides[NEW].sets() {
+            for resource in set.iter() {
+                for reference in self.references(resource).into_owned() {
+                    let referrers = index.entry(Piece::target_of(&reference)).or_default();
+                    referrers.push((resource, reference));
+                }
+            }
+        }
+        index
     }
 
     fn is_unstored(&self) -> bool {

@@ -1,6 +1,10 @@
 //! Finds the pieces that must wait together, so that no request passes an old version of one and a new version of another.
 //!
-//! A waiting piece is *kept* in its old version, or *left out* if it has none.
+//! Say a change moves `a.example` from the virtual host `*` to a new discovered host, and this host must wait. The search first
+//! follows references from the host. It then compares the domains, and finds that `*` continues to get the requests for
+//! `a.example`. So `*` waits too, and the search follows the references from there. It ends when neither step finds a piece.
+//!
+//! The table has the rules for a change that no client has seen. `rules.rs` has the differences after a NACK.
 //!
 //! | a waiting change of | also holds |
 //! |---|---|
@@ -15,14 +19,27 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use portolan_core::Strength;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
+use portolan_core::{Reference, Resource, Strength};
 
-use super::claims::Age;
-use super::ways::{Depth, Stop, is_backend, names_many};
+use super::exchanges::Age;
+use super::paths::{Depth, Stop, is_backend, names_many};
 use super::{NEW, OLD, Piece, Pieces, decides};
+
+/// The state of one search for waiting pieces.
+#[derive(Default)]
+struct Search {
+    /// The pieces found so far, each with the seed that is its cause.
+    waiting: BTreeMap<Piece, Piece>,
+    /// The waiting pieces whose dependents have not been added yet.
+    unvisited: Vec<Piece>,
+    /// The resources with a waiting member, each with the cause of the first one.
+    containers: BTreeMap<Piece, Piece>,
+    /// Unchanged members that keep requests which the new version takes from them. They hold others like kept ones.
+    pinned: BTreeSet<Piece>,
+}
 
 impl Pieces<'_> {
     /// The seeds, and the changed pieces that must wait with them, each with the seed that is its cause. A whole resource in the
@@ -35,68 +52,112 @@ impl Pieces<'_> {
 
     /// Like [`Self::waiting_with`], with the unchanged pieces whose next change would wait. They hold no others.
     pub fn members(&self, seeds: impl IntoIterator<Item = Piece>) -> BTreeMap<Piece, Piece> {
-        let mut members: BTreeMap<_, _> = seeds.into_iter().map(|it| (it.clone(), it)).collect();
-        let mut ahead = Vec::from_iter(members.keys().cloned());
-        // The resources with a waiting member, each with the cause of the first one.
-        let mut divided = BTreeMap::new();
-        // Unchanged members that keep requests which the new version takes from them. They hold others like kept ones.
-        let mut pinned = BTreeSet::new();
-        while !ahead.is_empty() {
-            while let Some(piece) = ahead.pop() {
-                let holds = self.is_changed(&piece) || pinned.contains(&piece);
-                let cause = members[&piece].clone();
-                if let Some(resource) = self
-                    .container(&piece)
-                    .filter(|_| holds || !self.is_after_nack)
-                {
-                    divided.entry(resource).or_insert_with(|| cause.clone());
-                }
-                for dependent in holds.then(|| self.dependents(&piece)).into_iter().flatten() {
-                    if let Entry::Vacant(entry) = members.entry(dependent) {
-                        ahead.push(entry.key().clone());
-                        entry.insert(cause.clone());
-                    }
-                }
+        let mut search = Search::default();
+        for seed in seeds {
+            search.waiting.insert(seed.clone(), seed);
+        }
+        search.unvisited.extend(search.waiting.keys().cloned());
+        // Each step can find pieces for which the other one must run again.
+        while !search.unvisited.is_empty() {
+            self.add_dependents(&mut search);
+            self.add_conflicting_members(&mut search);
+        }
+        search.waiting
+    }
+
+    /// Follows the references from all unvisited pieces.
+    fn add_dependents(&self, search: &mut Search) {
+        while let Some(piece) = search.unvisited.pop() {
+            // An unchanged piece is the same in both versions, so it combines with any other.
+            let holds_others = self.is_changed(&piece) || search.pinned.contains(&piece);
+            let cause = search.waiting[&piece].clone();
+            // Even an unchanged member can turn out to be pinned, which only the comparison of the claims shows.
+            let needs_comparison = holds_others || self.rules.pins_unchanged_members;
+            if needs_comparison && let Some(container) = self.container(&piece) {
+                search
+                    .containers
+                    .entry(container)
+                    .or_insert_with(|| cause.clone());
             }
-            for (resource, cause) in &divided {
-                if members.contains_key(resource) {
-                    continue;
-                }
-                let age =
-                    |piece: &Piece| match (members.contains_key(piece), self.is_changed(piece)) {
-                        (false, _) => Age::New,
-                        (true, false) if !self.is_after_nack && !pinned.contains(piece) => {
-                            Age::Both
-                        }
-                        (true, _) => Age::Old,
-                    };
-                let whole = || BTreeMap::from([(resource.clone(), None)]);
-                for (piece, rival) in self.conflicts(resource, &age).unwrap_or_else(whole) {
-                    let cause = rival.map_or(cause, |rival| &members[&rival]).clone();
-                    members.entry(piece.clone()).or_insert(cause);
-                    pinned.extend((!self.is_after_nack).then(|| piece.clone()));
-                    ahead.push(piece);
+            if !holds_others {
+                continue;
+            }
+            for dependent in self.dependents(&piece) {
+                if let Entry::Vacant(entry) = search.waiting.entry(dependent) {
+                    search.unvisited.push(entry.key().clone());
+                    entry.insert(cause.clone());
                 }
             }
         }
-        members
+    }
+
+    /// Adds the members that exchange requests with a waiting one.
+    fn add_conflicting_members(&self, search: &mut Search) {
+        for (container, first_cause) in &search.containers {
+            if search.waiting.contains_key(container) {
+                // The whole resource waits, so it has no new member.
+                continue;
+            }
+            let Some(conflicts) = self.conflicts(container, &|piece| self.age(piece, search))
+            else {
+                // The resource cannot be divided, and waits as a whole.
+                search
+                    .waiting
+                    .insert(container.clone(), first_cause.clone());
+                if self.rules.pins_unchanged_members {
+                    search.pinned.insert(container.clone());
+                }
+                search.unvisited.push(container.clone());
+                continue;
+            };
+            for (piece, rival) in conflicts {
+                let cause = match rival {
+                    Some(rival) => search.waiting[&rival].clone(),
+                    None => first_cause.clone(),
+                };
+                search.waiting.entry(piece.clone()).or_insert(cause);
+                if self.rules.pins_unchanged_members {
+                    // The member serves requests that the new version takes from it. They must not meet new pieces on their path.
+                    search.pinned.insert(piece.clone());
+                }
+                search.unvisited.push(piece);
+            }
+        }
+    }
+
+    /// The version that the requests of a member meet if the search ends now.
+    fn age(&self, member: &Piece, search: &Search) -> Age {
+        if !search.waiting.contains_key(member) {
+            return Age::New;
+        }
+        let holds_others = self.is_changed(member) || search.pinned.contains(member);
+        if self.rules.pins_unchanged_members && !holds_others {
+            Age::Both
+        } else {
+            Age::Old
+        }
     }
 
     /// The pieces that must wait because of one changed piece, except for the members that exchange requests with it.
     fn dependents(&self, piece: &Piece) -> Vec<Piece> {
-        let (url, is_kept) = (&piece.type_url, self.is_in_old(piece));
+        let url = &piece.type_url;
+        let is_kept = self.is_in_old(piece);
         if let Some(resource) = self.container(piece) {
             return self.dependents_of_member(piece, resource, is_kept);
         }
-        let mut found = if is_kept {
-            Vec::new()
-        } else {
-            self.needing(piece)
-        };
+        let mut found = Vec::new();
+        if !is_kept {
+            found = self.needing(piece);
+        }
         if !decides(url) {
-            if *url == CLUSTER && !self.is_after_nack && self.entry(NEW, piece).is_some() {
-                let needs = self.needs(OLD, piece).into_iter();
-                found.extend(needs.filter(|it| it.type_url == ENDPOINT && self.is_in_old(it)));
+            let cluster_remains = *url == CLUSTER && self.entry(NEW, piece).is_some();
+            if cluster_remains && self.rules.clusters_hold_endpoints {
+                // The new endpoints may need the new settings of the cluster.
+                for needed in self.needs(OLD, piece) {
+                    if needed.type_url == ENDPOINT && self.is_in_old(&needed) {
+                        found.push(needed);
+                    }
+                }
             }
             return found;
         }
@@ -104,22 +165,24 @@ impl Pieces<'_> {
         if *url == LISTENER {
             for partner in self.partners(piece) {
                 // The partner keeps connections that the new version takes from it.
-                if !self.is_after_nack {
+                if self.rules.holds_pieces_of_partners {
                     found.extend(self.deciding_below(OLD, &partner));
                 }
                 found.push(partner);
             }
         } else if *url == ROUTE {
+            // A new discovered virtual host would run with the old fields of its route configuration.
             let hosts = self.selected(NEW, &VIRTUAL_HOST, &format!("{}/", piece.name));
             found.extend(hosts.into_iter().map(Piece::of));
         }
-        let meets_requests = match self.is_after_nack {
+        let meets_requests = if self.rules.left_out_resources_hold_above {
             // In a first configuration, no request can pass an old piece.
-            true => self.sides[OLD]
+            self.sides[OLD]
                 .set(&LISTENER)
-                .is_some_and(|it| !it.is_empty()),
-            // Scopes exchange requests by their keys.
-            false => is_kept || (*url == SCOPED_ROUTE && !self.sides[OLD].is_empty()),
+                .is_some_and(|listeners| !listeners.is_empty())
+        } else {
+            // Scopes exchange requests by their keys, so an old scope can get those of a left-out one.
+            is_kept || (*url == SCOPED_ROUTE && !self.sides[OLD].is_empty())
         };
         if meets_requests {
             found.extend(self.held_above(piece));
@@ -128,46 +191,59 @@ impl Pieces<'_> {
     }
 
     fn dependents_of_member(&self, member: &Piece, resource: Piece, is_kept: bool) -> Vec<Piece> {
-        if self.is_after_nack {
-            let joins_new_fields = is_kept && self.is_rest_changed(&resource);
-            return Vec::from_iter(joins_new_fields.then_some(resource));
+        if !self.rules.members_hold_their_path {
+            // The old member must not run with new fields of its resource, such as a rule for all virtual hosts.
+            if is_kept && self.is_rest_changed(&resource) {
+                return vec![resource];
+            }
+            return Vec::new();
         }
-        // A discovered virtual host gets no stand-in, so its requests stay with the old members.
-        if is_kept || (member.member.is_none() && self.is_in_old(&resource)) {
+        // A discovered virtual host gets no placeholder, so its requests stay with the old members.
+        let is_discovered = member.member.is_none();
+        if is_kept || (is_discovered && self.is_in_old(&resource)) {
             let mut found = self.held_above(member);
             found.extend(self.deciding_below(OLD, member));
             return found;
         }
+        // The member is left out. It only holds pieces that would move working requests to it.
         if resource.type_url == LISTENER {
-            let mut partners = self.partners(&resource).into_iter();
-            let takes_over = partners.any(|it| it != resource && self.is_in_old(&it));
-            return Vec::from_iter(takes_over.then_some(resource));
-        }
-        // A piece that moves to this route configuration can have the names of the member in its old one.
-        let above = self.above(&resource).into_iter();
-        let above = above
-            .filter(|(stop, is_caller)| !is_caller && self.is_changed(stop.piece()))
-            .map(|(stop, _)| stop);
-        let moves = |stop: &Stop| {
-            let routes = |side| {
-                let mut below = self.below(side, stop, Depth::Listener);
-                below.retain(|it| it.type_url == ROUTE && self.entry(side, it).is_some());
-                below
+            let partners = self.partners(&resource);
+            let takes_over = partners
+                .iter()
+                .any(|partner| *partner != resource && self.is_in_old(partner));
+            return if takes_over {
+                vec![resource]
+            } else {
+                Vec::new()
             };
-            let before = routes(OLD);
-            !before.contains(&resource) && !before.is_subset(&routes(NEW))
-        };
-        above
-            .filter(moves)
-            .map(|stop| stop.piece().clone())
-            .collect()
+        }
+        let mut found = Vec::new();
+        for (stop, is_caller) in self.above(&resource) {
+            // A piece that moves to this route configuration can have the names of the member in its old one.
+            if !is_caller && self.is_changed(stop.piece()) && self.moves_to(&stop, &resource) {
+                found.push(stop.piece().clone());
+            }
+        }
+        found
+    }
+
+    /// Whether a stop above a route configuration did not use it before, and leaves another one.
+    fn moves_to(&self, stop: &Stop, routes: &Piece) -> bool {
+        let before = self.routes_below(OLD, stop);
+        !before.contains(routes) && !before.is_subset(&self.routes_below(NEW, stop))
+    }
+
+    fn routes_below(&self, side: usize, stop: &Stop) -> BTreeSet<Piece> {
+        let mut below = self.below(side, stop, Depth::Listener);
+        below.retain(|piece| piece.type_url == ROUTE && self.entry(side, piece).is_some());
+        below
     }
 
     /// The pieces that a request passes before a kept one, and beside it.
     fn held_above(&self, piece: &Piece) -> Vec<Piece> {
         let is_beside_routes = [EXTENSION_CONFIG, SCOPED_ROUTE, FILTER_CHAIN]
             .contains(&piece.type_url)
-            || (self.is_after_nack && piece.type_url != ROUTE);
+            || (self.rules.only_routes_wait_alone && piece.type_url != ROUTE);
         let mut found = Vec::new();
         for (stop, is_caller) in self.above(piece) {
             let user = stop.piece();
@@ -175,62 +251,72 @@ impl Pieces<'_> {
             // The rest of a resource is above all its members, but only some of them may lead to the piece.
             let uses_piece = || self.below(NEW, &stop, Depth::Listener).contains(piece);
             if holds_all && (matches!(stop, Stop::Piece(_)) || uses_piece()) {
+                // Requests pass the kept piece on their way to each of these.
                 found.extend(self.deciding_below(NEW, user));
                 found.push(user.clone());
             } else {
+                // Requests pass the filters of the user before they reach the kept piece.
                 found.extend(self.filters_of(&stop));
+                // An unchanged rest does not wait, because that would hold all members of its resource.
                 if matches!(stop, Stop::Piece(_)) || self.is_rest_changed(user) {
                     found.push(user.clone());
                 }
             }
             // The connections of a listener that leaves would reach the kept piece.
-            if user.type_url == LISTENER && user.member.is_none() && !self.is_after_nack {
+            if user.type_url == LISTENER
+                && user.member.is_none()
+                && self.rules.holds_pieces_of_partners
+            {
                 let partners = self.partners(user).into_iter();
-                found.extend(partners.filter(|it| it != user && self.is_in_old(it)));
+                found.extend(partners.filter(|partner| partner != user && self.is_in_old(partner)));
             }
         }
         found
     }
 
     fn deciding_below(&self, side: usize, piece: &Piece) -> impl Iterator<Item = Piece> + use<> {
-        let depth = match self.is_after_nack {
-            true => Depth::Listener,
-            false => Depth::Backends,
+        let depth = if self.rules.follows_internal_listeners {
+            Depth::Backends
+        } else {
+            Depth::Listener
         };
         let below = self.below(side, &Stop::Piece(piece.clone()), depth);
-        below.into_iter().filter(|it| decides(&it.type_url))
+        below.into_iter().filter(|piece| decides(&piece.type_url))
     }
 
-    /// The pieces of the new version that fail without a resource. In a first configuration, a referrer with one broken
-    /// reference is more useful than none.
+    /// The pieces of the new version that fail without a resource.
     fn needing(&self, missing: &Piece) -> Vec<Piece> {
         let mut found = Vec::new();
         self.for_each_referrer(missing, |target, referrer, reference| {
-            let url = referrer.type_url();
-            let counts = match self.is_after_nack {
-                true => {
-                    (decides(url) || *url == CLUSTER)
-                        && reference.strength() == Strength::Hard
-                        && self.sides[OLD]
-                            .set(url)
-                            .is_some_and(|it| it.entries_len() > 0)
-                }
-                false => !(is_backend(&missing.type_url) && self.sides[OLD].is_empty()),
-            };
-            if !counts || names_many(&target.name) {
+            // A collection works without one of its resources.
+            if !self.can_wait_for(missing, referrer, reference) || names_many(&target.name) {
                 return;
             }
             let stops = self.stops_to(referrer, target);
             let users: BTreeSet<_> = stops.iter().map(Stop::piece).collect();
-            // Without its extension configuration, a filter would run with its default.
-            let is_broken = |user: &&Piece| {
-                self.is_after_nack
+            for user in users {
+                // Without its extension configuration, a filter would run with its default.
+                let is_broken = self.rules.holds_by_hard_references
                     || decides(&missing.type_url)
-                    || self.new_needs(user).contains(target)
-            };
-            found.extend(users.into_iter().filter(is_broken).cloned());
+                    || self.new_needs(user).contains(target);
+                if is_broken {
+                    found.push(user.clone());
+                }
+            }
         });
         found
+    }
+
+    /// Whether a referrer may wait for a missing resource. In a first configuration, a referrer with one broken reference is more
+    /// useful than none.
+    fn can_wait_for(&self, missing: &Piece, referrer: &Resource, reference: &Reference) -> bool {
+        let old = self.sides[OLD];
+        if !self.rules.holds_by_hard_references {
+            return !(is_backend(&missing.type_url) && old.is_empty());
+        }
+        let url = referrer.type_url();
+        let had_type = old.set(url).is_some_and(|set| set.entries_len() > 0);
+        (decides(url) || *url == CLUSTER) && reference.strength() == Strength::Hard && had_type
     }
 
     /// The route configuration or the listener of a member, including a discovered virtual host.
@@ -238,13 +324,16 @@ impl Pieces<'_> {
         if piece.member.is_some() {
             return Some(piece.resource());
         }
-        let ends = piece.name.rmatch_indices('/');
-        let ends = ends.filter(|_| piece.type_url == VIRTUAL_HOST);
-        let mut routes = ends.map(|(at, _)| Piece::whole(&ROUTE, &piece.name[..at]));
-        routes.find(|it| {
-            [OLD, NEW]
-                .iter()
-                .any(|side| self.resource(*side, it).is_some())
-        })
+        if piece.type_url != VIRTUAL_HOST {
+            return None;
+        }
+        // A discovered host is named `routes/host`, and the name of the routes can contain slashes too.
+        for (slash, _) in piece.name.rmatch_indices('/') {
+            let routes = Piece::whole(&ROUTE, &piece.name[..slash]);
+            if self.resource(OLD, &routes).is_some() || self.resource(NEW, &routes).is_some() {
+                return Some(routes);
+            }
+        }
+        None
     }
 }

@@ -1,4 +1,4 @@
-//! Follows the way of a request through the references, downwards from a piece and upwards.
+//! Follows the path of a request through the references, downwards from a piece and upwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use portolan_core::{Name, Reference, Resource, TypeUrl};
 use super::{NEW, OLD, Piece, Pieces, decides};
 use crate::schema::ENDPOINT_LIST;
 
-/// A piece, or a resource without its members.
+/// A station on the path of a request: a piece, or a resource without its members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stop {
     Piece(Piece),
@@ -58,10 +58,14 @@ impl<'a> Pieces<'a> {
     /// Whether either version of a resource refers to one of this type.
     #[must_use]
     pub fn refers_to(&self, resource: &Piece, url: &TypeUrl) -> bool {
-        let mut versions = [OLD, NEW]
-            .into_iter()
-            .filter_map(|side| self.resource(side, resource));
-        versions.any(|it| self.references(it).iter().any(|to| to.target() == url))
+        for side in [OLD, NEW] {
+            if let Some(version) = self.resource(side, resource)
+                && self.references(version).iter().any(|to| to.target() == url)
+            {
+                return true;
+            }
+        }
+        false
     }
 
     pub(super) fn needs(&self, side: usize, piece: &Piece) -> BTreeSet<Piece> {
@@ -91,7 +95,9 @@ impl<'a> Pieces<'a> {
                 .flat_map(read)
                 .collect(),
             (Stop::Piece(_), None) => {
-                let references = self.resource(side, piece).map(|it| self.references(it));
+                let references = self
+                    .resource(side, piece)
+                    .map(|resource| self.references(resource));
                 references.unwrap_or_default().into_owned()
             }
         }
@@ -111,7 +117,7 @@ impl<'a> Pieces<'a> {
         self.descend(NEW, references, Depth::Listener, &mut found);
         found
             .into_iter()
-            .filter(|it| it.type_url == EXTENSION_CONFIG)
+            .filter(|piece| piece.type_url == EXTENSION_CONFIG)
     }
 
     /// Adds the resources that these references lead to. The walk ends at resources that `found` already has.
@@ -120,37 +126,38 @@ impl<'a> Pieces<'a> {
     pub(super) fn descend(
         &self,
         side: usize,
-        mut ahead: Vec<Reference>,
+        mut unvisited: Vec<Reference>,
         depth: Depth,
         found: &mut BTreeSet<Piece>,
     ) {
         let is_followed = |to: &Reference| {
             decides(to.target()) || (depth == Depth::Backends && is_backend(to.target()))
         };
-        ahead.retain(is_followed);
-        while let Some(reference) = ahead.pop() {
+        unvisited.retain(is_followed);
+        while let Some(reference) = unvisited.pop() {
             let (url, name) = (reference.target(), reference.name());
             for resource in self.selected(side, url, name) {
                 if found.insert(Piece::of(resource)) {
-                    let references = self.references(resource);
-                    ahead.extend(
-                        references
-                            .iter()
-                            .filter(|to| is_followed(to) && leads_on(url, to.target()))
-                            .cloned(),
-                    );
+                    for next in self.references(resource).iter() {
+                        if is_followed(next) && leads_on(url, next.target()) {
+                            unvisited.push(next.clone());
+                        }
+                    }
                 }
             }
             let target = Piece::target_of(&reference);
+            // A backend can come from the bootstrap, and a pending entry is not among the selected resources.
             if is_backend(url) || self.entry(side, &target).is_some() {
                 found.insert(target);
             }
-            if !self.is_after_nack {
-                let others = self
-                    .selected(1 - side, url, name)
-                    .into_iter()
-                    .map(Piece::of);
-                found.extend(others.filter(|it| self.entry(side, it).is_none()));
+            if self.rules.follows_references_in_both_versions {
+                // The reference would lead to such a resource as soon as a mixture has it.
+                for resource in self.selected(1 - side, url, name) {
+                    let piece = Piece::of(resource);
+                    if self.entry(side, &piece).is_none() {
+                        found.insert(piece);
+                    }
+                }
             }
         }
     }
@@ -164,12 +171,13 @@ impl<'a> Pieces<'a> {
             "*" => set.iter().collect(),
             _ if *url == VIRTUAL_HOST && name.ends_with('/') => set
                 .iter()
-                .filter(|it| it.name().starts_with(name))
+                .filter(|host| host.name().starts_with(name))
                 .collect(),
             _ => {
                 // A collection of endpoints can be large, and only members with an internal address lead to further resources.
-                let counts =
-                    |it: &&Resource| *url != LOCALITY_ENDPOINT || !self.references(it).is_empty();
+                let counts = |resource: &&Resource| {
+                    *url != LOCALITY_ENDPOINT || !self.references(resource).is_empty()
+                };
                 let names = set.identified_by(name).filter(counts).map(Resource::name);
                 names.filter_map(|name| set.entry(name)).collect()
             }
@@ -179,8 +187,8 @@ impl<'a> Pieces<'a> {
     /// The stops of the new version that a request can pass before a piece, each with whether a cluster lies between them.
     pub(super) fn above(&self, piece: &Piece) -> BTreeSet<(Stop, bool)> {
         let mut found = BTreeSet::new();
-        let mut ahead = vec![(Stop::Piece(piece.clone()), false)];
-        while let Some((stop, is_caller)) = ahead.pop() {
+        let mut unvisited = vec![(Stop::Piece(piece.clone()), false)];
+        while let Some((stop, is_caller)) = unvisited.pop() {
             let used = stop.piece();
             let users = match used.member {
                 Some(_) => vec![Stop::Rest(used.resource())],
@@ -188,12 +196,14 @@ impl<'a> Pieces<'a> {
             };
             for user in users {
                 let url = &user.piece().type_url;
-                let passes =
-                    is_backend(url) && !self.is_after_nack && leads_on(url, &used.type_url);
-                let is_followed = decides(url) || passes;
-                let next = (user, is_caller || passes);
+                // A backend above a piece sends its requests to an internal listener. The stops above this backend are callers.
+                let enters_listener = is_backend(url)
+                    && self.rules.follows_internal_listeners
+                    && leads_on(url, &used.type_url);
+                let is_followed = decides(url) || enters_listener;
+                let next = (user, is_caller || enters_listener);
                 if is_followed && found.insert(next.clone()) {
-                    ahead.push(next);
+                    unvisited.push(next);
                 }
             }
         }
@@ -240,13 +250,9 @@ impl<'a> Pieces<'a> {
         };
         let users = versions[NEW].users.get_or_init(|| {
             let mut users = BTreeMap::<_, Vec<_>>::new();
-            for member in versions[NEW]
-                .members
-                .keys()
-                .cloned()
-                .map(Some)
-                .chain([None])
-            {
+            let names = versions[NEW].members.keys().cloned();
+            // `None` is the rest.
+            for member in names.map(Some).chain([None]) {
                 for to in self.references_of(NEW, &stop(&member)) {
                     users
                         .entry(Piece::target_of(&to))

@@ -1,0 +1,290 @@
+//! Finds the members of a resource that take requests from each other when their claims change.
+//!
+//! Say a change moves the domain `a.example` from the virtual host `x` to the host `y`, and `y` must wait. The mixture of the
+//! new `x` and the old `y` has no host for `a.example`, although both versions have one. `conflicts` tries one name for each
+//! set of claims, finds this one, and returns `x`. With the old `x`, each name selects the same host as in the old version.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portolan_core::well_known::LISTENER;
+
+use super::claims::{
+    Bucket, Claim, Claims, DEFAULT_DETAIL, Destination, default_claim,
+    owners_of_moved_destinations, requests,
+};
+use super::{NEW, OLD, Piece, Pieces, STAND_IN};
+use crate::schema::{CHAIN_MATCHER, UDP_LISTENER};
+
+/// The version that the requests of a member meet in a mixture, in the member itself and on the rest of their path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Age {
+    Old,
+    New,
+    /// The member is unchanged, and only some of its requests meet a kept piece.
+    Both,
+}
+
+/// The claims of one resource while some of its members wait.
+struct Mixture<'a> {
+    mixed: &'a Claims,
+    placeholder: &'a Piece,
+    age: &'a dyn Fn(&Piece) -> Age,
+}
+
+/// The members that one request can select in both versions and in their mixture.
+struct Outcome<'a> {
+    destination: &'a Destination,
+    sides: [Bucket; 2],
+    mixed: Bucket,
+    /// The name that matched in the old version.
+    old_name: Option<&'a [u8]>,
+    /// For each version, whether the same destinations compete for the request as in the mixture.
+    is_comparable: [bool; 2],
+}
+
+impl Pieces<'_> {
+    /// The members of a resource that claim a domain or a match of another member, except the one that had it before. Each comes
+    /// with one such domain or server name in lower case, unless it is a filter chain without server names.
+    #[must_use]
+    pub fn usurpers(&self, resource: &Piece) -> Vec<(Piece, Option<String>)> {
+        if self.has_rest_field(resource, CHAIN_MATCHER.1) {
+            // A matcher selects chains by their names, so their claims do not count.
+            return Vec::new();
+        }
+        let [before, after] = [OLD, NEW].map(|side| self.claims(side, resource));
+        let mut usurpers = BTreeMap::new();
+        for (claim, owners) in after.iter() {
+            if owners.len() < 2 {
+                continue;
+            }
+            let former_owners = before.owners(&claim);
+            let has_name = resource.type_url != LISTENER || !matches!(&claim.name[..], b"" | b"*");
+            for owner in owners {
+                let had_claim = former_owners.is_some_and(|former| former.contains(owner));
+                if had_claim || usurpers.contains_key(owner) {
+                    continue;
+                }
+                let name = if has_name {
+                    Some(String::from_utf8_lossy(&claim.name).into_owned())
+                } else {
+                    None
+                };
+                usurpers.insert(owner.clone(), name);
+            }
+        }
+        Vec::from_iter(usurpers)
+    }
+
+    /// Further members of a resource that must wait, so that each request meets the member of the old or of the new version.
+    /// Each comes with a waiting member that is involved. `None` if the resource cannot be divided.
+    pub(super) fn conflicts(
+        &self,
+        resource: &Piece,
+        age: &dyn Fn(&Piece) -> Age,
+    ) -> Option<BTreeMap<Piece, Option<Piece>>> {
+        let waits = |piece: &Piece| age(piece) == Age::Old;
+        let sides = [OLD, NEW].map(|side| self.claims(side, resource));
+        let mut conflicts = BTreeMap::new();
+        if sides[OLD] == sides[NEW] {
+            return Some(conflicts);
+        }
+        let (mut mixed, closed) = self.mixed_claims(&sides, &waits);
+        // A matcher selects chains by their names, QUIC has no chain without filters, and a listener needs a chain.
+        let is_special = |field| self.has_rest_field(resource, field);
+        let is_empty = resource.type_url == LISTENER && mixed.is_empty();
+        if is_special(CHAIN_MATCHER.1) || is_special(UDP_LISTENER.1) || is_empty {
+            return None;
+        }
+        let placeholder = resource.with_member(STAND_IN);
+        for claim in &closed {
+            mixed.add(claim, &placeholder);
+        }
+        let mixture = Mixture {
+            mixed: &mixed,
+            placeholder: &placeholder,
+            age,
+        };
+        for (destination, requests) in requests(&sides)? {
+            let is_comparable = sides
+                .each_ref()
+                .map(|side| side.rivals(destination).eq(mixed.rivals(destination)));
+            for request in requests {
+                let old = sides[OLD].select(destination, &request);
+                let outcome = Outcome {
+                    destination,
+                    sides: [old.bucket, sides[NEW].select(destination, &request).bucket],
+                    mixed: mixed.select(destination, &request).bucket,
+                    old_name: old.name,
+                    is_comparable,
+                };
+                if self.is_allowed(&mixture, &outcome) {
+                    continue;
+                }
+                let mut involved = Vec::new();
+                for bucket in outcome.sides.iter().chain([&outcome.mixed]) {
+                    involved.extend(bucket.values().flatten().cloned());
+                }
+                if is_comparable != [true; 2] {
+                    // A member with another destination may take the request first.
+                    involved.extend(owners_of_moved_destinations(&sides));
+                }
+                let rival = involved
+                    .iter()
+                    .find(|member| age(member) != Age::New)
+                    .cloned();
+                for member in involved {
+                    conflicts.insert(member, rival.clone());
+                }
+            }
+        }
+        conflicts.retain(|piece, _| *piece != placeholder && !waits(piece));
+        Some(conflicts)
+    }
+
+    /// Whether the mixture treats a request as one of the versions does, or rejects it by a placeholder.
+    fn is_allowed(&self, mixture: &Mixture<'_>, outcome: &Outcome<'_>) -> bool {
+        if outcome.mixed.is_empty() {
+            // The request may only fail if it fails in one of the versions too.
+            return outcome.sides.iter().any(Bucket::is_empty);
+        }
+        outcome.mixed.keys().all(|detail| {
+            mixture.closes(outcome, detail)
+                || self.is_like_version(OLD, mixture, outcome, detail)
+                || self.is_like_version(NEW, mixture, outcome, detail)
+        })
+    }
+
+    /// Whether a request that matches `detail` meets the same members in the mixture as in one version.
+    fn is_like_version(
+        &self,
+        side: usize,
+        mixture: &Mixture<'_>,
+        outcome: &Outcome<'_>,
+        detail: &[u8],
+    ) -> bool {
+        let version = &outcome.sides[side];
+        let owners = &outcome.mixed[detail];
+        // The other matchers are not evaluated. They choose alike if they have the same alternatives.
+        let has_same_choice =
+            outcome.is_comparable[side] && version.keys().eq(outcome.mixed.keys());
+        if !has_same_choice || !owners.is_subset(&version[detail]) {
+            return false;
+        }
+        // An unchanged member belongs to both versions if both give it the request, or if its path does not count.
+        let accepts_unchanged = !self.rules.members_hold_their_path
+            || (outcome.sides[OLD] == outcome.sides[NEW] && outcome.is_comparable == [true; 2]);
+        let expected = if side == OLD { Age::Old } else { Age::New };
+        owners.iter().all(|owner| {
+            (mixture.age)(owner) == expected || (accepts_unchanged && !self.is_changed(owner))
+        })
+    }
+
+    /// The claims of a resource that need a placeholder, because another member would get their requests.
+    pub(super) fn to_close(&self, resource: &Piece, waits: &dyn Fn(&Piece) -> bool) -> Vec<Claim> {
+        let sides = [OLD, NEW].map(|side| self.claims(side, resource));
+        let (mixed, mut closed) = self.mixed_claims(&sides, waits);
+        let has_wildcard = mixed.iter().any(|(claim, _)| claim.name.contains(&b'*'));
+        closed.retain(|claim| {
+            let may_reach_other_destination = mixed.has_other_destination(&claim.destination);
+            // `select` reads a wildcard as a plain name, so it misses the wildcards that overlap with this one.
+            let may_reach_wildcard = has_wildcard && claim.name.contains(&b'*');
+            may_reach_other_destination
+                || may_reach_wildcard
+                || !mixed
+                    .select(&claim.destination, &claim.name)
+                    .bucket
+                    .is_empty()
+        });
+        closed
+    }
+
+    /// The members of a resource that take requests from each other, or `None` if there are too many wildcards to find out.
+    pub(super) fn exchanging(&self, resource: &Piece) -> Option<BTreeSet<Piece>> {
+        // Placeholders take requests too.
+        let sides = [OLD, NEW].map(|side| self.claims_if(side, resource, |_| true));
+        let mut found = BTreeSet::new();
+        if sides[OLD] == sides[NEW] {
+            return Some(found);
+        }
+        for (destination, requests) in requests(&sides)? {
+            let is_moved = !sides[OLD]
+                .rivals(destination)
+                .eq(sides[NEW].rivals(destination));
+            for request in requests {
+                let [old, new] = sides
+                    .each_ref()
+                    .map(|side| side.select(destination, &request).bucket);
+                if is_moved || old != new {
+                    found.extend(old.into_values().chain(new.into_values()).flatten());
+                }
+            }
+        }
+        Some(found)
+    }
+
+    /// The claims of the mixture, and the new claims that only waiting members make.
+    fn mixed_claims(
+        &self,
+        sides: &[Claims; 2],
+        waits: &dyn Fn(&Piece) -> bool,
+    ) -> (Claims, Vec<Claim>) {
+        let mut mixed = Claims::default();
+        for side in [OLD, NEW] {
+            for (claim, owners) in sides[side].iter() {
+                for owner in owners {
+                    let source = if waits(owner) { OLD } else { NEW };
+                    if side == source {
+                        mixed.add(&claim, owner);
+                    }
+                }
+            }
+        }
+        if !self.rules.adds_placeholders {
+            return (mixed, Vec::new());
+        }
+        let mut closed = BTreeSet::new();
+        for (mut claim, owners) in sides[NEW].iter() {
+            let has_other_owner =
+                sides[OLD].owners(&claim).is_some() || mixed.owners(&claim).is_some();
+            if has_other_owner {
+                continue;
+            }
+            // Envoy would NACK a discovered virtual host that arrives before its placeholder has left.
+            let can_close = owners
+                .iter()
+                .all(|owner| owner.member.is_some() && claim.is_valid_in(owner));
+            if !can_close {
+                continue;
+            }
+            // A placeholder with a destination or a name of its own must close all of it. Envoy would give the rest to the default chain.
+            if claim.name != b"*" && mixed.bucket(&claim.destination, &claim.name).is_none() {
+                claim.detail.clear();
+            }
+            let shares_destination = claim.destination == Destination::default()
+                || mixed.has_destination(&claim.destination);
+            let covers_destination = claim.name == b"*" && claim.detail.is_empty();
+            if shares_destination || covers_destination {
+                closed.insert(claim);
+            }
+        }
+        (mixed, Vec::from_iter(closed))
+    }
+}
+
+impl Mixture<'_> {
+    /// Whether a placeholder rejects a request, and may do so. It must not close the names of a member that the change removes.
+    fn closes(&self, outcome: &Outcome<'_>, detail: &[u8]) -> bool {
+        if !outcome.mixed[detail].contains(self.placeholder) {
+            return false;
+        }
+        outcome.sides[OLD]
+            .keys()
+            .all(|old_detail| match outcome.old_name {
+                Some(name) if old_detail != DEFAULT_DETAIL => {
+                    let bucket = self.mixed.bucket(outcome.destination, name);
+                    bucket.is_some_and(|bucket| bucket.contains_key(old_detail))
+                }
+                _ => self.mixed.owners(&default_claim()).is_some(),
+            })
+    }
+}
