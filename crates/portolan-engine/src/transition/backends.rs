@@ -11,9 +11,8 @@ use portolan_references::pieces::{Piece, Pieces, decides};
 use super::changes::TypeChange;
 use super::context::Context;
 use super::delayed_removals::cannot_stay;
-use super::ground::Obstacle;
 use super::plan::Key;
-use super::units::Unit;
+use super::units::{Obstacle, Unit};
 use crate::StepAsideReason::{self, BackendLeft, ClusterReplaced};
 
 /// The clusters and load assignments that get another meaning for the client, whichever units wait.
@@ -50,7 +49,9 @@ impl ReplacedBackends {
                 (Some(cluster), Some(client)) if clusters.from.is_pending(name) => {
                     !client.delivered().holds(cluster, client.subscription())
                 }
-                (cluster, _) => cluster.is_some() || !can_stay(),
+                (Some(_), _) => true,
+                // A cluster whose removal is delayed continues to serve the old routes.
+                (None, _) => !can_stay(),
             };
             if is_replaced {
                 let cluster = Piece::whole(clusters.url(), name.clone());
@@ -81,16 +82,17 @@ impl ReplacedBackends {
     pub(super) fn mark(
         &self,
         cx: &Context<'_>,
-        (pieces, old): (&Pieces<'_>, &Snapshot),
+        pieces: &Pieces<'_>,
+        old: &Snapshot,
         affected: Affected,
         units: &mut [Unit],
     ) {
-        let mut places = BTreeMap::new();
-        for (at, unit) in units.iter().enumerate() {
-            places.extend(unit.resources.iter().map(|key| (key.clone(), at)));
+        let mut positions = BTreeMap::new();
+        for (position, unit) in units.iter().enumerate() {
+            positions.extend(unit.resources.iter().map(|key| (key.clone(), position)));
         }
         let units_of = |found: BTreeSet<Piece>| -> BTreeSet<usize> {
-            let found = found.iter().filter_map(|piece| places.get(&piece.key()));
+            let found = found.iter().filter_map(|piece| positions.get(&piece.key()));
             found.copied().collect()
         };
         let mut choosing = BTreeSet::new();
@@ -103,23 +105,26 @@ impl ReplacedBackends {
             let mut users = units_of(pieces.old_users([backend.clone()]));
             users.extend(&choosing);
             let mut differing = None;
-            for at in users {
-                let unit = &mut units[at];
+            for position in users {
+                let unit = &mut units[position];
                 if unit.obstacle.is_some() {
                     continue;
                 }
-                let matters = affected == Affected::All
-                    || unit.is_guessed
-                    || unit.keys().any(|(url, _)| !decides(url))
+                // `Pieces` only compares known versions of the types that decide about a request.
+                let is_comparable = affected == Affected::Differing
+                    && !unit.is_guessed
+                    && unit.keys().all(|(url, _)| decides(url));
+                let matters = !is_comparable
                     || leads_into(cx, backend, unit)
                     || differing
                         .get_or_insert_with(|| units_of(pieces.differences_for(backend)))
-                        .contains(&at);
+                        .contains(&position);
                 if matters {
                     unit.obstacle = Some(Obstacle::by(*reason, &backend.name));
                 }
             }
         }
+        // A version with unknown references may use any backend that existed before.
         let is_unknown = |(url, name): &Key| old.set(url).is_some_and(|set| set.is_pending(name));
         for unit in units.iter_mut().filter(|unit| unit.obstacle.is_none()) {
             if self.reused.is_some() && unit.keys().any(is_unknown) {
@@ -133,21 +138,32 @@ impl ReplacedBackends {
 fn replacement(cx: &Context<'_>, old: &Resource, new: &Resource) -> Option<StepAsideReason> {
     let (mut before, after) = cx.addresses(old).zip(cx.addresses(new))?;
     if after.is_empty() {
-        return (!before.is_empty()).then_some(BackendLeft);
+        return if before.is_empty() {
+            None
+        } else {
+            Some(BackendLeft)
+        };
     }
     before.sort_unstable();
-    if after.iter().all(|of| before.binary_search(of).is_err()) {
+    if after
+        .iter()
+        .all(|address| before.binary_search(address).is_err())
+    {
         return Some(ClusterReplaced);
     }
     let mut clusters = cx.referrers_of(new.type_url(), new.name());
-    let loses = clusters.any(|of| loses_subset(&of.resource().body(), &old.body(), &new.body()));
-    loses.then_some(BackendLeft)
+    let loses =
+        clusters.any(|cluster| loses_subset(&cluster.resource().body(), &old.body(), &new.body()));
+    if loses { Some(BackendLeft) } else { None }
 }
 
 /// Whether the new version of a backend passes requests to an internal listener that would wait with the unit.
 fn leads_into(cx: &Context<'_>, backend: &Piece, unit: &Unit) -> bool {
     let published = cx.target.set(&backend.type_url);
     let published = published.and_then(|set| set.get(&backend.name));
-    let mut references = published.iter().flat_map(|of| cx.facts(of).references());
-    references.any(|of| unit.has_member(&(of.target().clone(), of.name().clone())))
+    let mut references = published
+        .iter()
+        .flat_map(|resource| cx.facts(resource).references());
+    references
+        .any(|reference| unit.has_member(&(reference.target().clone(), reference.name().clone())))
 }

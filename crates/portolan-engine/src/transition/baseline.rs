@@ -15,9 +15,8 @@ use super::ClientState;
 use super::backends::{Affected, ReplacedBackends};
 use super::changes::TypeChange;
 use super::context::{Context, clusters_of, may_refer};
-use super::ground::Obstacle;
 use super::plan::Key;
-use super::units::{Knowledge, Unit, divide, is_subscribed, previous};
+use super::units::{Knowledge, Obstacle, Unit, divide, is_subscribed, previous};
 use crate::StepAsideReason;
 
 /// How many resources can change repeatedly beside a NACK before the baseline is forgotten.
@@ -45,7 +44,10 @@ impl Baseline {
     pub(super) fn note_plan(&mut self, cx: &Context<'_>, before: &Snapshot, after: &Snapshot) {
         let mut changed = cx.referrers().filter_map(|client| {
             let (from, to) = before.set(client.url()).zip(after.set(client.url()))?;
-            (from.id() != to.id()).then_some((client, from, to))
+            if from.id() == to.id() {
+                return None;
+            }
+            Some((client, from, to))
         });
         match self {
             Self::Permitted if changed.next().is_some() => {
@@ -55,7 +57,9 @@ impl Baseline {
                 }));
             }
             Self::Earlier(earlier) => {
-                changed.for_each(|(client, from, to)| earlier.note_change(client, from, to));
+                for (client, from, to) in changed {
+                    earlier.note_change(client, from, to);
+                }
                 if earlier.overtaken.len() > MAX_OVERTAKEN {
                     *self = Self::Unknown;
                 }
@@ -72,14 +76,14 @@ impl Baseline {
         let Some(clusters) = clusters_of(client).map(ClientState::resource_type) else {
             return;
         };
-        let has_taken = |of: &dyn ClientState| {
-            let is_used = |name: &Name| of.uses_previous(name);
-            of.oldest_in_flight().is_none() && !of.unreplaced().names().iter().any(is_used)
+        let has_taken = |state: &dyn ClientState| {
+            let is_used = |name: &Name| state.uses_previous(name);
+            state.oldest_in_flight().is_none() && !state.unreplaced().names().iter().any(is_used)
         };
         let mut referrers = client
             .iter()
-            .filter(|of| may_refer(of.resource_type(), clusters));
-        if referrers.all(|of| has_taken(of)) {
+            .filter(|state| may_refer(state.resource_type(), clusters));
+        if referrers.all(|state| has_taken(state)) {
             *self = Self::Permitted;
         }
     }
@@ -108,11 +112,15 @@ impl Baseline {
 
 impl Earlier {
     fn note_change(&mut self, client: &dyn ClientState, from: &ResourceSet, to: &ResourceSet) {
-        let (diff, first) = (to.diff_from(from), self.snapshot.set(client.url()));
+        let diff = to.diff_from(from);
+        let baseline = self.snapshot.set(client.url());
         let again = diff.names().filter(|name| {
-            let [first, last] =
-                [first, Some(from)].map(|set| set?.entry(name).map(Resource::version));
-            first != last && !client.uses_previous(name)
+            let baseline_version = baseline
+                .and_then(|set| set.entry(name))
+                .map(Resource::version);
+            let has_changed_before = baseline_version != from.entry(name).map(Resource::version);
+            // A client that NACKed the earlier change still has the baseline.
+            has_changed_before && !client.uses_previous(name)
         });
         let keys = again.map(|name| (client.url().clone(), name.clone()));
         self.overtaken.extend(keys.take(MAX_OVERTAKEN + 1));
@@ -137,25 +145,27 @@ impl Earlier {
             types: cx.types.clone(),
             ..*cx
         };
-        let since = |of: &dyn ClientState| {
-            TypeChange::new(cx, of.url(), self.snapshot.set(of.url())?.clone())
+        let since = |client: &dyn ClientState| {
+            TypeChange::new(cx, client.url(), self.snapshot.set(client.url())?.clone())
         };
         let changes: Vec<_> = cx.referrers().filter_map(since).collect();
         let old = previous(cx, &changes);
         let pieces = Pieces::new(&old, sent, cx.config.references());
         let mut units = divide(cx, &pieces, &changes, Knowledge::Complete, false);
         // The repair is a third version, which this comparison does not see.
-        replaced.mark(cx, (&pieces, &old), Affected::All, &mut units);
-        let intact = units.iter().filter_map(|unit| {
+        replaced.mark(cx, &pieces, &old, Affected::All, &mut units);
+        let mut intact = BTreeSet::new();
+        for unit in &units {
             let [key] = unit.nacked.as_slice() else {
-                return None;
+                continue;
             };
-            let is_alone = unit
+            let is_only_change = unit
                 .keys()
-                .all(|of| of == key || !is_subscribed(&changes, of));
-            let is_intact = is_alone && unit.obstacle.is_none() && !self.overtaken.contains(key);
-            is_intact.then(|| key.clone())
-        });
-        Some(intact.collect())
+                .all(|other| other == key || !is_subscribed(&changes, other));
+            if is_only_change && unit.obstacle.is_none() && !self.overtaken.contains(key) {
+                intact.insert(key.clone());
+            }
+        }
+        Some(intact)
     }
 }

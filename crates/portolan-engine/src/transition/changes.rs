@@ -78,19 +78,22 @@ impl<'a> TypeChange<'a> {
     /// Whether the resource with this name is added, changed or removed.
     pub(super) fn changes(&self, name: &Name) -> bool {
         let upserts = self.diff.upserts();
-        upserts.binary_search_by(|of| of.name().cmp(name)).is_ok()
+        upserts
+            .binary_search_by(|resource| resource.name().cmp(name))
+            .is_ok()
             || self.diff.removals().binary_search(name).is_ok()
     }
 
     /// Whether the client is subscribed to the published resource with this name.
     pub(super) fn is_subscribed(&self, name: &Name) -> bool {
-        self.client.is_some_and(|of| of.subscribes(self.to, name))
+        self.client
+            .is_some_and(|client| client.subscribes(self.to, name))
     }
 
     /// Whether the client is subscribed to the previous resource with this name.
     pub(super) fn was_subscribed(&self, name: &Name) -> bool {
         self.client
-            .is_some_and(|of| of.subscribes(&self.from, name))
+            .is_some_and(|client| client.subscribes(&self.from, name))
     }
 
     pub(super) fn new_references(&self, cx: &Context<'_>, visit: impl FnMut(&NewReference)) {
@@ -137,13 +140,15 @@ pub(super) fn keeps_needed(
 ) -> bool {
     const MAX_NAMES: usize = 64;
     const RESOURCES_PER_NAME: usize = 32;
-    let is_sparse = |of: &&Subscription| {
-        !of.is_wildcard()
-            && of.len() <= MAX_NAMES.min(from.len() / RESOURCES_PER_NAME)
+    let is_sparse = |subscription: &&Subscription| {
+        !subscription.is_wildcard()
+            && subscription.len() <= MAX_NAMES.min(from.len() / RESOURCES_PER_NAME)
             && from.len() >= RESOURCES_PER_NAME
-            && !of.matches_identifiers_of([from])
+            && !subscription.matches_identifiers_of([from])
     };
-    let state = client.iter().find(|of| of.resource_type().url() == url);
+    let state = client
+        .iter()
+        .find(|state| state.resource_type().url() == url);
     let Some(subscription) = state.map(ClientState::subscription).filter(is_sparse) else {
         return to.keeps_all_of(from);
     };

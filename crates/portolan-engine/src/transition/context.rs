@@ -29,7 +29,7 @@ impl<'a> Context<'a> {
     ) -> Option<Self> {
         let requested = client.iter().map(ClientState::resource_type);
         let mut types = requested.chain(config.types().iter());
-        let cluster_type = types.find(|of| is_cluster(of))?;
+        let cluster_type = types.find(|candidate| is_cluster(candidate))?;
         Some(Self {
             config,
             times: config.transitions().safe()?,
@@ -73,7 +73,10 @@ impl<'a> Context<'a> {
 
     /// The newest response of the stream.
     pub(super) fn newest_response(&self) -> Nonce {
-        let newest = self.types.iter().filter_map(|of| of.newest_response());
+        let newest = self
+            .types
+            .iter()
+            .filter_map(|state| state.newest_response());
         newest.max().unwrap_or(Nonce::new(0))
     }
 
@@ -111,10 +114,12 @@ pub(super) fn is_cluster(resource_type: &ResourceType) -> bool {
 
 /// The client's clusters, if it has requested them.
 pub(super) fn clusters_of<S: ClientState>(client: &[S]) -> Option<&S> {
-    client.iter().find(|of| is_cluster(of.resource_type()))
+    client
+        .iter()
+        .find(|state| is_cluster(state.resource_type()))
 }
 
 /// Whether resources of a type may refer to clusters.
-pub(super) fn may_refer(of: &ResourceType, clusters: &ResourceType) -> bool {
-    of.rank() > clusters.rank() && !of.unordered() && !is_cluster(of)
+pub(super) fn may_refer(candidate: &ResourceType, clusters: &ResourceType) -> bool {
+    candidate.rank() > clusters.rank() && !candidate.unordered() && !is_cluster(candidate)
 }

@@ -64,7 +64,7 @@ pub(super) fn cannot_stay(cx: &Context<'_>, name: &Name) -> bool {
         let (url, resource) = (referrer.type_url(), referrer.resource());
         let is_subscribed = cx
             .requested(url)
-            .is_some_and(|of| of.subscription().covers(resource));
+            .is_some_and(|client| client.subscription().covers(resource));
         let will_subscribe =
             || clusters.is_wildcard() && cx.referrers_of(url, resource.name()).next().is_some();
         referrer.reference().is_needed() && (is_subscribed || will_subscribe())
@@ -102,17 +102,20 @@ impl DelayedRemovals {
         &mut self,
         cx: &Context<'_>,
         change: &TypeChange<'_>,
-        (holders, users): (&Holders, &FormerUsers),
+        holders: &Holders,
+        users: &FormerUsers,
         restored: &BTreeMap<Key, RemovalClock>,
         plan: &mut Plan,
     ) {
-        let (url, removed) = (change.url(), change.diff.removals());
-        let mut previous = core::mem::take(&mut self.clusters);
+        let url = change.url();
+        let removed = change.diff.removals();
+        let previous = core::mem::take(&mut self.clusters);
         let unknown = users.usage(cx, None, Usage::default());
-        let (mut reasons, mut ends) = (BTreeMap::new(), BTreeMap::new());
-        let mut ahead: Vec<_> = removed.iter().map(|name| (name, false)).collect();
+        let mut reasons = BTreeMap::new();
+        let mut ends = BTreeMap::new();
+        let mut unvisited: Vec<_> = removed.iter().map(|name| (name, false)).collect();
         // A member of a kept aggregate cluster comes up a second time, and then stays even if its own delay is over.
-        while let Some((name, is_member)) = ahead.pop() {
+        while let Some((name, is_member)) = unvisited.pop() {
             let restore = || Removal {
                 clock: restored.get(&change.key(name)).copied().unwrap_or_default(),
                 ..Removal::default()
@@ -124,18 +127,19 @@ impl DelayedRemovals {
             let resumes = holders.resumes && holders.earlier.as_ref().is_none_or(had);
             let mut end = removal.advance(cx, usage, is_held, resumes);
             if is_member {
-                (end, removal.deadline) = (None, None);
+                end = None;
+                removal.deadline = None;
             }
-            let end = match end {
-                _ if !change.was_subscribed(name) => Some(RemovalDelayEnd::Unsubscribed),
-                None if cannot_stay(cx, name) => Some(RemovalDelayEnd::Overridden),
-                end => end,
-            };
+            if !change.was_subscribed(name) {
+                end = Some(RemovalDelayEnd::Unsubscribed);
+            } else if end.is_none() && cannot_stay(cx, name) {
+                end = Some(RemovalDelayEnd::Overridden);
+            }
             if let Some(end) = end {
                 ends.insert(name, end);
             } else if !self.clusters.contains_key(name) {
                 // No later stream would know that it has to remove a cluster that the client does not list.
-                let is_unlisted = change.client.is_some_and(|of| of.is_unlisted(name));
+                let is_unlisted = change.client.is_some_and(|client| client.is_unlisted(name));
                 if is_unlisted && removal.resends < MAX_RESENDS {
                     removal.resends += 1;
                     plan.resends.push(change.key(name));
@@ -147,13 +151,36 @@ impl DelayedRemovals {
                     .from
                     .get(name)
                     .into_iter()
-                    .flat_map(|of| cx.facts(of).references_to(url));
+                    .flat_map(|cluster| cx.facts(cluster).references_to(url));
                 let members = members.filter(|member| removed.binary_search(member).is_ok());
-                ahead.extend(members.map(|member| (member, true)));
+                unvisited.extend(members.map(|member| (member, true)));
             }
         }
+        self.report(cx, previous, reasons, &ends, plan);
+        // A client that keeps one removed cluster also keeps those that it did not subscribe to, so that clients with other
+        // names share the set.
+        let is_kept =
+            |name: &&Name| self.clusters.contains_key(*name) || !change.was_subscribed(name);
+        let kept = removed
+            .iter()
+            .filter(|name| !self.clusters.is_empty() && is_kept(name));
+        plan.permit(url, change.keeping(&Vec::from_iter(kept.cloned())));
+    }
+
+    /// Reports the delays that began, ended or changed since the `previous` plan.
+    fn report(
+        &mut self,
+        cx: &Context<'_>,
+        mut previous: BTreeMap<Name, Removal>,
+        mut reasons: BTreeMap<&Name, RemovalDelay>,
+        ends: &BTreeMap<&Name, RemovalDelayEnd>,
+        plan: &mut Plan,
+    ) {
+        let url = cx.cluster_type.url();
         let details = self.new_details(&reasons);
+        // Afterwards `reasons` has the new delays, and `previous` the ended ones.
         reasons.retain(|name, _| previous.remove(*name).is_none());
+        // A delay without a recorded end is over because the cluster is published again.
         let ended = previous.keys().map(|name| {
             (
                 name,
@@ -169,14 +196,6 @@ impl DelayedRemovals {
         for (details, names) in details {
             plan.removal_waits(url, names, details, cx.now);
         }
-        // A client that keeps one removed cluster also keeps those that it did not subscribe to, so that clients with other
-        // names share the set.
-        let is_kept =
-            |name: &&Name| self.clusters.contains_key(*name) || !change.was_subscribed(name);
-        let kept = removed
-            .iter()
-            .filter(|name| !self.clusters.is_empty() && is_kept(name));
-        plan.permit(url, change.keeping(&Vec::from_iter(kept.cloned())));
     }
 
     /// The clusters whose reason or deadline changed since the last event, by these details.
@@ -186,14 +205,22 @@ impl DelayedRemovals {
     ) -> Vec<(Details, Vec<Name>)> {
         // Both maps have the same keys.
         let all = self.clusters.iter_mut().zip(reasons.values());
-        grouped(all.filter_map(|((name, removal), reason)| {
+        let mut changed = Vec::new();
+        for ((name, removal), reason) in all {
             // Before the ACK, the deadline is only the limit for a silent client.
-            let details = (
-                *reason,
-                removal.deadline.filter(|_| removal.clock.since.is_none()),
-            );
-            (removal.shown.replace(details) != Some(details)).then_some((name, details))
-        }))
+            let awaits_answer = removal.clock.since.is_some();
+            let deadline = if awaits_answer {
+                None
+            } else {
+                removal.deadline
+            };
+            let details = (*reason, deadline);
+            if removal.shown != Some(details) {
+                removal.shown = Some(details);
+                changed.push((name, details));
+            }
+        }
+        grouped(changed)
     }
 
     /// Delays the removal of a load assignment while the client may have a cluster that refers to it. If this cluster is
@@ -206,7 +233,8 @@ impl DelayedRemovals {
         resumes: bool,
         plan: &mut Plan,
     ) {
-        let (url, removed) = (change.url(), change.diff.removals());
+        let url = change.url();
+        let removed = change.diff.removals();
         let previous = core::mem::take(&mut self.endpoints);
         if removed.is_empty() {
             return;
@@ -214,12 +242,18 @@ impl DelayedRemovals {
         // Clusters that were permitted earlier may not have been sent yet.
         let sent = clusters.client.and_then(|client| client.delivered().base());
         let unsent = clusters.to.diff_from(sent.unwrap_or(&clusters.from));
-        let kept = self.clusters.keys().filter_map(|n| clusters.from.get(n));
+        let kept = self
+            .clusters
+            .keys()
+            .filter_map(|name| clusters.from.get(name));
         let users = kept.chain(clusters.diff.upserts()).chain(unsent.upserts());
         let used = users.flat_map(|cluster| cx.facts(cluster).references_to(url));
         let used: BTreeSet<_> = used.collect();
         // A cluster with unknown references may refer to any load assignment.
-        let any_unknown = self.clusters.keys().any(|n| clusters.from.is_pending(n));
+        let any_unknown = self
+            .clusters
+            .keys()
+            .any(|name| clusters.from.is_pending(name));
         let permitted = plan.permitted.set(clusters.url()).unwrap_or(clusters.to);
         let is_kept = |name: &&Name| {
             // Any cluster of a reconnecting client may be warming, regardless of when the client requests endpoints.
@@ -241,32 +275,44 @@ impl Removal {
         is_held: bool,
         resumes: bool,
     ) -> Option<RemovalDelayEnd> {
-        let (clock, limit) = (&mut self.clock, cx.times.max_removal_delay());
+        let clock = &mut self.clock;
+        let limit = cx.times.max_removal_delay();
         // A reconnect does not start the grace period again.
         let is_held = is_held || (resumes && clock.due.is_none());
-        if core::mem::replace(&mut self.is_held, is_held) && !is_held {
-            clock.due = clock
-                .due
-                .max(Some(cx.now.saturating_add(cx.times.grace_period())));
+        if self.is_held && !is_held {
+            // The last holder has just left, and requests that it routed may still be running.
+            let end_of_grace = cx.now.saturating_add(cx.times.grace_period());
+            clock.due = clock.due.max(Some(end_of_grace));
         }
+        self.is_held = is_held;
         clock.due = clock.due.max(usage.until);
+
         // The limit for a silent client runs only while the server waits for nothing but its answer.
         let is_late = clock.since.is_some_and(|since| cx.has_passed(since, limit));
-        clock.since = match resumes {
-            true => clock.since.or(usage.unanswered),
-            false if is_held || usage.is_nacked => None,
-            false => usage.unanswered.map(|since| clock.since.unwrap_or(since)),
-        };
-        let unanswered = clock.since.map(|since| since.saturating_add(limit));
-        let due = clock.due.max(unanswered).unwrap_or_default();
-        let has_deadline = !is_held && !resumes && !usage.is_nacked;
-        self.deadline = has_deadline.then_some(due);
-        self.deadline
-            .filter(|due| *due <= cx.now)
-            .map(|_| match is_late {
-                true => RemovalDelayEnd::TimedOut,
-                false => RemovalDelayEnd::Unreferenced,
-            })
+        if resumes {
+            // The limit continues through a reconnect.
+            clock.since = clock.since.or(usage.unanswered);
+        } else if is_held || usage.is_nacked || usage.unanswered.is_none() {
+            clock.since = None;
+        } else if clock.since.is_none() {
+            clock.since = usage.unanswered;
+        }
+
+        if is_held || resumes || usage.is_nacked {
+            // The client may still route to the cluster, so no timer removes it.
+            self.deadline = None;
+            return None;
+        }
+        let answer_due = clock.since.map(|since| since.saturating_add(limit));
+        let due = clock.due.max(answer_due).unwrap_or_default();
+        self.deadline = Some(due);
+        if cx.now < due {
+            None
+        } else if is_late {
+            Some(RemovalDelayEnd::TimedOut)
+        } else {
+            Some(RemovalDelayEnd::Unreferenced)
+        }
     }
 }
 
@@ -289,7 +335,7 @@ fn reason(usage: Usage, holders: &Holders) -> RemovalDelay {
 fn grouped<'a, R: PartialEq>(all: impl IntoIterator<Item = (&'a Name, R)>) -> Vec<(R, Vec<Name>)> {
     let mut groups: Vec<(R, Vec<Name>)> = Vec::new();
     for (name, reason) in all {
-        match groups.iter_mut().find(|(of, _)| *of == reason) {
+        match groups.iter_mut().find(|(known, _)| *known == reason) {
             Some((_, names)) => names.push(name.clone()),
             None => groups.push((reason, alloc::vec![name.clone()])),
         }

@@ -9,10 +9,9 @@ use portolan_core::{Name, ReadyWhen, Resource, ResourceSet, TypeUrl};
 use super::changes::TypeChange;
 use super::context::Context;
 use super::empty_clusters::{lacks_endpoints, leaves_working_backend};
-use super::ground::Obstacle;
 use super::plan::{Key, Plan};
 use super::times::Limit;
-use super::units::{Unit, is_subscribed};
+use super::units::{Obstacle, Unit, is_subscribed};
 use super::waits::{Clocks, Due, Wait, Waits};
 use super::warming::{Need, Warming};
 use super::{ClientState, Status};
@@ -26,9 +25,9 @@ pub(super) struct DelayedUpdates {
     /// The resources to which the client was subscribed during their delay. Only such delays are reported.
     reported: BTreeMap<Key, Report>,
     deadline: Option<Duration>,
-    /// Whether a unit was sent before its clusters were active, or before all its parts were known. The types that a reconnecting
+    /// Whether a unit was sent before its clusters were active, or before all its resources were known. The types that a reconnecting
     /// client requests later must not wait then. The planner resets it at the end of the reconnect.
-    pub(super) has_given_up: bool,
+    pub(super) has_stepped_aside: bool,
     /// Whether units have waited without a pause since the client reconnected.
     pub(super) spans_reconnect: bool,
     /// The sets that a reconnected SotW client ACKed last, while units wait. The server must not send them, but they show where
@@ -96,7 +95,7 @@ impl DelayedUpdates {
         if reason.is_some() {
             self.warming.begin(cx);
             self.warming.assume();
-            self.has_given_up = true;
+            self.has_stepped_aside = true;
         }
         self.waits = Waits::default();
         self.deadline = None;
@@ -153,6 +152,7 @@ impl DelayedUpdates {
                 self.report(cx, changes, &unit, due, plan);
                 self.waits.add(cx, unit, wait);
             } else {
+                // The time is up, or the unit must not wait.
                 plan.events
                     .extend(stepped_aside(changes, &unit, &needed, &dues));
                 let is_ready = dues.iter().all(|due| due.limit == Limit::Nack);
@@ -174,11 +174,12 @@ impl DelayedUpdates {
     /// Ends the delay of a unit without the ACK of its clusters.
     fn commit_early(&mut self, cx: &Context<'_>, unit: &Unit, is_ready: bool, plan: &mut Plan) {
         self.warming.assume();
-        self.has_given_up |= !is_ready;
+        self.has_stepped_aside |= !is_ready;
         for key in unit.keys() {
-            let report = self.reported.remove(key);
-            plan.events
-                .extend(report.map(|of| of.ended(key.clone(), cx.now, is_ready)));
+            if let Some(report) = self.reported.remove(key) {
+                plan.events
+                    .push(report.ended(key.clone(), cx.now, is_ready));
+            }
         }
     }
 
@@ -281,6 +282,7 @@ impl DelayedUpdates {
         let shown = (unit.name.clone(), due.cluster.clone(), due.at);
         for key @ (url, name) in unit.keys() {
             let began = match self.reported.get(key) {
+                // The last event is still true.
                 Some(report) if report.shown == shown => continue,
                 Some(report) => report.began,
                 None if !is_subscribed(changes, key) => continue,
@@ -325,9 +327,13 @@ fn stepped_aside(
     clusters: &BTreeMap<Name, Need>,
     dues: &[Due],
 ) -> Option<Event> {
-    let is_risky = |due: &&Due| clusters.get(&due.cluster).is_some_and(|of| of.is_risky());
+    let is_risky = |due: &&Due| {
+        clusters
+            .get(&due.cluster)
+            .is_some_and(|need| need.is_risky())
+    };
     let due = dues.iter().filter(is_risky).max_by_key(|due| due.at)?;
-    let why = match (&unit.obstacle, due.limit, &unit.pressure) {
+    let why = match (&unit.obstacle, due.limit, &unit.short_wait_cause) {
         (Some(why), ..) | (None, Limit::Brief, Some(why)) => why.clone(),
         (None, Limit::Brief, None) => StepAsideReason::OtherChange.into(),
         (None, ..) => StepAsideReason::TimeLimit.into(),
@@ -340,7 +346,7 @@ fn stepped_aside(
 /// cluster yet, so a new reference would reach a backend that the publication does not have.
 fn awaits_removal(cx: &Context<'_>, name: &Name, restored: &Clocks) -> bool {
     let key = || (cx.cluster_type.url().clone(), name.clone());
-    let has_endpoints = |of: &dyn ClientState| of.subscription().names_name(name);
+    let has_endpoints = |client: &dyn ClientState| client.subscription().names_name(name);
     cx.clusters().is_none()
         && (restored.removals.contains_key(&key()) || cx.endpoints().is_some_and(has_endpoints))
 }

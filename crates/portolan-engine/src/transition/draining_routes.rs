@@ -8,8 +8,8 @@ use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use super::changes::TypeChange;
 use super::context::Context;
-use super::ground::means;
 use super::plan::{Key, Plan};
+use super::preconditions::means;
 use super::waits::RemovalClock;
 use super::{ClientState, SafeTimes, Status};
 use crate::{RemovalDelay, RemovalDelayEnd};
@@ -69,7 +69,8 @@ impl Drains {
                 .filter_map(move |name| permitted.set(url)?.get(name))
         });
         let references = kept.flat_map(|routes| cx.facts(routes).references());
-        let prefixes = Vec::from_iter(references.filter(|of| of.target() == change.url()));
+        let prefixes =
+            Vec::from_iter(references.filter(|reference| reference.target() == change.url()));
         let is_kept = |name: &&Name| prefixes.iter().any(|prefix| means(prefix, name));
         change
             .diff
@@ -87,17 +88,20 @@ impl Drains {
         &mut self,
         cx: &Context<'_>,
         client: &dyn ClientState,
-        (change, held): (&TypeChange<'_>, &[Name]),
+        change: &TypeChange<'_>,
+        held: &[Name],
         restored: &BTreeMap<Key, RemovalClock>,
         plan: &mut Plan,
     ) -> Vec<Name> {
         let url = change.url();
         let mut previous = self.routes.remove(url).unwrap_or_default();
-        let (mut kept, mut new, mut timed_out) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut kept = BTreeMap::new();
+        let mut new = Vec::new();
+        let mut timed_out = Vec::new();
         for name in change.diff.removals() {
             let known = previous.get(name).copied();
             let routes = change.from.held(name);
-            let is_used = routes.is_some_and(|r| uses(cx, client, r, known.is_some()));
+            let is_used = routes.is_some_and(|routes| uses(cx, client, routes, known.is_some()));
             // If the replacement of a listener that refers to the route configuration is delayed, its connections do not
             // drain yet, and the client may still request the route configuration.
             let is_active = held.binary_search(name).is_ok()
@@ -112,11 +116,21 @@ impl Drains {
             }
             previous.remove(name);
             let earlier = known.unwrap_or_else(|| restored.get(&change.key(name))?.since);
-            let since = (!is_active).then(|| earlier.unwrap_or(cx.now));
-            if since.is_some_and(|since| cx.has_passed(since, cx.times.route_drain_time())) {
-                timed_out.extend(known.map(|_| name.clone()));
+            // The drain time only runs while no listener refers to the route configuration.
+            let since = if is_active {
+                None
             } else {
-                new.extend(known.is_none().then(|| name.clone()));
+                Some(earlier.unwrap_or(cx.now))
+            };
+            if since.is_some_and(|since| cx.has_passed(since, cx.times.route_drain_time())) {
+                // Only a delay whose start this stream reported has an end to report.
+                if known.is_some() {
+                    timed_out.push(name.clone());
+                }
+            } else {
+                if known.is_none() {
+                    new.push(name.clone());
+                }
                 kept.insert(name.clone(), since);
             }
         }
@@ -135,20 +149,25 @@ impl Drains {
 /// Whether the client may have a route configuration, or is about to request it. `is_kept` is set if its removal is already
 /// delayed.
 fn uses(cx: &Context<'_>, client: &dyn ClientState, routes: &Resource, is_kept: bool) -> bool {
-    let (url, name) = (client.url(), routes.name());
+    let url = client.url();
+    let name = routes.name();
     let is_known = client.delivered().base().is_some() && routes.is_resource();
     if client.subscription().names_resource(routes) && (is_kept || !is_known || client.has(name)) {
         return true;
     }
     // A client requests the routes of a listener before it ACKs the listener.
-    let others = cx.referrers().filter(|of| of.url() != url);
-    let in_flight = others.filter(|of| of.oldest_in_flight().is_some());
-    let mut sent = in_flight.filter_map(|of| of.delivered().base());
+    let others = cx.referrers().filter(|other| other.url() != url);
+    let in_flight = others.filter(|other| other.oldest_in_flight().is_some());
+    let mut sent = in_flight.filter_map(|other| other.delivered().base());
     sent.any(|set| is_kept || set.refers_to(cx.config.references(), url, name))
 }
 
 fn is_referenced(cx: &Context<'_>, snapshot: &Snapshot, url: &TypeUrl, name: &Name) -> bool {
-    let referrers = cx.config.types().iter().filter(|of| cx.is_referrer(of));
-    let mut sets = referrers.filter_map(|of| snapshot.set(of.url()));
+    let referrers = cx
+        .config
+        .types()
+        .iter()
+        .filter(|candidate| cx.is_referrer(candidate));
+    let mut sets = referrers.filter_map(|referrer| snapshot.set(referrer.url()));
     sets.any(|set| set.refers_to(cx.config.references(), url, name))
 }

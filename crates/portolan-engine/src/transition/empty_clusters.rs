@@ -45,7 +45,7 @@ pub(super) fn referenced(
             && change.is_subscribed(reference.referrer())
             && clusters
                 .get(reference.name())
-                .is_some_and(|of| is_empty(cx, of))
+                .is_some_and(|cluster| is_empty(cx, cluster))
         {
             names.insert(reference.name().clone());
         }
@@ -96,7 +96,10 @@ pub(super) fn lacks_endpoints(cx: &Context<'_>, cluster: &Resource) -> bool {
 }
 
 fn event(url: &TypeUrl, names: BTreeSet<Name>, reason: EmptyClusterReason) -> Option<Event> {
-    (!names.is_empty()).then(|| Event::EmptyClusters {
+    if names.is_empty() {
+        return None;
+    }
+    Some(Event::EmptyClusters {
         type_url: url.clone(),
         names: names.into_iter().collect(),
         reason,

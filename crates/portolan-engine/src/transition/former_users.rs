@@ -18,13 +18,13 @@ pub(super) struct FormerUsers {
     users: BTreeMap<(Option<Key>, Key), User>,
     /// When the next entry can change: at any time while the client has not ACKed a change.
     review_at: Duration,
-    /// Since when the server waits for the answers that confirm the [doubtful](has_doubtful_version) versions of a reconnect.
+    /// Since when the server waits for the answers that confirm the versions of a reconnect that [may hide a NACK](may_hide_nack).
     unconfirmed: Option<Duration>,
 }
 
 /// Whether the version of a type can cover resources that the client NACKed. A SotW response to names need not have all of
 /// them, but its ACK makes the client report the version of the whole set.
-fn has_doubtful_version(client: &dyn ClientState) -> bool {
+fn may_hide_nack(client: &dyn ClientState) -> bool {
     client.subscription().variant() == Variant::Sotw && !client.is_wildcard()
 }
 
@@ -69,18 +69,16 @@ impl FormerUsers {
         self.add_other_streams(cx, change, permitted);
         let Some(client) = change.client else { return };
         // A client that subscribes to both types by name, such as gRPC, has no connections of replaced listeners.
-        let drains = change.resource_type.draining() == Draining::KeepsVersion
-            && cx
-                .clusters()
-                .into_iter()
-                .chain([client])
-                .any(|of| of.is_wildcard());
-        permitted.for_each_dropped_reference(&change.from, cx.config.references(), |of| {
-            let is_delayable =
-                |url| url == cx.cluster_type.url() || cx.referrers().any(|of| of.url() == url);
-            if is_delayable(of.target()) && change.was_subscribed(of.referrer()) {
-                let target = (of.target().clone(), of.name().clone());
-                self.insert(cx, Some(target), change.key(of.referrer()), drains);
+        let has_wildcard =
+            client.is_wildcard() || cx.clusters().is_some_and(|clusters| clusters.is_wildcard());
+        let drains = change.resource_type.draining() == Draining::KeepsVersion && has_wildcard;
+        permitted.for_each_dropped_reference(&change.from, cx.config.references(), |dropped| {
+            let is_delayable = |url| {
+                url == cx.cluster_type.url() || cx.referrers().any(|state| state.url() == url)
+            };
+            if is_delayable(dropped.target()) && change.was_subscribed(dropped.referrer()) {
+                let target = (dropped.target().clone(), dropped.name().clone());
+                self.insert(cx, Some(target), change.key(dropped.referrer()), drains);
             }
         });
         let unknown = change
@@ -101,17 +99,17 @@ impl FormerUsers {
         permitted: &ResourceSet,
     ) {
         let url = cx.cluster_type.url();
-        let published = cx.target.set(url);
-        let Some(published) =
-            published.filter(|_| cx.clusters().is_some_and(|of| of.is_wildcard()))
-        else {
+        let Some(published) = cx.target.set(url) else {
             return;
         };
-        permitted.for_each_dropped_reference(&change.from, cx.config.references(), |of| {
-            let parents = || cx.referrers_of(change.url(), of.referrer());
-            if of.target() == url
-                && !change.was_subscribed(of.referrer())
-                && !published.contains(of.name())
+        if !cx.clusters().is_some_and(|clusters| clusters.is_wildcard()) {
+            return;
+        }
+        permitted.for_each_dropped_reference(&change.from, cx.config.references(), |dropped| {
+            let parents = || cx.referrers_of(change.url(), dropped.referrer());
+            if dropped.target() == url
+                && !change.was_subscribed(dropped.referrer())
+                && !published.contains(dropped.name())
                 && parents().any(|parent| parent.reference().is_on_own_stream())
             {
                 let user = User {
@@ -119,9 +117,9 @@ impl FormerUsers {
                     since: cx.now,
                     drains: false,
                 };
-                let target = (url.clone(), of.name().clone());
+                let target = (url.clone(), dropped.name().clone());
                 self.users
-                    .insert((Some(target), change.key(of.referrer())), user);
+                    .insert((Some(target), change.key(dropped.referrer())), user);
                 self.review_at = Duration::ZERO;
             }
         });
@@ -134,7 +132,7 @@ impl FormerUsers {
 
     /// Notes that the client has referrers of this type from an earlier stream.
     pub(super) fn add_resumed(&mut self, cx: &Context<'_>, client: &dyn ClientState) {
-        if has_doubtful_version(client) {
+        if may_hide_nack(client) {
             self.unconfirmed.get_or_insert(cx.now);
         }
     }
@@ -143,7 +141,7 @@ impl FormerUsers {
     /// with unknown references. Returns whether the last answer has arrived.
     fn confirm(&mut self, cx: &Context<'_>) -> bool {
         let mut is_answered = true;
-        for client in cx.referrers().filter(|of| has_doubtful_version(*of)) {
+        for client in cx.referrers().filter(|client| may_hide_nack(*client)) {
             for name in client.unreplaced().names() {
                 let referrer = (None, (client.url().clone(), name.clone()));
                 if client.uses_previous(&name) && !self.users.contains_key(&referrer) {
@@ -159,15 +157,12 @@ impl FormerUsers {
     }
 
     fn insert(&mut self, cx: &Context<'_>, target: Option<Key>, referrer: Key, drains: bool) {
-        let (stage, since) = (Stage::Unsent, cx.now);
-        self.users.insert(
-            (target, referrer),
-            User {
-                stage,
-                since,
-                drains,
-            },
-        );
+        let user = User {
+            stage: Stage::Unsent,
+            since: cx.now,
+            drains,
+        };
+        self.users.insert((target, referrer), user);
         self.review_at = Duration::ZERO;
     }
 
@@ -186,13 +181,16 @@ impl FormerUsers {
         self.users.retain(|(_, (url, name)), user| {
             let stage = match (user.stage, cx.requested(url)) {
                 (Stage::Acked, _) => Stage::Acked,
+                // The client has not requested the type, so no answer will arrive.
                 (_, None) => return false,
                 (_, Some(client)) if client.uses_previous(name) => Stage::Nacked,
                 (Stage::Unsent, _) if !is_sent => Stage::Unsent,
                 (_, Some(client)) if client.awaits(name) => Stage::Sent,
                 _ => Stage::Acked,
             };
-            if stage != user.stage && (user.stage, stage) != (Stage::Unsent, Stage::Sent) {
+            // The limit for a silent client counts from the permission, not from the sending.
+            let was_just_sent = user.stage == Stage::Unsent && stage == Stage::Sent;
+            if stage != user.stage && !was_just_sent {
                 user.since = cx.now;
                 has_ack |= stage == Stage::Acked;
             }

@@ -25,7 +25,8 @@ pub(super) fn with_delayed_removals<'a>(
     for (at, &newest) in published.iter().enumerate() {
         let mut candidate = newest.clone();
         for pair in published[at..].windows(2).take(MAX_PUBLICATIONS) {
-            let (after, before) = (pair[0], pair[1]);
+            let after = pair[0];
+            let before = pair[1];
             let diff = after.diff_from(before);
             let Some(rest) = budget.checked_sub(diff.removals().len()) else {
                 break;
@@ -57,7 +58,8 @@ pub(super) fn removed_clusters(cx: &Context<'_>, view: &dyn View) -> Vec<Resourc
         let mut names = cx.facts(cluster).references_to(cx.endpoint_type);
         names.any(|name| !to.refers_to(cx.config.references(), cx.endpoint_type, name))
     };
-    let (earlier, mut removed) = (view.history(cx.cluster_type.url()), Vec::new());
+    let earlier = view.history(cx.cluster_type.url());
+    let mut removed = Vec::new();
     for (after, before) in [to].into_iter().chain(&earlier).zip(&earlier) {
         let diff = after.diff_from(before);
         let names = diff.removals().iter().filter(|name| !to.contains(name));
@@ -69,12 +71,16 @@ pub(super) fn removed_clusters(cx: &Context<'_>, view: &dyn View) -> Vec<Resourc
 
 /// The published and `removed` clusters whose endpoints the client subscribes to, unless none of them was removed.
 pub(super) fn by_endpoints(cx: &Context<'_>, removed: Vec<Resource>) -> Option<ResourceSet> {
-    let (to, endpoints) = (cx.target.set(cx.cluster_type.url())?, cx.endpoints()?);
+    let to = cx.target.set(cx.cluster_type.url())?;
+    let endpoints = cx.endpoints()?;
     let is_used = |cluster: &Resource| {
         let mut names = cx.facts(cluster).references_to(cx.endpoint_type);
         names.any(|name| endpoints.subscription().names_name(name))
     };
-    let mut had = removed.iter().any(is_used).then(|| to.edit())?;
+    if !removed.iter().any(is_used) {
+        return None;
+    }
+    let mut had = to.edit();
     for cluster in to.iter().filter(|cluster| !is_used(cluster)) {
         had.remove(cluster.name());
     }

@@ -1,33 +1,17 @@
 //! Follows a reconnecting client while it requests its types. Its transition starts from the resources that it has.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::{Name, Resource, ResourceSet, TypeUrl, Version, View};
 
-use super::ClientState;
 use super::changes::TypeChange;
 use super::context::{Context, is_cluster};
 use super::units::Knowledge;
-use super::{other_replica, resumed_resources};
+use super::{Claim, ClientState, other_replica, resumed_resources};
 
 /// The time that a reconnecting client has to request all its types. The server removes none of its clusters earlier.
 pub(super) const RESUME_TIME: Duration = Duration::from_secs(1);
-
-/// The client's resources from an earlier stream, according to its first request for a type.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Claim {
-    Nothing,
-    /// Delta: `initial_resource_versions`, which are stored with the delivered resources.
-    Versions,
-    /// SotW: `version_info`, the version of the last set that the client ACKed.
-    Version(String),
-    /// SotW: the client NACKed the response with this version, and applied all but these resources.
-    Applied(String, Vec<Name>),
-    /// The server cannot determine the resources.
-    Unknown,
-}
 
 /// The changes that the server may delay for a reconnecting client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,13 +91,14 @@ impl Resume {
     pub(super) fn expire(&mut self, now: Duration) {
         self.has_new_claim |= self.paused_until.is_some_and(|until| until <= now);
         if !self.is_running(now) {
-            (self.until, self.clusters) = (None, None);
+            self.until = None;
+            self.clusters = None;
         }
     }
 
     fn claim(&self, client: &dyn ClientState) -> Option<&Claim> {
-        let mut claims = self.claims.iter();
-        claims.find_map(|(url, claim)| (url == client.url()).then_some(claim))
+        let (_, claim) = self.claims.iter().find(|(url, _)| url == client.url())?;
+        Some(claim)
     }
 
     /// Whether the client's resources of this type are unknown, and the client has not requested clusters yet.
@@ -123,7 +108,7 @@ impl Resume {
 
     /// How much the server knows of the client's previous resources.
     pub(super) fn knowledge(&self, cx: &Context<'_>, changes: &[TypeChange<'_>]) -> Knowledge {
-        if cx.referrers().any(|of| self.is_unknown(of)) {
+        if cx.referrers().any(|client| self.is_unknown(client)) {
             return Knowledge::UnknownType;
         }
         if !self.is_running(cx.now) && cx.clusters().is_some() {
@@ -133,19 +118,22 @@ impl Resume {
         let mut published = cx.target.sets().filter(|(_, set)| !set.is_empty());
         let mut is_missing = published.any(|(url, _)| cx.is_unrequested_referrer(url));
         for TypeChange { from, to, .. } in changes {
-            to.for_each_dropped_reference(from, cx.config.references(), |of| {
-                is_missing |= cx.is_unrequested_referrer(of.target());
+            to.for_each_dropped_reference(from, cx.config.references(), |reference| {
+                is_missing |= cx.is_unrequested_referrer(reference.target());
             });
         }
-        match is_missing {
-            true => Knowledge::Arriving,
-            false => Knowledge::Complete,
+        if is_missing {
+            Knowledge::Arriving
+        } else {
+            Knowledge::Complete
         }
     }
 
     /// Whether the client has resources from an earlier stream, but has not requested clusters yet.
     pub(super) fn has_claims(&self) -> bool {
-        self.claims.iter().any(|(_, of)| *of != Claim::Nothing)
+        self.claims
+            .iter()
+            .any(|(_, claim)| *claim != Claim::Nothing)
     }
 
     /// Whether the client will request clusters that it has from an earlier stream. Envoy requests endpoints and listeners
@@ -153,7 +141,10 @@ impl Resume {
     pub(super) fn expects_clusters(&self, cx: &Context<'_>) -> bool {
         let listeners = cx.referrers().filter(|client| client.is_wildcard());
         let mut first = listeners.chain(cx.endpoints());
-        first.any(|client| self.claim(client).is_some_and(|of| *of != Claim::Nothing))
+        first.any(|client| {
+            self.claim(client)
+                .is_some_and(|claim| *claim != Claim::Nothing)
+        })
     }
 
     /// Returns the client's resources of the types that were not sent on this stream yet.
@@ -176,8 +167,10 @@ impl Resume {
             let is_clusters = is_cluster(client.resource_type());
             let is_referrer = cx.is_referrer(client.resource_type());
             let matters = if !is_final {
+                // Before the request for clusters, only referrers can wait.
                 expects_clusters && is_referrer
             } else if is_clusters {
+                // `RoutesFirst` handles a client that subscribes to clusters by name.
                 has_version && client.is_wildcard()
             } else {
                 self.has_clusters && (has_version || self.is_running(cx.now))
@@ -196,6 +189,7 @@ impl Resume {
                 set = self.infer_clusters(cx, view, paused_until);
             }
             match &set {
+                // The claim is read again after the pause.
                 None if is_clusters && self.is_paused() => continue,
                 None if !is_clusters => self.claims[at].1 = Claim::Unknown,
                 Some(clusters) if is_clusters => {
@@ -204,6 +198,7 @@ impl Resume {
                 }
                 _ => {}
             }
+            // Each such request gives the client more time for its next one.
             if is_final && (is_referrer || (is_clusters && set.is_some())) {
                 self.until = Some(cx.now.saturating_add(RESUME_TIME));
             }
@@ -231,7 +226,9 @@ impl Resume {
     ) -> Option<ResourceSet> {
         let removed = other_replica::removed_clusters(cx, view);
         let until = paused_until.unwrap_or_else(|| cx.now.saturating_add(RESUME_TIME));
-        let is_new = cx.referrers().all(|of| of.delivered().base().is_none());
+        let is_new = cx
+            .referrers()
+            .all(|client| client.delivered().base().is_none());
         if is_new && !removed.is_empty() && cx.now < until {
             self.paused_until = Some(until);
             return None;
@@ -245,9 +242,9 @@ impl Resume {
     /// Costs O(clusters) before the client requests clusters.
     pub(super) fn with_new_clusters(&self, cx: &Context<'_>, url: &TypeUrl) -> Vec<Name> {
         let cluster_url = cx.cluster_type.url();
-        let referrers = |of: &TypeUrl, target: &TypeUrl, name: &Name| -> Vec<Name> {
+        let referrers = |referrer_type: &TypeUrl, target: &TypeUrl, name: &Name| -> Vec<Name> {
             let all = cx.target.referrers(cx.config.references(), target, name);
-            let of_type = all.filter(|referrer| referrer.type_url() == of);
+            let of_type = all.filter(|referrer| referrer.type_url() == referrer_type);
             of_type.map(|referrer| referrer.name().clone()).collect()
         };
         let had = match cx.clusters() {
@@ -263,7 +260,9 @@ impl Resume {
             for name in client.subscription().names().missing_in(to) {
                 clusters.extend(referrers(cluster_url, cx.endpoint_type, &name));
                 // The client may have a removed cluster of this name, and keeps it until it requests clusters.
-                clusters.extend(cx.clusters().is_none().then_some(name));
+                if cx.clusters().is_none() {
+                    clusters.push(name);
+                }
             }
         }
         let of_cluster = |name| referrers(url, cluster_url, name);

@@ -149,7 +149,8 @@ impl<'a> Reconstruction<'a> {
 
     /// Follows the names and versions in the client's first request.
     fn add_claimed(&mut self, earlier: &[ResourceSet]) {
-        let (delivered, subscription) = (self.client.delivered(), self.client.subscription());
+        let delivered = self.client.delivered();
+        let subscription = self.client.subscription();
         // Resources of an unordered type have no references, so only their removal matters.
         let has_references = !self.client.resource_type().unordered();
         for (name, version) in delivered.unlike(self.to, subscription) {
@@ -167,7 +168,8 @@ impl<'a> Reconstruction<'a> {
         if has_references {
             // A client lists neither removed resources nor the valid ones of a response that it NACKed, but may have them.
             // More likely it waits for them, so the clusters of other resources must not delay them.
-            let (names, to) = (subscription.names().iter(), self.to);
+            let names = subscription.names().iter();
+            let to = self.to;
             for name in names.filter(|name| !delivered.claims(name)) {
                 self.add_uncertain(name, to.get(name).filter(|_| !self.new.contains(name)));
             }

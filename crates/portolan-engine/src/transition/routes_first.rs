@@ -58,23 +58,26 @@ impl RoutesFirst {
             Self::Reconnected => (now, None),
             Self::Waits { since, acked, .. } => (since, acked),
         };
-        let acked = (progress != RouteProgress::InFlight).then(|| acked.unwrap_or(now));
         let end = since.saturating_add(most);
-        let until = match acked {
-            _ if progress == RouteProgress::Complete => now,
-            Some(acked) => acked.saturating_add(RESUME_TIME).min(end),
-            None => end,
+        let (acked, until) = match progress {
+            RouteProgress::InFlight => (None, end),
+            RouteProgress::Acked => {
+                // The client may never request the remaining resources, so it only gets a short time.
+                let acked = acked.unwrap_or(now);
+                (Some(acked), acked.saturating_add(RESUME_TIME).min(end))
+            }
+            RouteProgress::Complete => (None, now),
         };
-        let waits = now < until;
-        *self = match waits {
-            true => Self::Waits {
-                since,
-                acked,
-                deadline: Some(until),
-            },
-            false => Self::No,
+        if until <= now {
+            *self = Self::No;
+            return false;
+        }
+        *self = Self::Waits {
+            since,
+            acked,
+            deadline: Some(until),
         };
-        waits
+        true
     }
 
     /// Whether a response waits, and the client had not ACKed its routes at the last review.
@@ -119,12 +122,13 @@ fn progress(cx: &Context<'_>) -> RouteProgress {
     }
     let routes = cx.config.type_with(Draining::KeepsSubscription);
     let is_unrequested = |reference: &Reference| {
-        let (url, name) = (reference.target(), reference.name());
+        let url = reference.target();
+        let name = reference.name();
         reference.strength() == Strength::Hard
             && (url == cx.cluster_type.url() || Some(url) == routes)
             && !cx
                 .requested(url)
-                .is_some_and(|of| of.subscription().covers_name(name))
+                .is_some_and(|client| client.subscription().covers_name(name))
     };
     let referrers = types.flat_map(|(client, set)| client.subscription().named(set));
     // If none of them exists, the client has yet to request its listener.

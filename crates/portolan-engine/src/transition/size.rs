@@ -9,9 +9,9 @@ use crate::Variant;
 /// Whether a response that cannot be split exceeds the size limit only because of resources that the transition keeps.
 pub(super) fn is_oversized(cx: &Context<'_>, permitted: &Snapshot) -> bool {
     !permitted.all_changed_sets(cx.target, |url, published, kept| {
-        let is_whole = |of: &&dyn ClientState| {
-            of.subscription().variant() == Variant::Sotw
-                && of.resource_type().sotw_mode() != SotwMode::Partial
+        let is_whole = |client: &&dyn ClientState| {
+            client.subscription().variant() == Variant::Sotw
+                && client.resource_type().sotw_mode() != SotwMode::Partial
         };
         cx.requested(url).filter(is_whole).is_none_or(|client| {
             let len = |set| {

@@ -5,14 +5,16 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use portolan_core::{Draining, Resource, ResourceSet, ResponseSplit, Snapshot, TypeUrl, Version};
+use portolan_core::{
+    Draining, Name, Resource, ResourceSet, ResponseSplit, Snapshot, TypeUrl, Version,
+};
 use portolan_references::has_socket;
 use portolan_references::pieces::{Piece, Pieces};
 
 use super::changes::TypeChange;
 use super::context::Context;
-use super::ground::Obstacle;
 use super::plan::Key;
+use crate::{Event, StepAsideReason};
 
 /// Changed referrers that decide about a request together, and must reach the client together.
 #[derive(Debug)]
@@ -26,13 +28,45 @@ pub(super) struct Unit {
     /// Why the unit must not wait.
     pub(super) obstacle: Option<Obstacle>,
     /// Why the unit may only wait briefly.
-    pub(super) pressure: Option<Obstacle>,
+    pub(super) short_wait_cause: Option<Obstacle>,
     /// The resources of which the client still uses a previous version, because it NACKed the permitted one.
     pub(super) nacked: Vec<Key>,
     /// The unit contains all changes, because the references of a previous version are unknown.
     pub(super) is_guessed: bool,
     /// The unit opens an address on which the client refuses connections meanwhile.
     pub(super) adds_listener: bool,
+}
+
+/// Why a unit is sent before its clusters are active.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Obstacle {
+    reason: StepAsideReason,
+    /// The responsible resource.
+    cause: Option<Name>,
+}
+
+impl Obstacle {
+    pub(super) fn by(reason: StepAsideReason, cause: &Name) -> Self {
+        let cause = Some(cause.clone());
+        Self { reason, cause }
+    }
+
+    pub(super) fn event(self, (type_url, name): Key, awaits: Option<Name>) -> Event {
+        Event::SteppedAside {
+            type_url,
+            name,
+            awaits,
+            reason: self.reason,
+            cause: self.cause,
+        }
+    }
+}
+
+impl From<StepAsideReason> for Obstacle {
+    fn from(reason: StepAsideReason) -> Self {
+        let cause = None;
+        Self { reason, cause }
+    }
 }
 
 /// The server's knowledge of the client's previous resources.
@@ -52,7 +86,7 @@ pub(super) fn previous<'a>(
 ) -> Snapshot {
     let changes = changes.into_iter();
     cx.target
-        .with_sets(changes.map(|of| (of.url().clone(), of.from.clone())))
+        .with_sets(changes.map(|change| (change.url().clone(), change.from.clone())))
 }
 
 /// Replaces the unknown versions in `previous` by those in the sets that a SotW client ACKed last.
@@ -82,20 +116,27 @@ pub(super) fn divide(
     let changed = || {
         changes
             .iter()
-            .flat_map(|of| of.diff.names().map(move |name| (of, name)))
+            .flat_map(|change| change.diff.names().map(move |name| (change, name)))
     };
     let collides =
         |url: &TypeUrl| cx.config.types().get(url).split() != ResponseSplit::RemovalsLast;
-    let seeds = changed().map(|(of, name)| Piece::whole(of.url(), name.clone()));
+    let seeds = changed().map(|(change, name)| Piece::whole(change.url(), name.clone()));
     let mut sets = pieces.units(&Vec::from_iter(seeds), collides);
     // Route configurations and virtual hosts refer to no resource that another listener could use.
     let routes = cx.config.type_with(Draining::KeepsSubscription);
     let routes = routes.map_or(u16::MAX, |url| cx.config.types().get(url).rank());
-    // But they can lead to an internal listener, through clusters and endpoints whose old versions a reconnect has hidden.
-    let is_guessed = knowledge == Knowledge::UnknownType
-        || changed().any(|(of, name)| of.resource_type.rank() < routes && of.from.is_pending(name))
-        || (spans_reconnect && sets.iter().flatten().any(|of| is_internal(cx, changes, of)));
+    let has_unknown_references = changed()
+        .any(|(change, name)| change.resource_type.rank() < routes && change.from.is_pending(name));
+    // Routes can still lead to an internal listener, through clusters and endpoints whose old versions a reconnect has hidden.
+    let has_unknown_callers = spans_reconnect
+        && sets
+            .iter()
+            .flatten()
+            .any(|piece| is_internal(cx, changes, piece));
+    let is_guessed =
+        knowledge == Knowledge::UnknownType || has_unknown_references || has_unknown_callers;
     if is_guessed || knowledge == Knowledge::Arriving {
+        // Unknown references could connect any two changes.
         sets = vec![sets.concat()];
     }
     let unit = |set: Vec<Piece>| Unit::new(cx, changes, &set, is_guessed);
@@ -107,11 +148,17 @@ fn is_internal(cx: &Context<'_>, changes: &[TypeChange<'_>], piece: &Piece) -> b
     if cx.listener_type() != Some(&piece.type_url) {
         return false;
     }
-    let old = changes.iter().filter(|of| *of.url() == piece.type_url);
-    let sets = old.map(|of| &of.from).chain(cx.target.set(&piece.type_url));
+    let old = changes
+        .iter()
+        .filter(|change| *change.url() == piece.type_url);
+    let sets = old
+        .map(|change| &change.from)
+        .chain(cx.target.set(&piece.type_url));
     let mut versions = sets.filter_map(|set| set.get(&piece.name));
     // The reader leaves out port 0, which collides with no other.
-    versions.any(|of| cx.addresses(of).is_some_and(|all| all.is_empty()) && !has_socket(&of.body()))
+    versions.any(|listener| {
+        cx.addresses(listener).is_some_and(|all| all.is_empty()) && !has_socket(&listener.body())
+    })
 }
 
 /// Whether the pieces include a new listener with a socket, which does not take over the addresses of a removed one.
@@ -150,20 +197,23 @@ impl Unit {
         let mut resources = Vec::from_iter(pieces.iter().map(Piece::key));
         resources.sort_unstable();
         let listeners = cx.listener_type();
-        let place = |(url, _): &&Key| (Some(url) != listeners, cx.config.types().get(url).rank());
+        let naming_order =
+            |(url, _): &&Key| (Some(url) != listeners, cx.config.types().get(url).rank());
         let member = |key @ (url, name): &Key| {
             let mut changes = changes.iter();
-            let change = changes.find(|of| of.url() == url && of.changes(name))?;
+            let change = changes.find(|change| change.url() == url && change.changes(name))?;
             let version = change.to.entry(name).map(Resource::version);
             Some((key.clone(), version.cloned()))
         };
-        let is_nacked =
-            |(url, name): &&Key| cx.requested(url).is_some_and(|of| of.uses_previous(name));
+        let is_nacked = |(url, name): &&Key| {
+            cx.requested(url)
+                .is_some_and(|client| client.uses_previous(name))
+        };
         Some(Self {
-            name: resources.iter().min_by_key(place)?.clone(),
+            name: resources.iter().min_by_key(naming_order)?.clone(),
             members: resources.iter().filter_map(member).collect(),
             obstacle: None,
-            pressure: None,
+            short_wait_cause: None,
             nacked: resources.iter().filter(is_nacked).cloned().collect(),
             is_guessed,
             adds_listener: adds_listener(cx, changes, pieces),
@@ -177,7 +227,9 @@ impl Unit {
     }
 
     pub(super) fn has_member(&self, key: &Key) -> bool {
-        self.members.binary_search_by(|(of, _)| of.cmp(key)).is_ok()
+        self.members
+            .binary_search_by(|(member, _)| member.cmp(key))
+            .is_ok()
     }
 
     /// The first changed resource that this stream delivers.
@@ -188,6 +240,6 @@ impl Unit {
 
 /// Whether the client is subscribed to the previous or the published version of a resource.
 pub(super) fn is_subscribed(changes: &[TypeChange<'_>], (url, name): &Key) -> bool {
-    let mut of_type = changes.iter().filter(|of| of.url() == url);
-    of_type.any(|of| of.is_subscribed(name) || of.was_subscribed(name))
+    let mut of_type = changes.iter().filter(|change| change.url() == url);
+    of_type.any(|change| change.is_subscribed(name) || change.was_subscribed(name))
 }

@@ -21,7 +21,7 @@ pub(crate) struct Clocks {
     pub(super) removals: BTreeMap<Key, RemovalClock>,
     /// A unit was sent before its clusters were active, and they may still be warming. The client's version of it may not work,
     /// so no unit waits while the client reconnects.
-    pub(super) has_given_up: bool,
+    pub(super) has_stepped_aside: bool,
     /// Whether the next stream can expect a request for clusters.
     pub(super) cluster_stream: ClusterStream,
     /// The client has not answered a response with clusters. If one of them is warming, the next stream starts without clusters.
@@ -41,7 +41,7 @@ pub(super) struct RemovalClock {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Waits {
     units: Vec<Wait>,
-    /// The place of each delayed resource's unit, and the published version that waits.
+    /// The position of each delayed resource's unit, and the published version that waits.
     members: BTreeMap<Key, (usize, Option<Version>)>,
     /// The versions of the published sets.
     sets: Vec<(TypeUrl, Version)>,
@@ -87,7 +87,7 @@ impl Clocks {
             self.may_be_warming || self.cluster_stream == ClusterStream::Elsewhere;
         self.waits.is_empty()
             && self.removals.is_empty()
-            && !self.has_given_up
+            && !self.has_stepped_aside
             && !may_start_without_clusters
     }
 
@@ -122,7 +122,8 @@ impl Waits {
     /// The sorted names of the delayed resources of a type.
     pub(super) fn names<'a>(&'a self, url: &'a TypeUrl) -> impl Iterator<Item = &'a Name> {
         let keys = self.members.keys();
-        keys.filter_map(move |(of, name)| (of == url).then_some(name))
+        keys.filter(move |(type_url, _)| type_url == url)
+            .map(|(_, name)| name)
     }
 
     pub(super) fn add(&mut self, cx: &Context<'_>, unit: Unit, wait: Wait) {
@@ -143,27 +144,26 @@ impl Waits {
     pub(super) fn restart(&mut self, now: Duration) {
         for wait in self.units.iter_mut().filter(|wait| !wait.is_restored) {
             wait.since = now;
-            wait.clusters
-                .values_mut()
-                .for_each(|clock| clock.since = now);
+            for clock in wait.clusters.values_mut() {
+                clock.since = now;
+            }
         }
     }
 
     /// Notes which units the publication changes again.
     pub(super) fn note_changes(&mut self, cx: &Context<'_>) {
         let mut changed = BTreeSet::new();
-        for ((url, name), (place, waited)) in &self.members {
+        for ((url, name), (position, delayed_version)) in &self.members {
             let published = cx.target.set(url).and_then(|set| set.entry(name));
-            changed.extend((published.map(Resource::version) != waited.as_ref()).then_some(*place));
+            if published.map(Resource::version) != delayed_version.as_ref() {
+                changed.insert(*position);
+            }
         }
-        for clock in self
-            .units
-            .iter_mut()
-            .enumerate()
-            .filter(|(at, _)| changed.contains(at))
-            .flat_map(|(_, wait)| wait.clusters.values_mut())
-        {
-            clock.changed.get_or_insert(cx.now);
+        for position in changed {
+            for clock in self.units[position].clusters.values_mut() {
+                // Only the first further change starts the short wait. Later ones must not extend it.
+                clock.changed.get_or_insert(cx.now);
+            }
         }
     }
 
@@ -172,8 +172,8 @@ impl Waits {
     fn is_joined(&self, cx: &Context<'_>, unit: &Unit) -> bool {
         let mut new = unit.members.iter().filter(|(key, _)| !self.contains(key));
         new.any(|((url, _), _)| {
-            let before = self.sets.iter().find(|(of, _)| of == url);
-            let now = cx.target.sets().find(|(of, _)| *of == url);
+            let before = self.sets.iter().find(|(type_url, _)| type_url == url);
+            let now = cx.target.sets().find(|(type_url, _)| *type_url == url);
             before.map(|(_, version)| version) != now.map(|(_, set)| set.version())
         })
     }
@@ -195,11 +195,11 @@ impl Wait {
         };
         for (waits, is_restored) in [(last, false), (restored, true)] {
             let members = unit.keys().filter_map(|key| waits.members.get(key));
-            let places: BTreeSet<_> = members.map(|(place, _)| *place).collect();
-            let is_changed = !places.is_empty() && waits.is_joined(cx, unit);
+            let positions: BTreeSet<_> = members.map(|(position, _)| *position).collect();
+            let is_changed = !positions.is_empty() && waits.is_joined(cx, unit);
             let is_first = wait.clusters.is_empty();
-            for place in places {
-                let earlier = &waits.units[place];
+            for position in positions {
+                let earlier = &waits.units[position];
                 if is_restored && earlier.is_over(cx, needs) {
                     continue;
                 }
@@ -251,7 +251,7 @@ impl Wait {
                 .clusters
                 .entry(name.clone())
                 .or_insert_with(|| Clock::start(cx.now, *need));
-            if unit.pressure.is_some() {
+            if unit.short_wait_cause.is_some() {
                 clock.changed.get_or_insert(cx.now);
             }
             // A repaired cluster gets the full time, unless a later change of the unit has already used up its own.
@@ -310,18 +310,22 @@ impl Clock {
     }
 
     fn due(&self, cx: &Context<'_>, cluster: &Name, limit: Limit, latest: Duration) -> Due {
-        let own = match self.is_stopped {
-            true => Duration::MAX,
-            false => self.since.saturating_add(cx.times.limit(limit)).min(latest),
+        let own = if self.is_stopped {
+            Duration::MAX
+        } else {
+            self.since.saturating_add(cx.times.limit(limit)).min(latest)
         };
+        // The short wait runs from the first of its two causes.
         let since = [self.changed, self.hidden].into_iter().flatten().min();
-        let brief = since.map_or(Duration::MAX, |at| at.saturating_add(BRIEF));
+        let brief = since.map_or(Duration::MAX, |start| start.saturating_add(BRIEF));
+        let ends_by_short_wait = brief < own && limit != Limit::Nack;
         Due {
             at: own.min(brief),
             cluster: cluster.clone(),
-            limit: match brief < own && limit != Limit::Nack {
-                true => Limit::Brief,
-                false => limit,
+            limit: if ends_by_short_wait {
+                Limit::Brief
+            } else {
+                limit
             },
         }
     }

@@ -230,7 +230,7 @@ impl Need {
 
 /// Whether only one of the client's clusters refers to a load assignment.
 fn has_one_user(cx: &Context<'_>, endpoints: &Name) -> bool {
-    let sent = cx.clusters().and_then(|of| of.delivered().base());
+    let sent = cx.clusters().and_then(|client| client.delivered().base());
     let Some((sent, published)) = sent.zip(cx.target.set(cx.cluster_type.url())) else {
         return false;
     };

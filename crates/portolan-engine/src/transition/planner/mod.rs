@@ -58,7 +58,7 @@ enum Permitted {
     #[default]
     Unknown,
     /// A transition is in progress.
-    Part(Snapshot),
+    Partial(Snapshot),
     /// The whole publication.
     All(Snapshot),
 }
@@ -67,7 +67,11 @@ impl Planner {
     pub(crate) fn new(config: &Arc<SessionConfig>, scope: &Scope) -> Self {
         let applies = matches!(scope, Scope::Aggregated) && config.transitions().safe().is_some();
         Self {
-            config: applies.then(|| Arc::clone(config)),
+            config: if applies {
+                Some(Arc::clone(config))
+            } else {
+                None
+            },
             ..Self::default()
         }
     }
@@ -93,7 +97,7 @@ impl Planner {
         self.is_overridden = true;
     }
 
-    /// Decides which part of `target` the server may send now. Returns `None` if there is no transition.
+    /// Decides which resources of `target` the server may send now. Returns `None` if there is no transition.
     pub(crate) fn plan(
         &mut self,
         client: &[impl ClientState],
@@ -119,7 +123,8 @@ impl Planner {
         }
         // The reconnect is over, and this stream has taken over the clocks that still run.
         if cx.clusters().is_some() && !self.resume.is_running(now) && !self.resume.is_paused() {
-            (self.restored, self.updates.has_given_up) = (None, false);
+            self.restored = None;
+            self.updates.has_stepped_aside = false;
         }
         match before {
             Some(before) => self.baseline.note_plan(cx, &before, &plan.permitted),
@@ -142,7 +147,7 @@ impl Planner {
             self.baseline.review(client);
         }
         let is_planning =
-            matches!(self.permitted, Permitted::Part(_)) || self.routes_first.awaits_acks();
+            matches!(self.permitted, Permitted::Partial(_)) || self.routes_first.awaits_acks();
         if !is_planning && !self.users.needs_review(now) {
             return false;
         }
@@ -193,7 +198,7 @@ impl Planner {
         self.updates.any_subscribed()
     }
 
-    /// Whether subscribed parts of the publication are delayed.
+    /// Whether subscribed resources of the publication are delayed.
     pub(crate) fn is_delaying(&self) -> bool {
         self.updates.any_subscribed() || !self.removals.is_empty() || self.drains.keeps_routes()
     }
@@ -208,7 +213,7 @@ impl Planner {
     ) -> Option<Event> {
         let url = Some(client[at].resource_type().url());
         let mut before = client[..at].iter();
-        let clusters = before.find(|of| of.resource_type().resent_child() == url)?;
+        let clusters = before.find(|state| state.resource_type().resent_child() == url)?;
         let references = self.config.as_ref()?.references();
         empty_clusters::emptied(clusters, fresh, permitted, references)
     }
@@ -217,7 +222,7 @@ impl Planner {
     fn permitted(&self) -> Option<&Snapshot> {
         match &self.permitted {
             Permitted::Unknown => None,
-            Permitted::Part(snapshot) | Permitted::All(snapshot) => Some(snapshot),
+            Permitted::Partial(snapshot) | Permitted::All(snapshot) => Some(snapshot),
         }
     }
 
@@ -232,7 +237,8 @@ impl Planner {
         let was_resuming = self.resume.deadline().is_some();
         self.resume.expire(now);
         if was_resuming && self.resume.deadline().is_none() {
-            (self.restored, self.updates.has_given_up) = (None, false);
+            self.restored = None;
+            self.updates.has_stepped_aside = false;
         }
         self.deadline.take_if(|at| *at <= now).is_some() || self.routes_first.expire(now)
     }
@@ -251,10 +257,13 @@ impl Planner {
             return true;
         }
         let is_harmless = target.all_changed_sets(permitted, |url, from, to| {
-            match url == clusters.url() || Some(url) == clusters.resent_child() {
-                true if state.subscription().is_wildcard() => to.keeps_all_of(from),
-                true => keeps_needed(client, url, from, to),
-                false => !may_refer(&config.types().get(url), clusters),
+            let is_backend = url == clusters.url() || Some(url) == clusters.resent_child();
+            if !is_backend {
+                !may_refer(&config.types().get(url), clusters)
+            } else if state.subscription().is_wildcard() {
+                to.keeps_all_of(from)
+            } else {
+                keeps_needed(client, url, from, to)
             }
         });
         if is_harmless {

@@ -76,11 +76,11 @@ impl Planner {
     /// Notes that the client NACKed listeners or scopes on its previous stream. It may combine two configurations, so no unit
     /// waits while it reconnects.
     pub(crate) fn note_earlier_nack(&mut self) {
-        self.updates.has_given_up = true;
+        self.updates.has_stepped_aside = true;
     }
 
     /// Whether the previous stream ended during a transition, and the client has not requested clusters on this one. Envoy does not
-    /// while a cluster is warming, so it lacks a part of the publication although it has answered all responses.
+    /// while a cluster is warming, so it lacks some of the publication although it has answered all responses.
     pub(crate) fn awaits_clusters(&self) -> bool {
         self.cluster_stream == ClusterStream::Expected
             && (self.resume.has_claims() || self.is_overridden)
@@ -119,7 +119,8 @@ impl Planner {
                     .permitted()
                     .cloned()
                     .unwrap_or_else(|| as_delivered(cx));
-                self.permitted = Permitted::Part(others.with_sets([(client.url().clone(), set)]));
+                self.permitted =
+                    Permitted::Partial(others.with_sets([(client.url().clone(), set)]));
             }
         }
         delayable
@@ -133,24 +134,24 @@ impl Planner {
         } else if resumed.reports_version {
             self.users.add_resumed(cx, client);
         }
-        // Unknown resources are replaced now, and so were those of a unit that did not wait. The new type may have other parts of
+        // Unknown resources are replaced now, and so were those of a unit that did not wait. The new type may have other resources of
         // their units.
         let is_replaced = resumed.set.is_none() && !self.resume.is_unknown(client);
         // Without an old version, a delay protects no request. The server can supply one that it permitted on the previous stream.
         let lacks_old_version = !resumed.reports_version && !covers_subscription(cx, resumed);
-        if self.has_given_up() || is_replaced || lacks_old_version {
+        if self.has_stepped_aside() || is_replaced || lacks_old_version {
             return Delayable::Removals;
         }
         Delayable::IntactUnits
     }
 
     /// Whether this or the previous stream has sent a unit whose clusters may still be warming.
-    pub(super) fn has_given_up(&self) -> bool {
-        self.updates.has_given_up
+    pub(super) fn has_stepped_aside(&self) -> bool {
+        self.updates.has_stepped_aside
             || self
                 .restored
                 .as_ref()
-                .is_some_and(|clocks| clocks.has_given_up)
+                .is_some_and(|clocks| clocks.has_stepped_aside)
     }
 
     /// The version of the route configurations that the client may request. If the stream ends now, the client may have
@@ -167,8 +168,10 @@ impl Planner {
             .config
             .as_ref()?
             .type_with(Draining::KeepsSubscription)?;
-        let mut sent = client.iter().filter(|of| of.delivered().base().is_some());
-        let is_sent = sent.any(|of| of.resource_type().url() == url);
+        let mut sent = client
+            .iter()
+            .filter(|state| state.delivered().base().is_some());
+        let is_sent = sent.any(|state| state.resource_type().url() == url);
         let previous = self.resume.routes.as_ref().filter(|_| !is_sent);
         previous
             .or_else(|| Some(self.permitted()?.set(url)?.version()))
@@ -183,8 +186,8 @@ impl Planner {
     /// The clocks of the running delays, including those of the previous stream that this one has not taken over yet.
     pub(crate) fn clocks(&self, client: &[impl ClientState], read: Option<Nonce>) -> Clocks {
         let mut clocks = self.restored.as_deref().cloned().unwrap_or_default();
-        clocks.has_given_up =
-            self.has_given_up() || self.updates.warming.is_still_assumed(client, read);
+        clocks.has_stepped_aside =
+            self.has_stepped_aside() || self.updates.warming.is_still_assumed(client, read);
         if !self.updates.waits.is_empty() {
             clocks.waits = self.updates.waits.clone();
         }
@@ -237,8 +240,12 @@ impl Planner {
 
     /// The resources whose removal the previous stream delayed.
     pub(crate) fn restored_removals(&self, url: &TypeUrl) -> impl Iterator<Item = &Name> {
-        let keys = self.restored.iter().flat_map(|of| of.removals.keys());
-        keys.filter_map(move |(of, name)| (of == url).then_some(name))
+        let keys = self
+            .restored
+            .iter()
+            .flat_map(|clocks| clocks.removals.keys());
+        keys.filter(move |(type_url, _)| type_url == url)
+            .map(|(_, name)| name)
     }
 }
 

@@ -13,11 +13,11 @@ use crate::transition::backends::{Affected, ReplacedBackends};
 use crate::transition::changes::TypeChange;
 use crate::transition::context::Context;
 use crate::transition::delayed_removals::Holders;
-use crate::transition::ground::{Ground, Obstacle};
 use crate::transition::plan::Plan;
+use crate::transition::preconditions::Preconditions;
 use crate::transition::resume::Delayable;
 use crate::transition::size::is_oversized;
-use crate::transition::units::{self, Knowledge};
+use crate::transition::units::{self, Knowledge, Obstacle};
 use crate::transition::warming::{Need, Warming};
 use crate::transition::{Clocks, Status, empty_clusters, resumed_resources};
 
@@ -31,6 +31,7 @@ impl Planner {
             delayable = self.read_claims(cx, view);
         }
         if delayable == Delayable::Nothing {
+            // Without a reported delay, `step_aside` has no unit to name, so one event covers all clusters.
             if !self.updates.any_subscribed() {
                 let all = (cx.cluster_type.url().clone(), "*".into());
                 plan.events.push(Obstacle::from(Reconnect).event(all, None));
@@ -65,6 +66,7 @@ impl Planner {
         });
         self.plan_removals(cx, &clusters, &changes, plan);
         if is_oversized(cx, &plan.permitted) {
+            // Old and new resources together exceed the limit of a response.
             self.step_aside(cx, Oversized, plan);
         }
     }
@@ -96,9 +98,13 @@ impl Planner {
 
     /// The changes of all types that may refer to clusters. Requested types come first, in rank order.
     fn referrer_changes<'a>(&self, cx: &Context<'a>, has_new_type: bool) -> Vec<TypeChange<'a>> {
-        let of_requested = |client| match self.resume.is_unknown(client) {
-            true => TypeChange::new(cx, client.url(), ResourceSet::empty()),
-            false => TypeChange::of_referrers(cx, client, self.permitted()),
+        let of_requested = |client| {
+            if self.resume.is_unknown(client) {
+                // The client may lack any of the published resources.
+                TypeChange::new(cx, client.url(), ResourceSet::empty())
+            } else {
+                TypeChange::of_referrers(cx, client, self.permitted())
+            }
         };
         let mut changes: Vec<_> = cx.referrers().filter_map(of_requested).collect();
         let is_unrequested = |url: &TypeUrl| cx.is_unrequested_referrer(url);
@@ -155,21 +161,21 @@ impl Planner {
                 }
                 return units;
             }
-            let ground = Ground {
+            let preconditions = Preconditions {
                 cx,
                 changes,
                 old: &old,
                 has_all_types: !reconnects,
                 spans_reconnect,
             };
-            ground.mark(&mut units);
+            preconditions.mark(&mut units);
             baseline.mark(cx, sent.as_ref(), &mut units);
             let affected = match knowledge {
                 Knowledge::Complete => Affected::Differing,
                 _ => Affected::All,
             };
             let replaced = ReplacedBackends::of(cx, clusters, had, endpoints.as_ref());
-            replaced.mark(cx, (&pieces, &old), affected, &mut units);
+            replaced.mark(cx, &pieces, &old, affected, &mut units);
             for (name, need) in needs
                 .iter_mut()
                 .filter(|(_, need)| need.status != Status::Acked)
@@ -194,7 +200,7 @@ impl Planner {
         self.updates.spans_reconnect = spans_reconnect && !self.updates.waits.is_empty();
         // A change that is sent before the client has requested all its types may belong to a unit with resources of those.
         let is_sent = |change: &TypeChange<'_>| change.client.is_some() && !change.diff.is_empty();
-        self.updates.has_given_up |= self.updates.waits.is_empty()
+        self.updates.has_stepped_aside |= self.updates.waits.is_empty()
             && changes.iter().any(is_sent)
             && resume.knowledge(cx, changes) == Knowledge::Arriving;
     }
@@ -208,7 +214,7 @@ impl Planner {
         plan: &mut Plan,
     ) {
         let resumes = self.resume.is_running(cx.now);
-        let has_given_up = self.has_given_up();
+        let has_stepped_aside = self.has_stepped_aside();
         let restored = self.restored.take();
         let nothing = Clocks::default();
         let clocks = restored.as_deref().unwrap_or(&nothing);
@@ -223,7 +229,11 @@ impl Planner {
         for change in changes {
             let kept = self.plan_referrers(cx, clusters, change, clocks, plan);
             is_keeping |= !kept.is_empty();
-            for name in kept.iter().filter(|_| !clusters.diff.removals().is_empty()) {
+            if clusters.diff.removals().is_empty() {
+                // Holders only matter for removed clusters.
+                continue;
+            }
+            for name in &kept {
                 holders.is_unknown |= change.from.is_pending(name);
                 holders
                     .clusters
@@ -234,7 +244,8 @@ impl Planner {
             self.removals.plan_clusters(
                 cx,
                 clusters,
-                (&holders, &self.users),
+                &holders,
+                &self.users,
                 &clocks.removals,
                 plan,
             );
@@ -245,7 +256,7 @@ impl Planner {
                 self.removals
                     .plan_endpoints(cx, clusters, &endpoints, resumes, plan);
             }
-        } else if holders.is_changing && !has_given_up {
+        } else if holders.is_changing && !has_stepped_aside {
             resumed_resources::keep_endpoints(cx, plan);
         }
         self.restored = restored;
@@ -257,7 +268,7 @@ impl Planner {
         if is_over {
             self.permitted = Permitted::All(plan.permitted.clone());
         } else {
-            self.permitted = Permitted::Part(plan.permitted.clone());
+            self.permitted = Permitted::Partial(plan.permitted.clone());
         }
     }
 
@@ -279,7 +290,8 @@ impl Planner {
                 kept.extend(self.drains.plan_routes(
                     cx,
                     client,
-                    (change, &used),
+                    change,
+                    &used,
                     &restored.removals,
                     plan,
                 ));
@@ -298,7 +310,7 @@ impl Planner {
         };
         plan.events
             .extend(empty_clusters::referenced(cx, change, &kept));
-        // The rest of a NACKed response may be valid after a part of it was removed or replaced. Without a new answer, it
+        // The rest of a NACKed response may be valid after one of its resources was removed or replaced. Without a new answer, it
         // would delay the removal of clusters until the end of the stream. No other case needs this answer (C-111).
         if !clusters.diff.removals().is_empty() {
             let exists = |name: &Name| change.to.held(name).is_some() && change.is_subscribed(name);

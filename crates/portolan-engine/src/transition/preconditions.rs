@@ -1,4 +1,4 @@
-//! The ground on which a unit may wait. A unit without this ground is sent as `Transitions::Ordered` sends it.
+//! The preconditions of a delay. A unit that does not meet them is sent as `Transitions::Ordered` sends it.
 //!
 //! A unit may wait if all of these hold:
 //!
@@ -20,43 +20,11 @@ use super::changes::TypeChange;
 use super::context::Context;
 use super::empty_clusters::is_empty;
 use super::plan::Key;
-use super::units::Unit;
-use crate::{Event, StepAsideReason};
+use super::units::{Obstacle, Unit};
+use crate::StepAsideReason;
 
-/// Why a unit is sent before its clusters are active.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Obstacle {
-    reason: StepAsideReason,
-    /// The responsible resource.
-    cause: Option<Name>,
-}
-
-impl Obstacle {
-    pub(super) fn by(reason: StepAsideReason, cause: &Name) -> Self {
-        let cause = Some(cause.clone());
-        Self { reason, cause }
-    }
-
-    pub(super) fn event(self, (type_url, name): Key, awaits: Option<Name>) -> Event {
-        Event::SteppedAside {
-            type_url,
-            name,
-            awaits,
-            reason: self.reason,
-            cause: self.cause,
-        }
-    }
-}
-
-impl From<StepAsideReason> for Obstacle {
-    fn from(reason: StepAsideReason) -> Self {
-        let cause = None;
-        Self { reason, cause }
-    }
-}
-
-/// The state of the client before the changes.
-pub(super) struct Ground<'a> {
+/// The facts about the client by which the preconditions are checked.
+pub(super) struct Preconditions<'a> {
     pub(super) cx: &'a Context<'a>,
     pub(super) changes: &'a [TypeChange<'a>],
     pub(super) old: &'a Snapshot,
@@ -66,64 +34,84 @@ pub(super) struct Ground<'a> {
     pub(super) spans_reconnect: bool,
 }
 
-impl Ground<'_> {
+impl Preconditions<'_> {
     /// Marks the units that must not wait, and those that may only wait briefly.
     pub(super) fn mark(&self, units: &mut [Unit]) {
-        let pressures = self.pressures();
+        let short_wait_causes = self.short_wait_causes();
         for unit in units {
             if let Some(name) = self.on_other_stream(unit) {
                 unit.obstacle = Some(Obstacle::by(StepAsideReason::OtherStream, &name));
             }
-            let pressure = pressures.iter().find(|(key, _)| unit.has_member(key));
-            unit.pressure = pressure.map(|(_, why)| why.clone());
+            let short_wait_cause = short_wait_causes
+                .iter()
+                .find(|(key, _)| unit.has_member(key));
+            unit.short_wait_cause = short_wait_cause.map(|(_, why)| why.clone());
         }
     }
 
     /// A resource of the unit that another stream changes at once.
     fn on_other_stream(&self, unit: &Unit) -> Option<Name> {
-        let may_change = |key: &Key| self.spans_reconnect || unit.has_member(key);
-        // No reference shows the stream of listeners. A client that has the routes but no listeners here gets them elsewhere.
-        if let Some(url) = self.cx.listener_type()
-            && self.has_all_types
-            && self.cx.requested(url).is_none()
-            && unit.first_subscribed(self.changes).is_some()
-            && let Some((_, name)) =
-                (unit.resources.iter()).find(|of| of.0 == *url && may_change(of))
-        {
-            return Some(name.clone());
+        if let Some(listener) = self.listener_on_other_stream(unit) {
+            return Some(listener.clone());
         }
-        let known = |(url, name): &Key| {
-            let of = |snapshot: &'_ Snapshot| snapshot.set(url)?.get(name).cloned();
-            let is_unknown = self.old.set(url).is_some_and(|set| set.is_pending(name));
-            of(if is_unknown { self.cx.target } else { self.old })
-        };
-        let mut ahead = Vec::from_iter(unit.resources.iter().filter_map(known));
+        let mut unvisited = Vec::from_iter(
+            unit.resources
+                .iter()
+                .filter_map(|key| self.old_version(key)),
+        );
         let mut seen = BTreeSet::from_iter(unit.resources.iter().cloned());
-        while let Some(resource) = ahead.pop() {
+        while let Some(resource) = unvisited.pop() {
             for reference in self.to_referrers(&resource) {
-                let is_meant =
-                    |(url, name): &&Key| url == reference.target() && means(reference, name);
+                let is_target =
+                    |(url, name): &Key| url == reference.target() && means(reference, name);
+                // After a reconnect, any resource of another stream may have changed.
                 if reference.is_on_own_stream()
-                    && (self.spans_reconnect || unit.keys().any(|key| is_meant(&key)))
+                    && (self.spans_reconnect || unit.keys().any(is_target))
                 {
                     return Some(reference.name().clone());
                 }
-                // The unit contains the way to each known change, but not to the unknown ones.
+                // The unit contains the path to each known change, but not to the unknown ones.
                 if self.spans_reconnect {
-                    let is_new =
-                        |of: &Resource| seen.insert((of.type_url().clone(), of.name().clone()));
-                    ahead.extend(self.below(reference).into_iter().filter(is_new));
+                    for used in self.below(reference) {
+                        if seen.insert((used.type_url().clone(), used.name().clone())) {
+                            unvisited.push(used);
+                        }
+                    }
                 }
             }
         }
         None
     }
 
+    /// No reference shows the stream of listeners. A client that has the routes but no listeners here gets them elsewhere.
+    fn listener_on_other_stream<'u>(&self, unit: &'u Unit) -> Option<&'u Name> {
+        let listener_type = self.cx.listener_type()?;
+        let lacks_listeners = self.has_all_types && self.cx.requested(listener_type).is_none();
+        if !lacks_listeners || unit.first_subscribed(self.changes).is_none() {
+            return None;
+        }
+        for key @ (url, name) in &unit.resources {
+            if url == listener_type && (self.spans_reconnect || unit.has_member(key)) {
+                return Some(name);
+            }
+        }
+        None
+    }
+
+    /// The client's version of a resource. If that is unknown, the published one is the best guess for its references.
+    fn old_version(&self, (url, name): &Key) -> Option<Resource> {
+        let is_unknown = self.old.set(url).is_some_and(|set| set.is_pending(name));
+        let snapshot = if is_unknown { self.cx.target } else { self.old };
+        snapshot.set(url)?.get(name).cloned()
+    }
+
     fn to_referrers<'r>(&self, resource: &'r Resource) -> Vec<&'r Reference> {
-        let (cx, all) = (self.cx, self.cx.facts(resource).references().iter());
+        let cx = self.cx;
+        let all = cx.facts(resource).references().iter();
         // Nearly all references are to clusters.
-        let others = all.filter(|of| of.target() != cx.cluster_type.url());
-        let is_referrer = |of: &&Reference| cx.is_referrer(&cx.config.types().get(of.target()));
+        let others = all.filter(|reference| reference.target() != cx.cluster_type.url());
+        let is_referrer =
+            |reference: &&Reference| cx.is_referrer(&cx.config.types().get(reference.target()));
         others.filter(is_referrer).collect()
     }
 
@@ -139,17 +127,21 @@ impl Ground<'_> {
     }
 
     /// The changed resources under whose old version requests fail or wait.
-    fn pressures(&self) -> Vec<(Key, Obstacle)> {
-        let (cx, mut found) = (self.cx, Vec::new());
+    fn short_wait_causes(&self) -> Vec<(Key, Obstacle)> {
+        let cx = self.cx;
+        let mut found = Vec::new();
         let clusters = self.old.set(cx.cluster_type.url());
         for change in self.changes {
-            let (from, to) = (&change.from, change.to);
-            to.for_each_dropped_reference(from, cx.config.references(), |of| {
-                let left = clusters.filter(|_| of.target() == cx.cluster_type.url());
-                let left = left.and_then(|clusters| clusters.get(of.name()));
-                if left.is_some_and(|cluster| is_empty(cx, cluster)) {
-                    let why = Obstacle::by(StepAsideReason::BackendLeft, of.name());
-                    found.push((change.key(of.referrer()), why));
+            let TypeChange { from, to, .. } = change;
+            to.for_each_dropped_reference(from, cx.config.references(), |dropped| {
+                // The old version leads to a cluster without endpoints, so a long wait would only prolong its failures.
+                if dropped.target() == cx.cluster_type.url()
+                    && let Some(cluster) =
+                        clusters.and_then(|clusters| clusters.get(dropped.name()))
+                    && is_empty(cx, cluster)
+                {
+                    let why = Obstacle::by(StepAsideReason::BackendLeft, dropped.name());
+                    found.push((change.key(dropped.referrer()), why));
                 }
             });
             // The lookup of an on-demand name has ended, and the request that caused it still has no answer.
