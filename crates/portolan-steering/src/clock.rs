@@ -3,6 +3,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use portolan_core::internal::lock;
+use serde::{Deserialize, Serialize};
 
 /// A smaller difference between the wall clock and the monotonic one is no step.
 pub(crate) const MIN_STEP: Duration = Duration::from_secs(1);
@@ -50,6 +51,14 @@ pub(crate) enum ClockStep {
     Forward {
         length: Duration,
     },
+}
+
+/// A step back that a step forward can still undo. The archive of a group stores it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastStepBack {
+    pub(crate) length: Duration,
+    /// The step has moved the times from this one on, or they were read after it.
+    pub(crate) moved_from: SystemTime,
 }
 
 impl Clock {

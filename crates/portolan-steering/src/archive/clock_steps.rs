@@ -6,18 +6,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use serde::{Deserialize, Serialize};
-
 use super::state::Archive;
-use crate::clock::{ClockStep, MIN_STEP};
-
-/// A step back that a step forward can still undo.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LastStepBack {
-    length: Duration,
-    /// The step has moved the times from this one on, or they were read after it.
-    moved_from: SystemTime,
-}
+use crate::clock::{ClockStep, LastStepBack, MIN_STEP};
 
 impl Archive {
     /// The times keep their order.

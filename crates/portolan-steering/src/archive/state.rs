@@ -4,9 +4,9 @@ use std::time::SystemTime;
 
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
-use super::clock_steps::LastStepBack;
 use super::timeline::{Answers, Period};
 use super::updates::Updates;
+use crate::clock::LastStepBack;
 use crate::config::{Config, ConfigId, Target};
 use crate::config_types::ConfigTypes;
 use crate::decisions::DecisionChange;
