@@ -45,14 +45,12 @@ mod checks;
 mod compat;
 mod cycles;
 mod finding;
-mod links;
 mod on_demand;
 mod policy;
 mod reader;
 mod report;
 #[cfg(feature = "schema")]
 pub mod schema;
-mod soundness;
 
 pub use checker::Checker;
 pub use checks::Checks;
