@@ -27,6 +27,8 @@ struct WallClock {
     start: SystemTime,
     /// The steps forward that no step back has undone, oldest first.
     forward: VecDeque<StepForward>,
+    /// The length of the last step back that undid no step forward, until a step forward follows.
+    uncorrected_back: Option<Duration>,
     /// The last steps, oldest first.
     steps: VecDeque<ClockStep>,
     /// The number of all steps since the start.
@@ -47,6 +49,8 @@ pub(crate) enum ClockStep {
         length: Duration,
         /// Earlier times need no correction: they are from before the undone step forward, or else from before this process.
         right_until: SystemTime,
+        /// Whether the step undoes a step forward. The clock is then right again, and expects no correction.
+        is_correction: bool,
     },
     Forward {
         length: Duration,
@@ -114,6 +118,7 @@ impl WallClock {
         Self {
             start,
             forward: VecDeque::new(),
+            uncorrected_back: None,
             steps: VecDeque::new(),
             step_count: 0,
         }
@@ -134,8 +139,13 @@ impl WallClock {
     }
 
     fn set_forward(&mut self, length: Duration, elapsed: Duration) {
-        let from = self.start + elapsed;
-        remember(&mut self.forward, StepForward { length, from });
+        let back = self.uncorrected_back.take();
+        let is_correction = back.is_some_and(|back| back.abs_diff(length) < MIN_STEP);
+        // After a correction the clock is right, so the next step back is a new mistake and does not undo this step.
+        if !is_correction {
+            let from = self.start + elapsed;
+            remember(&mut self.forward, StepForward { length, from });
+        }
         self.add_step(ClockStep::Forward { length });
     }
 
@@ -147,13 +157,16 @@ impl WallClock {
                 self.add_step(ClockStep::Back {
                     length: rest,
                     right_until: self.start,
+                    is_correction: false,
                 });
+                self.uncorrected_back = Some(rest);
                 return;
             };
             let length = rest.min(undone.length);
             self.add_step(ClockStep::Back {
                 length,
                 right_until: undone.from,
+                is_correction: true,
             });
             rest = rest.saturating_sub(length);
             undone.length = undone.length.saturating_sub(length);
@@ -215,16 +228,20 @@ mod tests {
     #[test]
     fn a_step_back_leaves_the_times_from_before_the_step_forward_that_it_undoes() {
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let back = |seconds, right_until| ClockStep::Back {
+        let back = |seconds, right_until, is_correction| ClockStep::Back {
             length: Duration::from_secs(seconds),
             right_until: at(right_until),
+            is_correction,
         };
         // The process begins at 1,000. At 1,050, the clock steps to 1,150. Then it returns wholly, partly, in two steps, or further.
         let cases: [(&[u64], &[ClockStep]); 4] = [
-            (&[1_000], &[back(100, 1_050)]),
-            (&[1_040], &[back(60, 1_050)]),
-            (&[1_040, 1_000], &[back(60, 1_050), back(40, 1_050)]),
-            (&[990], &[back(100, 1_050), back(10, 990)]),
+            (&[1_000], &[back(100, 1_050, true)]),
+            (&[1_040], &[back(60, 1_050, true)]),
+            (
+                &[1_040, 1_000],
+                &[back(60, 1_050, true), back(40, 1_050, true)],
+            ),
+            (&[990], &[back(100, 1_050, true), back(10, 990, false)]),
         ];
         for (starts, expected) in cases {
             let mut wall = WallClock::new(at(1_000));
@@ -234,6 +251,21 @@ mod tests {
             }
             assert_eq!(Vec::from(wall.steps)[1..], *expected, "{starts:?}");
         }
+    }
+
+    #[test]
+    fn a_step_back_after_a_corrected_one_is_no_correction() {
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let mut wall = WallClock::new(at(1_000));
+        for start in [900, 1_000, 900] {
+            wall.follow(at(start), Duration::from_secs(50));
+        }
+        let back = ClockStep::Back {
+            length: Duration::from_secs(100),
+            right_until: at(900),
+            is_correction: false,
+        };
+        assert_eq!(wall.steps.back(), Some(&back));
     }
 
     #[tokio::test(start_paused = true)]

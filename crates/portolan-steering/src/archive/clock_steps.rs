@@ -16,12 +16,20 @@ impl Archive {
             ClockStep::Back {
                 length,
                 right_until,
-            } => self.move_back(length, right_until),
+                is_correction,
+            } => {
+                let moved_from = self.move_back(length, right_until);
+                // The next step forward after a correction is a new mistake. It must not move the times that are right by now.
+                if !is_correction {
+                    self.last_step_back = Some(LastStepBack { length, moved_from });
+                }
+            }
             ClockStep::Forward { length } => self.undo_step_back(length),
         }
     }
 
-    fn move_back(&mut self, length: Duration, right_until: SystemTime) {
+    /// Returns the time from which on the times have moved, by the new setting of the clock.
+    fn move_back(&mut self, length: Duration, right_until: SystemTime) -> SystemTime {
         let mut times = self.times_mut();
         times.sort_unstable();
         let mut moved_from = right_until;
@@ -33,7 +41,7 @@ impl Archive {
             *time = time.checked_sub(length).unwrap_or(*time);
             moved_from = moved_from.min(*time);
         }
-        self.last_step_back = Some(LastStepBack { length, moved_from });
+        moved_from
     }
 
     fn undo_step_back(&mut self, length: Duration) {
@@ -86,6 +94,7 @@ mod tests {
         ClockStep::Back {
             length: Duration::from_secs(seconds),
             right_until: at(right_until),
+            is_correction: false,
         }
     }
 
@@ -143,6 +152,22 @@ mod tests {
         let mut archive = restart(&archive);
         archive.follow_step(forward(1_000));
         assert_times(&archive, &[1_000, 3_900, 4_500, 5_020, 5_100]);
+    }
+
+    #[test]
+    fn a_clock_that_jumps_ahead_twice_leaves_the_times_between_the_jumps() {
+        let correction = |right_until| ClockStep::Back {
+            length: Duration::from_secs(1_000),
+            right_until: at(right_until),
+            is_correction: true,
+        };
+        let mut archive = Archive::default();
+        archive.follow_step(forward(1_000));
+        archive.follow_step(correction(2_000));
+        publish(&mut archive, &[3_000]);
+        archive.follow_step(forward(1_000));
+        archive.follow_step(correction(9_000));
+        assert_times(&archive, &[3_000]);
     }
 
     #[test]

@@ -36,11 +36,8 @@ impl Group {
     /// Corrects the times of the history after steps of the wall clock.
     pub(super) fn follow_clock(&mut self) {
         for step in self.settings.clock.steps_after(&mut self.clock_steps) {
-            let before = self.archive.last_step_back;
             self.archive.follow_step(step);
-            // No time moves without a change of the last step back.
-            let has_changed = self.archive.last_step_back != before;
-            self.is_unsaved |= has_changed && self.archive.model().is_some();
+            self.is_unsaved |= self.archive.model().is_some();
         }
     }
 }
