@@ -1,10 +1,14 @@
 //! Finds the backends that change under a delayed unit. Clusters and endpoints are never delayed, so old routes reach their new
 //! versions.
+//!
+//! Say the old routes send `/public` to `web`. A publication gives `web` the endpoints of the admin service and routes `/admin` there,
+//! and moves `/public` to the new cluster `site`. While the routes wait for `site`, `/public` reaches the admin service, which neither
+//! publication allows. So the unit gets an [`Obstacle`]. It gets none if both versions treat the requests for `web` alike.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use portolan_core::{Resource, ResourceSet, Snapshot};
+use portolan_core::{Name, Resource, ResourceSet, Snapshot};
 use portolan_references::loses_subset;
 use portolan_references::pieces::{Piece, Pieces, decides};
 
@@ -20,7 +24,7 @@ use crate::StepAsideReason::{self, BackendLeft, ClusterReplaced};
 pub(super) struct ReplacedBackends {
     all: Vec<(Piece, StepAsideReason)>,
     /// The first one that had a backend before. Only such a one counts for a previous version with unknown references.
-    reused: Option<Obstacle>,
+    first_reused: Option<Obstacle>,
 }
 
 /// Which old users of a replaced backend must not wait.
@@ -33,29 +37,23 @@ pub(super) enum Affected {
 }
 
 impl ReplacedBackends {
-    /// The clusters that are added, changed or removed at once for a client that `had` these, and the load assignments that keep
-    /// none of their endpoints, or none of a subset.
-    pub(super) fn of(
+    /// The clusters that are added, changed or removed at once for a client that has the `old_clusters`, and the load assignments
+    /// that keep none of their endpoints, or none of a subset.
+    pub(super) fn find(
         cx: &Context<'_>,
         clusters: &TypeChange<'_>,
-        had: &ResourceSet,
+        old_clusters: &ResourceSet,
         endpoints: Option<&TypeChange<'_>>,
     ) -> Self {
         let mut replaced = Self::default();
-        for name in clusters.to.diff_from(had).names() {
-            let can_stay = || clusters.from.held(name).is_some() && !cannot_stay(cx, name);
-            let is_replaced = match (clusters.to.get(name), clusters.client) {
-                // A cluster that was unknown to the server can return in the client's version.
-                (Some(cluster), Some(client)) if clusters.from.is_pending(name) => {
-                    !client.delivered().holds(cluster, client.subscription())
-                }
-                (Some(_), _) => true,
-                // A cluster whose removal is delayed continues to serve the old routes.
-                (None, _) => !can_stay(),
-            };
-            if is_replaced {
-                let cluster = Piece::whole(clusters.url(), name.clone());
-                replaced.add(cluster, ClusterReplaced, had.held(name).is_some());
+        for name in clusters.to.diff_from(old_clusters).names() {
+            if is_cluster_replaced(cx, clusters, name) {
+                let had_backend = old_clusters.held(name).is_some();
+                replaced.add(
+                    Piece::whole(clusters.url(), name.clone()),
+                    ClusterReplaced,
+                    had_backend,
+                );
             }
         }
         let Some(endpoints) = endpoints else {
@@ -63,17 +61,18 @@ impl ReplacedBackends {
         };
         for new in endpoints.diff.upserts() {
             if let Some(old) = endpoints.from.get(new.name())
-                && let Some(reason) = replacement(cx, old, new)
+                && let Some(reason) = endpoint_replacement(cx, old, new)
             {
-                replaced.add(Piece::of(new), reason, !cx.facts(old).is_empty());
+                let had_backend = !cx.facts(old).is_empty();
+                replaced.add(Piece::of(new), reason, had_backend);
             }
         }
         replaced
     }
 
-    fn add(&mut self, backend: Piece, reason: StepAsideReason, is_reused: bool) {
-        if is_reused && self.reused.is_none() {
-            self.reused = Some(Obstacle::by(reason, &backend.name));
+    fn add(&mut self, backend: Piece, reason: StepAsideReason, had_backend: bool) {
+        if had_backend && self.first_reused.is_none() {
+            self.first_reused = Some(Obstacle::by(reason, &backend.name));
         }
         self.all.push((backend, reason));
     }
@@ -87,83 +86,143 @@ impl ReplacedBackends {
         affected: Affected,
         units: &mut [Unit],
     ) {
-        let mut positions = BTreeMap::new();
-        for (position, unit) in units.iter().enumerate() {
-            positions.extend(unit.resources.iter().map(|key| (key.clone(), position)));
+        if self.all.is_empty() {
+            return;
         }
-        let units_of = |found: BTreeSet<Piece>| -> BTreeSet<usize> {
-            let found = found.iter().filter_map(|piece| positions.get(&piece.key()));
-            found.copied().collect()
-        };
-        let mut choosing = BTreeSet::new();
-        if !self.all.is_empty() {
-            // No cluster has this name, so these units change a route that can choose any cluster at run time.
-            let any = Piece::whole(cx.cluster_type.url(), "");
-            choosing = units_of(pieces.differences_for(&any));
-        }
+        let index = UnitIndex::new(units);
+        // No cluster has the empty name, so these units change a route that can choose any cluster at run time.
+        let any_cluster = Piece::whole(cx.cluster_type.url(), "");
+        let users_of_any = index.units_with(&pieces.differences_for(&any_cluster));
+
         for (backend, reason) in &self.all {
-            let mut users = units_of(pieces.old_users([backend.clone()]));
-            users.extend(&choosing);
+            let mut users = index.units_with(&pieces.old_users([backend.clone()]));
+            users.extend(&users_of_any);
+            // The comparison is expensive, so it runs only if a user needs it.
             let mut differing = None;
             for position in users {
                 let unit = &mut units[position];
                 if unit.obstacle.is_some() {
                     continue;
                 }
-                // `Pieces` only compares known versions of the types that decide about a request.
-                let is_comparable = affected == Affected::Differing
-                    && !unit.is_guessed
-                    && unit.keys().all(|(url, _)| decides(url));
-                let matters = !is_comparable
-                    || leads_into(cx, backend, unit)
-                    || differing
-                        .get_or_insert_with(|| units_of(pieces.differences_for(backend)))
-                        .contains(&position);
-                if matters {
-                    unit.obstacle = Some(Obstacle::by(*reason, &backend.name));
+                let can_compare = affected == Affected::Differing && is_comparable(unit);
+                if can_compare && !leads_into(cx, backend, unit) {
+                    let differing = differing
+                        .get_or_insert_with(|| index.units_with(&pieces.differences_for(backend)));
+                    if !differing.contains(&position) {
+                        // The old routes with the new backend do what the new configuration does, as after the restart of a pod.
+                        continue;
+                    }
                 }
+                unit.obstacle = Some(Obstacle::by(*reason, &backend.name));
             }
         }
+
         // A version with unknown references may use any backend that existed before.
-        let is_unknown = |(url, name): &Key| old.set(url).is_some_and(|set| set.is_pending(name));
-        for unit in units.iter_mut().filter(|unit| unit.obstacle.is_none()) {
-            if self.reused.is_some() && unit.keys().any(is_unknown) {
-                unit.obstacle.clone_from(&self.reused);
+        if let Some(obstacle) = &self.first_reused {
+            for unit in units {
+                if unit.obstacle.is_none() && has_unknown_version(unit, old) {
+                    unit.obstacle = Some(obstacle.clone());
+                }
             }
         }
     }
 }
 
-/// How a load assignment loses its meaning. Scaling and rolling updates do not count, because an endpoint stays.
-fn replacement(cx: &Context<'_>, old: &Resource, new: &Resource) -> Option<StepAsideReason> {
-    let (mut before, after) = cx.addresses(old).zip(cx.addresses(new))?;
+/// The position of each resource's unit.
+struct UnitIndex(BTreeMap<Key, usize>);
+
+impl UnitIndex {
+    fn new(units: &[Unit]) -> Self {
+        let mut positions = BTreeMap::new();
+        for (position, unit) in units.iter().enumerate() {
+            for key in &unit.resources {
+                positions.insert(key.clone(), position);
+            }
+        }
+        Self(positions)
+    }
+
+    /// The positions of the units that contain one of these pieces.
+    fn units_with(&self, pieces: &BTreeSet<Piece>) -> BTreeSet<usize> {
+        let positions = pieces.iter().filter_map(|piece| self.0.get(&piece.key()));
+        positions.copied().collect()
+    }
+}
+
+/// `Pieces` only compares known versions of the types that decide about a request.
+fn is_comparable(unit: &Unit) -> bool {
+    !unit.is_guessed && unit.keys().all(|(url, _)| decides(url))
+}
+
+fn has_unknown_version(unit: &Unit, old: &Snapshot) -> bool {
+    for (url, name) in unit.keys() {
+        if old.set(url).is_some_and(|set| set.is_pending(name)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether old routes reach another backend, or none, under the name of a cluster that is added, changed or removed.
+fn is_cluster_replaced(cx: &Context<'_>, clusters: &TypeChange<'_>, name: &Name) -> bool {
+    let Some(published) = clusters.to.get(name) else {
+        // A cluster whose removal is delayed continues to serve the old routes.
+        let can_stay = clusters.from.held(name).is_some() && !cannot_stay(cx, name);
+        return !can_stay;
+    };
+    if let Some(client) = clusters.client
+        && clusters.from.is_pending(name)
+    {
+        // The server did not know the client's version of the cluster, and the publication may have exactly that one.
+        return !client.has_version(published);
+    }
+    true
+}
+
+/// How a load assignment loses its meaning, if it does.
+fn endpoint_replacement(
+    cx: &Context<'_>,
+    old: &Resource,
+    new: &Resource,
+) -> Option<StepAsideReason> {
+    let mut before = cx.addresses(old)?;
+    let after = cx.addresses(new)?;
+    if before.is_empty() && after.is_empty() {
+        return None;
+    }
     if after.is_empty() {
-        return if before.is_empty() {
-            None
-        } else {
-            Some(BackendLeft)
-        };
+        return Some(BackendLeft);
     }
     before.sort_unstable();
-    if after
+    // Scaling and rolling updates keep an endpoint, so the backend is the same service.
+    let keeps_endpoint = after
         .iter()
-        .all(|address| before.binary_search(address).is_err())
-    {
+        .any(|address| before.binary_search(address).is_ok());
+    if !keeps_endpoint {
         return Some(ClusterReplaced);
     }
-    let mut clusters = cx.referrers_of(new.type_url(), new.name());
-    let loses =
-        clusters.any(|cluster| loses_subset(&cluster.resource().body(), &old.body(), &new.body()));
-    if loses { Some(BackendLeft) } else { None }
+    // An old route can select a subset, such as `version: v1`, whose last endpoint has left.
+    for cluster in cx.referrers_of(new.type_url(), new.name()) {
+        if loses_subset(&cluster.resource().body(), &old.body(), &new.body()) {
+            return Some(BackendLeft);
+        }
+    }
+    None
 }
 
 /// Whether the new version of a backend passes requests to an internal listener that would wait with the unit.
 fn leads_into(cx: &Context<'_>, backend: &Piece, unit: &Unit) -> bool {
-    let published = cx.target.set(&backend.type_url);
-    let published = published.and_then(|set| set.get(&backend.name));
-    let mut references = published
-        .iter()
-        .flat_map(|resource| cx.facts(resource).references());
-    references
-        .any(|reference| unit.has_member(&(reference.target().clone(), reference.name().clone())))
+    let Some(published) = cx
+        .target
+        .set(&backend.type_url)
+        .and_then(|set| set.get(&backend.name))
+    else {
+        return false;
+    };
+    for reference in cx.facts(published).references() {
+        if unit.has_member(&(reference.target().clone(), reference.name().clone())) {
+            return true;
+        }
+    }
+    false
 }

@@ -1,26 +1,30 @@
 //! Remembers the configuration that a client keeps if it NACKs a change, so that the repair can wait for its clusters.
 //!
-//! A plan starts from the last permitted snapshot. After a NACK, the client has an earlier version of a resource instead. If
-//! it took other changes of the same unit, it combines two configurations, and the repair must not wait. If the resource was
-//! the only change, the client still has a configuration that was published, and a wait invents nothing.
+//! A plan starts from the last permitted snapshot. After a NACK, the client has an earlier version of a resource instead. Say
+//! publication 2 has an invalid route configuration `main`, and publication 3 repairs it with a route to a new cluster:
+//!
+//! | publication 2 changes | the client has | the repair |
+//! |---|---|---|
+//! | only `main` | publication 1, the *baseline* | waits, which invents nothing |
+//! | `main` and its listener | the new listener with the old `main`, which was never published | is sent at once |
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use portolan_core::{Name, Resource, ResourceSet, Snapshot};
+use portolan_core::{Resource, ResourceSet, Snapshot};
 use portolan_references::pieces::Pieces;
 
-use super::ClientState;
 use super::backends::{Affected, ReplacedBackends};
-use super::changes::TypeChange;
+use super::changes::{TypeChange, is_subscribed, snapshot_before};
+use super::client_state::ClientState;
 use super::context::{Context, clusters_of, may_refer};
 use super::plan::Key;
-use super::units::{Knowledge, Obstacle, Unit, divide, is_subscribed, previous};
+use super::units::{Knowledge, Obstacle, Unit, divide};
 use crate::StepAsideReason;
 
 /// How many resources can change repeatedly beside a NACK before the baseline is forgotten.
-const MAX_OVERTAKEN: usize = 64;
+const MAX_CHANGED_AGAIN: usize = 64;
 
 /// The last snapshot of which the client took all referrers.
 #[derive(Debug, Default)]
@@ -32,39 +36,33 @@ pub(super) enum Baseline {
     Earlier(Box<Earlier>),
 }
 
-#[derive(Debug)]
-pub(super) struct Earlier {
-    snapshot: Snapshot,
-    /// The resources of which the client may have a version between this snapshot and the permitted one.
-    overtaken: BTreeSet<Key>,
-}
-
 impl Baseline {
     /// Follows a plan that permits `after` in place of `before`.
     pub(super) fn note_plan(&mut self, cx: &Context<'_>, before: &Snapshot, after: &Snapshot) {
-        let mut changed = cx.referrers().filter_map(|client| {
-            let (from, to) = before.set(client.url()).zip(after.set(client.url()))?;
-            if from.id() == to.id() {
-                return None;
-            }
-            Some((client, from, to))
-        });
         match self {
-            Self::Permitted if changed.next().is_some() => {
-                *self = Self::Earlier(Box::new(Earlier {
-                    snapshot: before.clone(),
-                    overtaken: BTreeSet::new(),
-                }));
+            Self::Unknown => {}
+            Self::Permitted => {
+                // The client may NACK this change, and then stays at `before`.
+                if cx
+                    .referrers()
+                    .any(|client| changed_sets(client, before, after).is_some())
+                {
+                    *self = Self::Earlier(Box::new(Earlier {
+                        snapshot: before.clone(),
+                        changed_again: BTreeSet::new(),
+                    }));
+                }
             }
             Self::Earlier(earlier) => {
-                for (client, from, to) in changed {
-                    earlier.note_change(client, from, to);
+                for client in cx.referrers() {
+                    if let Some((from, to)) = changed_sets(client, before, after) {
+                        earlier.note_change(client, from, to);
+                    }
                 }
-                if earlier.overtaken.len() > MAX_OVERTAKEN {
+                if earlier.is_over_limit() {
                     *self = Self::Unknown;
                 }
             }
-            _ => {}
         }
     }
 
@@ -73,99 +71,152 @@ impl Baseline {
         if matches!(self, Self::Permitted) {
             return;
         }
-        let Some(clusters) = clusters_of(client).map(ClientState::resource_type) else {
+        let Some(clusters) = clusters_of(client) else {
             return;
         };
-        let has_taken = |state: &dyn ClientState| {
-            let is_used = |name: &Name| state.uses_previous(name);
-            state.oldest_in_flight().is_none() && !state.unreplaced().names().iter().any(is_used)
-        };
-        let mut referrers = client
-            .iter()
-            .filter(|state| may_refer(state.resource_type(), clusters));
-        if referrers.all(|state| has_taken(state)) {
-            *self = Self::Permitted;
+        for state in client {
+            if may_refer(state.resource_type(), clusters.resource_type()) && !has_taken_all(state) {
+                return;
+            }
         }
+        *self = Self::Permitted;
     }
 
     /// Marks the units with a NACKed resource, unless the client has their baseline and that still works.
-    pub(super) fn mark(&self, cx: &Context<'_>, sent: Option<&Snapshot>, units: &mut [Unit]) {
+    pub(super) fn mark(&self, cx: &Context<'_>, permitted: Option<&Snapshot>, units: &mut [Unit]) {
         if units.iter().all(|unit| unit.nacked.is_empty()) {
             return;
         }
-        let intact = match (self, sent) {
-            (Self::Earlier(earlier), Some(sent)) => earlier.intact(cx, sent).unwrap_or_default(),
-            _ => BTreeSet::new(),
-        };
+        let mut intact = BTreeSet::new();
+        if let Self::Earlier(earlier) = self
+            && let Some(permitted) = permitted
+        {
+            intact = earlier.intact(cx, permitted);
+        }
         for unit in units {
-            let cause = match unit.nacked.as_slice() {
-                [key] if intact.contains(key) => None,
-                // Of several resources in a NACKed response, the client may have taken some.
-                nacked => nacked.first(),
+            let Some(key @ (_, name)) = unit.nacked.first() else {
+                continue;
             };
-            if let Some((_, name)) = cause {
+            // Of several resources in a NACKed response, the client may have taken some.
+            let has_baseline = unit.nacked.len() == 1 && intact.contains(key);
+            if !has_baseline {
                 unit.obstacle = Some(Obstacle::by(StepAsideReason::Nacked, name));
             }
         }
     }
 }
 
+/// A baseline from before the last permitted snapshot.
+#[derive(Debug)]
+pub(super) struct Earlier {
+    snapshot: Snapshot,
+    /// The resources of which the client may have a version between this snapshot and the permitted one.
+    changed_again: BTreeSet<Key>,
+}
+
 impl Earlier {
+    fn is_over_limit(&self) -> bool {
+        self.changed_again.len() > MAX_CHANGED_AGAIN
+    }
+
     fn note_change(&mut self, client: &dyn ClientState, from: &ResourceSet, to: &ResourceSet) {
-        let diff = to.diff_from(from);
         let baseline = self.snapshot.set(client.url());
-        let again = diff.names().filter(|name| {
-            let baseline_version = baseline
-                .and_then(|set| set.entry(name))
-                .map(Resource::version);
-            let has_changed_before = baseline_version != from.entry(name).map(Resource::version);
+        for name in to.diff_from(from).names() {
+            let in_baseline = baseline.and_then(|set| set.entry(name));
+            let has_changed_before =
+                in_baseline.map(Resource::version) != from.entry(name).map(Resource::version);
             // A client that NACKed the earlier change still has the baseline.
-            has_changed_before && !client.uses_previous(name)
-        });
-        let keys = again.map(|name| (client.url().clone(), name.clone()));
-        self.overtaken.extend(keys.take(MAX_OVERTAKEN + 1));
+            if has_changed_before && !client.uses_previous(name) {
+                self.changed_again
+                    .insert((client.url().clone(), name.clone()));
+                if self.is_over_limit() {
+                    return;
+                }
+            }
+        }
     }
 
     /// The NACKed resources that are the only change of their unit which reached the client, and whose previous version has
     /// the same clusters in the newest publication.
-    fn intact(&self, cx: &Context<'_>, sent: &Snapshot) -> Option<BTreeSet<Key>> {
-        let had = |url| self.snapshot.set(url).cloned();
-        let clusters = TypeChange::of(cx, cx.clusters()?, Some(sent))?;
-        let endpoints =
-            had(cx.endpoint_type).and_then(|had| TypeChange::new(cx, cx.endpoint_type, had));
-        let replaced = ReplacedBackends::of(
-            cx,
-            &clusters,
-            &had(cx.cluster_type.url())?,
-            endpoints.as_ref(),
-        );
-        // The units of the NACKed change, not those of its repair.
+    fn intact(&self, cx: &Context<'_>, permitted: &Snapshot) -> BTreeSet<Key> {
+        let mut intact = BTreeSet::new();
+        let Some(replaced) = self.replaced_backends(cx, permitted) else {
+            return intact;
+        };
+
+        // These are the units of the NACKed change, from the baseline to the permitted snapshot, and not those of its repair.
         let cx = &Context {
-            target: sent,
+            target: permitted,
             types: cx.types.clone(),
             ..*cx
         };
-        let since = |client: &dyn ClientState| {
-            TypeChange::new(cx, client.url(), self.snapshot.set(client.url())?.clone())
-        };
-        let changes: Vec<_> = cx.referrers().filter_map(since).collect();
-        let old = previous(cx, &changes);
-        let pieces = Pieces::new(&old, sent, cx.config.references());
+        let mut changes = Vec::new();
+        for client in cx.referrers() {
+            if let Some(set) = self.snapshot.set(client.url()) {
+                changes.extend(TypeChange::new(cx, client.url(), set.clone()));
+            }
+        }
+        let old = snapshot_before(cx, &changes);
+        let pieces = Pieces::new(&old, permitted, cx.config.references());
         let mut units = divide(cx, &pieces, &changes, Knowledge::Complete, false);
         // The repair is a third version, which this comparison does not see.
         replaced.mark(cx, &pieces, &old, Affected::All, &mut units);
-        let mut intact = BTreeSet::new();
+
         for unit in &units {
-            let [key] = unit.nacked.as_slice() else {
+            let [nacked] = unit.nacked.as_slice() else {
                 continue;
             };
-            let is_only_change = unit
+            let took_other_change = unit
                 .keys()
-                .all(|other| other == key || !is_subscribed(&changes, other));
-            if is_only_change && unit.obstacle.is_none() && !self.overtaken.contains(key) {
-                intact.insert(key.clone());
+                .any(|key| key != nacked && is_subscribed(&changes, key));
+            if !took_other_change && unit.obstacle.is_none() && !self.changed_again.contains(nacked)
+            {
+                intact.insert(nacked.clone());
             }
         }
-        Some(intact)
+        intact
     }
+
+    /// The backends that differ between the baseline and the newest publication, or `None` if the client's clusters are unknown.
+    fn replaced_backends(
+        &self,
+        cx: &Context<'_>,
+        permitted: &Snapshot,
+    ) -> Option<ReplacedBackends> {
+        let clusters = TypeChange::of_requested(cx, cx.clusters()?, Some(permitted))?;
+        let endpoints = match self.snapshot.set(cx.endpoint_type) {
+            Some(old_endpoints) => TypeChange::new(cx, cx.endpoint_type, old_endpoints.clone()),
+            None => None,
+        };
+        let old_clusters = self.snapshot.set(cx.cluster_type.url())?;
+        Some(ReplacedBackends::find(
+            cx,
+            &clusters,
+            old_clusters,
+            endpoints.as_ref(),
+        ))
+    }
+}
+
+/// The sets of the client's type in two snapshots, if they differ.
+fn changed_sets<'a>(
+    client: &dyn ClientState,
+    before: &'a Snapshot,
+    after: &'a Snapshot,
+) -> Option<(&'a ResourceSet, &'a ResourceSet)> {
+    let from = before.set(client.url())?;
+    let to = after.set(client.url())?;
+    if from.id() == to.id() {
+        return None;
+    }
+    Some((from, to))
+}
+
+/// Whether the client has answered all responses of a type, and uses no previous version because of a NACK.
+fn has_taken_all(client: &dyn ClientState) -> bool {
+    if client.oldest_in_flight().is_some() {
+        return false;
+    }
+    let nacked = client.unreplaced().names();
+    !nacked.iter().any(|name| client.uses_previous(name))
 }

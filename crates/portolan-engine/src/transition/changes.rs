@@ -6,16 +6,24 @@ use alloc::vec::Vec;
 
 use portolan_core::{Diff, Name, NewReference, ResourceSet, ResourceType, Snapshot, TypeUrl};
 
-use super::ClientState;
+use super::client_state::ClientState;
 use super::context::Context;
 use super::plan::Key;
 use crate::subscription::Subscription;
+
+/// The changes that one plan has to order.
+pub(super) struct ChangedTypes<'a> {
+    pub(super) clusters: TypeChange<'a>,
+    /// The types that may refer to clusters. Requested types come first, in rank order.
+    pub(super) referrers: Vec<TypeChange<'a>>,
+}
 
 /// The change of a type from the last permitted resources to the published ones.
 pub(super) struct TypeChange<'a> {
     pub(super) resource_type: ResourceType,
     /// `None` if the client has not requested the type yet.
     pub(super) client: Option<&'a dyn ClientState>,
+    /// A pending entry is a resource that a reconnected client has in a version which the server does not know.
     pub(super) from: ResourceSet,
     pub(super) to: &'a ResourceSet,
     pub(super) diff: Arc<Diff>,
@@ -35,24 +43,21 @@ impl<'a> TypeChange<'a> {
     }
 
     /// The change of a requested type, if the client's previous resources are known.
-    pub(super) fn of(
+    pub(super) fn of_requested(
         cx: &Context<'a>,
         client: &dyn ClientState,
         permitted: Option<&Snapshot>,
     ) -> Option<Self> {
-        Self::new(cx, client.url(), previous(client, permitted)?)
+        Self::new(cx, client.url(), previous_set(client, permitted)?)
     }
 
     /// The change of the load assignments, even if the client has not requested them on this stream.
     pub(super) fn of_endpoints(cx: &Context<'a>, permitted: Option<&Snapshot>) -> Option<Self> {
-        match cx.endpoints() {
-            Some(client) => Self::of(cx, client, permitted),
-            None => Self::new(
-                cx,
-                cx.endpoint_type,
-                permitted?.set(cx.endpoint_type)?.clone(),
-            ),
+        if let Some(client) = cx.endpoints() {
+            return Self::of_requested(cx, client, permitted);
         }
+        let from = permitted?.set(cx.endpoint_type)?;
+        Self::new(cx, cx.endpoint_type, from.clone())
     }
 
     /// The change of a requested type that may refer to clusters.
@@ -63,7 +68,7 @@ impl<'a> TypeChange<'a> {
     ) -> Option<Self> {
         let to = cx.target.set(client.url())?;
         // The published resources do not count as changes for a new client.
-        let from = previous(client, permitted).unwrap_or_else(|| to.clone());
+        let from = previous_set(client, permitted).unwrap_or_else(|| to.clone());
         Self::new(cx, client.url(), as_sent(client, from, to))
     }
 
@@ -78,10 +83,16 @@ impl<'a> TypeChange<'a> {
     /// Whether the resource with this name is added, changed or removed.
     pub(super) fn changes(&self, name: &Name) -> bool {
         let upserts = self.diff.upserts();
-        upserts
-            .binary_search_by(|resource| resource.name().cmp(name))
-            .is_ok()
-            || self.diff.removals().binary_search(name).is_ok()
+        let position = upserts.binary_search_by(|resource| resource.name().cmp(name));
+        position.is_ok() || self.removes(name)
+    }
+
+    pub(super) fn removes(&self, name: &Name) -> bool {
+        self.diff.removals().binary_search(name).is_ok()
+    }
+
+    pub(super) fn has_removals(&self) -> bool {
+        !self.diff.removals().is_empty()
     }
 
     /// Whether the client is subscribed to the published resource with this name.
@@ -115,16 +126,33 @@ impl<'a> TypeChange<'a> {
         name: &Name,
     ) -> BTreeSet<Name> {
         let mut found = BTreeSet::new();
-        let mut next = Vec::from_iter(self.from.get(name));
-        while let Some(resource) = next.pop() {
-            for name in cx.facts(resource).references_to(clusters.url()) {
-                if found.insert(name.clone()) {
-                    next.extend(clusters.from.get(name));
+        let mut unvisited = Vec::from_iter(self.from.get(name));
+        while let Some(resource) = unvisited.pop() {
+            for cluster in cx.facts(resource).references_to(clusters.url()) {
+                if found.insert(cluster.clone()) {
+                    unvisited.extend(clusters.from.get(cluster));
                 }
             }
         }
         found
     }
+}
+
+/// Whether the client is subscribed to the previous or the published version of a resource.
+pub(super) fn is_subscribed(changes: &[TypeChange<'_>], (url, name): &Key) -> bool {
+    let mut of_type = changes.iter().filter(|change| change.url() == url);
+    of_type.any(|change| change.is_subscribed(name) || change.was_subscribed(name))
+}
+
+/// The publication without these changes.
+pub(super) fn snapshot_before<'a>(
+    cx: &Context<'_>,
+    changes: impl IntoIterator<Item = &'a TypeChange<'a>>,
+) -> Snapshot {
+    let sets = changes
+        .into_iter()
+        .map(|change| (change.url().clone(), change.from.clone()));
+    cx.target.with_sets(sets)
 }
 
 /// Whether `to` still has the resources of `from` that the client may need.
@@ -138,45 +166,73 @@ pub(super) fn keeps_needed(
     from: &ResourceSet,
     to: &ResourceSet,
 ) -> bool {
-    const MAX_NAMES: usize = 64;
-    const RESOURCES_PER_NAME: usize = 32;
-    let is_sparse = |subscription: &&Subscription| {
-        !subscription.is_wildcard()
-            && subscription.len() <= MAX_NAMES.min(from.len() / RESOURCES_PER_NAME)
-            && from.len() >= RESOURCES_PER_NAME
-            && !subscription.matches_identifiers_of([from])
-    };
     let state = client
         .iter()
         .find(|state| state.resource_type().url() == url);
-    let Some(subscription) = state.map(ClientState::subscription).filter(is_sparse) else {
+    let Some(subscription) = state.map(ClientState::subscription) else {
         return to.keeps_all_of(from);
     };
-    let is_kept = |name: &Name| to.entry(name).is_some() || from.held(name).is_none();
-    subscription.names().iter().all(is_kept)
+    if !names_few_of(subscription, from) {
+        return to.keeps_all_of(from);
+    }
+    for name in subscription.names().iter() {
+        let is_removed = to.entry(name).is_none() && from.held(name).is_some();
+        if is_removed {
+            return false;
+        }
+    }
+    true
+}
+
+/// Whether a subscription covers only a few resources of a large set, and each of them by its own name.
+#[inline]
+fn names_few_of(subscription: &Subscription, set: &ResourceSet) -> bool {
+    const MAX_NAMES: usize = 64;
+    const RESOURCES_PER_NAME: usize = 32;
+    !subscription.is_wildcard()
+        && subscription.len() <= MAX_NAMES.min(set.len() / RESOURCES_PER_NAME)
+        && set.len() >= RESOURCES_PER_NAME
+        && !subscription.matches_identifiers_of([set])
 }
 
 /// The last permitted set of a type, or else the last delivered one.
-fn previous(client: &dyn ClientState, permitted: Option<&Snapshot>) -> Option<ResourceSet> {
-    let permitted = permitted.and_then(|permitted| permitted.set(client.url()));
-    permitted.or_else(|| client.delivered().base()).cloned()
+fn previous_set(client: &dyn ClientState, permitted: Option<&Snapshot>) -> Option<ResourceSet> {
+    if let Some(permitted) = permitted
+        && let Some(set) = permitted.set(client.url())
+    {
+        return Some(set.clone());
+    }
+    client.delivered().base().cloned()
 }
 
-/// Corrects the last permitted set for resources that were removed before their newest version was sent. The client
-/// continues to use the version that it has, so the result contains that version, or none if the client has none.
+/// Corrects the last permitted set for resources that were removed before their newest version was sent.
+///
+/// Say the client has version 1 of a listener. Version 2 is permitted, but waits for the ACK of an earlier response, and then a
+/// publication removes the listener. The clusters of version 1 must stay while it drains, and those of version 2 need not.
 fn as_sent(client: &dyn ClientState, permitted: ResourceSet, to: &ResourceSet) -> ResourceSet {
     let Some(sent) = client.delivered().base() else {
         return permitted;
     };
-    let is_delivered = |set: &ResourceSet, name: &Name| {
-        let resource = set.get(name);
-        resource.is_some_and(|r| client.delivered().holds(r, client.subscription()))
-    };
-    let diff = to.diff_from(&permitted);
-    let removed = diff.removals().iter().cloned();
-    let unsent = removed.filter(|name| !is_delivered(&permitted, name));
-    let (older, mut new): (Vec<_>, Vec<_>) = unsent.partition(|name| is_delivered(sent, name));
-    // A client that subscribes by name may have a resource that refers to this one, and request it soon.
-    new.retain(|name| client.is_wildcard() && permitted.contains(name) && !client.has(name));
-    permitted.keeping(sent, &older).keeping(to, &new)
+    let mut has_older_version = Vec::new();
+    let mut never_sent = Vec::new();
+    for name in to.diff_from(&permitted).removals() {
+        if was_delivered(client, &permitted, name) {
+            continue;
+        }
+        if was_delivered(client, sent, name) {
+            has_older_version.push(name.clone());
+        } else if client.is_wildcard() && permitted.contains(name) && !client.has(name) {
+            // Only for a wildcard. A client that subscribes by name may have a resource that refers to this one, and request it soon.
+            never_sent.push(name.clone());
+        }
+    }
+    permitted
+        .keeping(sent, &has_older_version)
+        .keeping(to, &never_sent)
+}
+
+/// Whether the client was sent the version that a resource has in `set`.
+fn was_delivered(client: &dyn ClientState, set: &ResourceSet, name: &Name) -> bool {
+    set.get(name)
+        .is_some_and(|resource| client.has_version(resource))
 }

@@ -1,6 +1,6 @@
 use alloc::vec::Vec;
 
-use portolan_core::{Name, ResourceSet, ResourceType, TypeUrl};
+use portolan_core::{Name, Resource, ResourceSet, ResourceType, TypeUrl};
 
 use crate::Nonce;
 use crate::client::{Delivered, NackedBatches};
@@ -37,7 +37,7 @@ pub(crate) trait ClientState {
     fn unreplaced(&self) -> &NackedBatches;
 }
 
-/// The progress of a resource to the client.
+/// The progress of a resource to the client. The order matters: the status of several resources is their minimum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Status {
     Nacked,
@@ -59,7 +59,16 @@ impl dyn ClientState + '_ {
     /// Whether the client is subscribed to a resource, by its name or by another identifier that it has in `set`.
     pub(super) fn subscribes(&self, set: &ResourceSet, name: &Name) -> bool {
         let subscription = self.subscription();
-        subscription.covers_name(name) || set.get(name).is_some_and(|r| subscription.covers(r))
+        if subscription.covers_name(name) {
+            return true;
+        }
+        set.get(name)
+            .is_some_and(|resource| subscription.covers(resource))
+    }
+
+    /// Whether the client was sent this version of a resource.
+    pub(super) fn has_version(&self, resource: &Resource) -> bool {
+        self.delivered().holds(resource, self.subscription())
     }
 
     /// Whether the client was sent any version of a resource.
@@ -74,7 +83,12 @@ impl dyn ClientState + '_ {
 
     /// Whether the client still uses the previous version of a resource, because it NACKed the replacement.
     pub(super) fn uses_previous(&self, name: &Name) -> bool {
-        let sent = || self.delivered().base().cloned().unwrap_or_default();
-        self.unreplaced().contains(name) && self.subscribes(&sent(), name)
+        if !self.unreplaced().contains(name) {
+            return false;
+        }
+        match self.delivered().base() {
+            Some(sent) => self.subscribes(sent, name),
+            None => self.subscription().covers_name(name),
+        }
     }
 }

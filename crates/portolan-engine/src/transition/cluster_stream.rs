@@ -17,7 +17,7 @@ use core::time::Duration;
 use portolan_core::{Resource, ResourceSet};
 
 use super::context::Context;
-use super::resume::RESUME_TIME;
+use super::times::RESUME_TIME;
 
 /// The source of a client's clusters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,33 +31,72 @@ pub(super) enum ClusterStream {
     Elsewhere,
 }
 
-/// The wait for the request of clusters, while their stream is [unknown](ClusterStream::Unknown).
+/// The knowledge of one stream about the request for clusters.
+#[derive(Debug, Default)]
+pub(super) struct ClusterRequest {
+    stream: ClusterStream,
+    /// Only while the stream of clusters is [unknown](ClusterStream::Unknown).
+    awaited: Option<Box<Awaited>>,
+}
+
 #[derive(Debug)]
-pub(super) struct AwaitedRequest {
+struct Awaited {
     since: Duration,
     /// The published clusters at that time.
     clusters: ResourceSet,
 }
 
-impl AwaitedRequest {
-    pub(super) fn start(cx: &Context<'_>) -> Box<Self> {
-        let clusters = cx.target.set(cx.cluster_type.url());
-        Box::new(Self {
-            since: cx.now,
-            clusters: clusters.cloned().unwrap_or_default(),
-        })
+impl ClusterRequest {
+    pub(super) fn stream(&self) -> ClusterStream {
+        self.stream
+    }
+
+    /// Takes the answer of the previous stream.
+    pub(super) fn restore(&mut self, stream: ClusterStream) {
+        self.stream = stream;
+    }
+
+    pub(super) fn note_requested(&mut self) {
+        self.stream = ClusterStream::Requested;
+        self.awaited = None;
+    }
+
+    pub(super) fn note_elsewhere(&mut self) {
+        self.stream = ClusterStream::Elsewhere;
+        self.awaited = None;
+    }
+
+    /// Whether the server waits for a request that may never come.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.awaited.is_some()
+    }
+
+    /// Starts the wait for the request, unless it is running.
+    pub(super) fn start_waiting(&mut self, cx: &Context<'_>) {
+        if self.awaited.is_none() {
+            self.awaited = Some(Box::new(Awaited {
+                since: cx.now,
+                clusters: cx.published_clusters().cloned().unwrap_or_default(),
+            }));
+        }
     }
 
     /// Whether a warming Envoy would have requested clusters by now.
     pub(super) fn is_overdue(&self, cx: &Context<'_>) -> bool {
-        cx.has_passed(self.since, cx.times.max_update_delay())
+        let Some(awaited) = &self.awaited else {
+            return false;
+        };
+        cx.has_passed(awaited.since, cx.times.max_update_delay())
     }
 
-    /// Whether a cluster is older than the change that now refers to it, so that the client probably has it.
+    /// Whether a cluster is older than the change that now refers to it, so that the client probably has it from elsewhere.
     pub(super) fn is_older_than_change(&self, cx: &Context<'_>, cluster: &Resource) -> bool {
+        let Some(awaited) = &self.awaited else {
+            return false;
+        };
         // The changes of the first second were published while the client was disconnected.
-        let is_later_change = cx.has_passed(self.since, RESUME_TIME);
-        let before = self.clusters.get(cluster.name());
+        let is_later_change = cx.has_passed(awaited.since, RESUME_TIME);
+        let before = awaited.clusters.get(cluster.name());
         is_later_change && before.is_some_and(|before| before.same_content(cluster))
     }
 }

@@ -2,9 +2,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Draining, Facts, Name, Referrer, Resource, ResourceType, Snapshot, TypeUrl};
+use portolan_core::{
+    Draining, Facts, Name, Referrer, Resource, ResourceSet, ResourceType, Snapshot, TypeUrl,
+};
 
-use super::{ClientState, SafeTimes};
+use super::client_state::ClientState;
+use super::times::SafeTimes;
 use crate::{Nonce, SessionConfig};
 
 /// The inputs of one decision of the planner.
@@ -12,6 +15,7 @@ pub(super) struct Context<'a> {
     pub(super) config: &'a SessionConfig,
     pub(super) times: &'a SafeTimes,
     pub(super) now: Duration,
+    /// The newest publication.
     pub(super) target: &'a Snapshot,
     pub(super) cluster_type: &'a ResourceType,
     pub(super) endpoint_type: &'a TypeUrl,
@@ -45,12 +49,37 @@ impl<'a> Context<'a> {
         self.types.iter().copied().find(|state| state.url() == url)
     }
 
+    /// The client's clusters, if it has requested them on this stream.
     pub(super) fn clusters(&self) -> Option<&'a dyn ClientState> {
         self.requested(self.cluster_type.url())
     }
 
+    /// The client's load assignments, if it has requested them on this stream.
     pub(super) fn endpoints(&self) -> Option<&'a dyn ClientState> {
         self.requested(self.endpoint_type)
+    }
+
+    pub(super) fn published_clusters(&self) -> Option<&'a ResourceSet> {
+        self.target.set(self.cluster_type.url())
+    }
+
+    pub(super) fn published_endpoints(&self) -> Option<&'a ResourceSet> {
+        self.target.set(self.endpoint_type)
+    }
+
+    /// The set of clusters that this stream sent last.
+    pub(super) fn sent_clusters(&self) -> Option<&'a ResourceSet> {
+        self.clusters()?.delivered().base()
+    }
+
+    /// Whether the client has requested all clusters, as Envoy does.
+    pub(super) fn has_cluster_wildcard(&self) -> bool {
+        self.clusters()
+            .is_some_and(|clusters| clusters.is_wildcard())
+    }
+
+    pub(super) fn route_type(&self) -> Option<&'a TypeUrl> {
+        self.config.type_with(Draining::KeepsSubscription)
     }
 
     pub(super) fn listener_type(&self) -> Option<&'a TypeUrl> {
@@ -108,8 +137,17 @@ impl<'a> Context<'a> {
     }
 }
 
+/// Clusters are the type whose children, the endpoints, are re-sent after a change.
 pub(super) fn is_cluster(resource_type: &ResourceType) -> bool {
     resource_type.resent_child().is_some()
+}
+
+/// The registered type of clusters.
+pub(super) fn cluster_type(config: &SessionConfig) -> Option<&ResourceType> {
+    config
+        .types()
+        .iter()
+        .find(|candidate| is_cluster(candidate))
 }
 
 /// The client's clusters, if it has requested them.

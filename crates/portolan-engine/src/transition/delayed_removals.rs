@@ -1,17 +1,25 @@
 //! Delays the removal of clusters and their endpoints while the client may have resources that refer to them.
+//!
+//! Say a publication removes `v1`, and moves the route configuration `main` from there to `v2`. With the default times:
+//!
+//! | time | event | `v1` stays because of | deadline |
+//! |---|---|---|---|
+//! | 0 s | `main` waits for `v2`. | the old `main`, one of the [`KeptReferrers`] | none |
+//! | 1 s | The new `main` is permitted. | the old `main`, one of the [`FormerUsers`] | 61 s, for a silent client |
+//! | 2 s | The client ACKs `main`. | requests that are still running | 7 s, the end of the grace period |
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Name, Referrer, ResourceSet};
+use portolan_core::{Name, ResourceSet};
 
-use super::Status;
 use super::changes::TypeChange;
+use super::client_state::Status;
+use super::clocks::{PreviousStream, RemovalClock};
 use super::context::Context;
 use super::former_users::{FormerUsers, Usage};
-use super::plan::{Details, Key, Plan};
-use super::waits::RemovalClock;
+use super::plan::{Plan, RemovalDetails};
 use crate::{RemovalDelay, RemovalDelayEnd};
 
 /// How often a removed cluster is re-sent. The client NACKs it again if the response also has a new invalid cluster.
@@ -21,56 +29,8 @@ const MAX_RESENDS: u8 = 4;
 #[derive(Debug, Default)]
 pub(super) struct DelayedRemovals {
     clusters: BTreeMap<Name, Removal>,
+    /// Sorted.
     endpoints: Vec<Name>,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Removal {
-    clock: RemovalClock,
-    /// A [holder](Holders) referred to the cluster at the last plan. The grace period starts when there is none.
-    is_held: bool,
-    /// `None` while a holder or a NACK delays the removal.
-    deadline: Option<Duration>,
-    /// How often the cluster was re-sent so that the client lists it.
-    resends: u8,
-    /// The reason and the deadline in the last event.
-    shown: Option<Details>,
-}
-
-/// The resources that the client keeps although the publication changes or removes them.
-#[derive(Debug, Default)]
-pub(super) struct Holders {
-    /// The clusters to which they refer.
-    pub(super) clusters: BTreeSet<Name>,
-    /// The references of one of them are unknown.
-    pub(super) is_unknown: bool,
-    /// The client reconnects, and may have resources that it has not requested yet.
-    pub(super) resumes: bool,
-    /// Its clusters from the previous stream, if they are known. Unrequested resources can use no others.
-    pub(super) earlier: Option<ResourceSet>,
-    /// Some of them belong to a delayed unit, and not to a draining listener.
-    pub(super) is_changing: bool,
-}
-
-/// Whether a removed cluster must not stay, even if the client uses it.
-///
-/// If the publication still refers to the cluster, the publisher wants it to be unreachable. If the client NACKed the cluster,
-/// it would NACK each further response with it.
-pub(super) fn cannot_stay(cx: &Context<'_>, name: &Name) -> bool {
-    let Some(clusters) = cx.clusters() else {
-        return false;
-    };
-    let is_used = |referrer: Referrer<'_>| {
-        let (url, resource) = (referrer.type_url(), referrer.resource());
-        let is_subscribed = cx
-            .requested(url)
-            .is_some_and(|client| client.subscription().covers(resource));
-        let will_subscribe =
-            || clusters.is_wildcard() && cx.referrers_of(url, resource.name()).next().is_some();
-        referrer.reference().is_needed() && (is_subscribed || will_subscribe())
-    };
-    clusters.status(name, None) == Status::Nacked
-        || cx.referrers_of(clusters.url(), name).any(is_used)
 }
 
 impl DelayedRemovals {
@@ -91,9 +51,9 @@ impl DelayedRemovals {
             .map(|(name, removal)| (name, removal.clock))
     }
 
-    /// Ends the delays of all clusters.
+    /// Ends all delays.
     pub(super) fn clear(&mut self, cx: &Context<'_>, why: RemovalDelayEnd, plan: &mut Plan) {
-        let names = core::mem::take(&mut self.clusters).into_keys().collect();
+        let names = core::mem::take(self).clusters.into_keys().collect();
         plan.removal_ended(cx.cluster_type.url(), names, why);
     }
 
@@ -102,31 +62,38 @@ impl DelayedRemovals {
         &mut self,
         cx: &Context<'_>,
         change: &TypeChange<'_>,
-        holders: &Holders,
-        users: &FormerUsers,
-        restored: &BTreeMap<Key, RemovalClock>,
+        kept: &KeptReferrers<'_>,
+        former_users: &FormerUsers,
+        previous_stream: &PreviousStream,
         plan: &mut Plan,
     ) {
         let url = change.url();
-        let removed = change.diff.removals();
-        let previous = core::mem::take(&mut self.clusters);
-        let unknown = users.usage(cx, None, Usage::default());
+        let last_plan = core::mem::take(&mut self.clusters);
+        let unknown_users = former_users.unknown_usage(cx);
         let mut reasons = BTreeMap::new();
         let mut ends = BTreeMap::new();
-        let mut unvisited: Vec<_> = removed.iter().map(|name| (name, false)).collect();
-        // A member of a kept aggregate cluster comes up a second time, and then stays even if its own delay is over.
-        while let Some((name, is_member)) = unvisited.pop() {
-            let restore = || Removal {
-                clock: restored.get(&change.key(name)).copied().unwrap_or_default(),
-                ..Removal::default()
+        // A member of a kept aggregate cluster comes up a second time, as such.
+        let mut unvisited = Vec::from_iter(
+            change
+                .diff
+                .removals()
+                .iter()
+                .map(|name| (name, Visit::Removed)),
+        );
+        while let Some((name, visit)) = unvisited.pop() {
+            let mut removal = match last_plan.get(name) {
+                Some(removal) => *removal,
+                None => Removal::new(previous_stream.removal_clock(url, name)),
             };
-            let mut removal = previous.get(name).copied().unwrap_or_else(restore);
-            let usage = users.usage(cx, Some(change.key(name)), unknown);
-            let is_held = holders.is_unknown || holders.clusters.contains(name);
-            let had = |earlier: &ResourceSet| earlier.held(name).is_some();
-            let resumes = holders.resumes && holders.earlier.as_ref().is_none_or(had);
-            let mut end = removal.advance(cx, usage, is_held, resumes);
-            if is_member {
+            let usage = former_users.usage(cx, change.key(name), unknown_users);
+            let mut end = removal.advance(
+                cx,
+                usage,
+                kept.may_refer_to(name),
+                kept.unrequested_may_refer_to(name),
+            );
+            if visit == Visit::MemberOfAggregate {
+                // The aggregate cluster passes requests to its member, even if the member's own delay is over.
                 end = None;
                 removal.deadline = None;
             }
@@ -137,90 +104,87 @@ impl DelayedRemovals {
             }
             if let Some(end) = end {
                 ends.insert(name, end);
-            } else if !self.clusters.contains_key(name) {
-                // No later stream would know that it has to remove a cluster that the client does not list.
-                let is_unlisted = change.client.is_some_and(|client| client.is_unlisted(name));
-                if is_unlisted && removal.resends < MAX_RESENDS {
-                    removal.resends += 1;
-                    plan.resends.push(change.key(name));
+                continue;
+            }
+            if self.clusters.contains_key(name) {
+                // An earlier visit has kept the cluster and queued its members.
+                continue;
+            }
+
+            // No later stream would know that it has to remove a cluster that the client does not list.
+            let is_unlisted = change.client.is_some_and(|client| client.is_unlisted(name));
+            if is_unlisted && removal.resends < MAX_RESENDS {
+                removal.resends += 1;
+                plan.resends.push(change.key(name));
+            }
+            self.clusters.insert(name.clone(), removal);
+            reasons.insert(name, reason(usage, kept));
+            if let Some(cluster) = change.from.get(name) {
+                for member in cx.facts(cluster).references_to(url) {
+                    if change.removes(member) {
+                        unvisited.push((member, Visit::MemberOfAggregate));
+                    }
                 }
-                self.clusters.insert(name.clone(), removal);
-                reasons.insert(name, reason(usage, holders));
-                // The members of an aggregate cluster stay as long as it does.
-                let members = change
-                    .from
-                    .get(name)
-                    .into_iter()
-                    .flat_map(|cluster| cx.facts(cluster).references_to(url));
-                let members = members.filter(|member| removed.binary_search(member).is_ok());
-                unvisited.extend(members.map(|member| (member, true)));
             }
         }
-        self.report(cx, previous, reasons, &ends, plan);
-        // A client that keeps one removed cluster also keeps those that it did not subscribe to, so that clients with other
-        // names share the set.
-        let is_kept =
-            |name: &&Name| self.clusters.contains_key(*name) || !change.was_subscribed(name);
-        let kept = removed
-            .iter()
-            .filter(|name| !self.clusters.is_empty() && is_kept(name));
-        plan.permit(url, change.keeping(&Vec::from_iter(kept.cloned())));
+        self.report(cx, last_plan, &reasons, &ends, plan);
+        plan.permit(url, change.keeping(&self.kept_clusters(change)));
     }
 
-    /// Reports the delays that began, ended or changed since the `previous` plan.
+    /// The sorted names of the removed clusters that remain in the permitted set.
+    fn kept_clusters(&self, change: &TypeChange<'_>) -> Vec<Name> {
+        let mut kept = Vec::new();
+        if self.clusters.is_empty() {
+            return kept;
+        }
+        for name in change.diff.removals() {
+            // A client that keeps one removed cluster also keeps those that it did not subscribe to, so that clients with other
+            // names share the set.
+            if self.clusters.contains_key(name) || !change.was_subscribed(name) {
+                kept.push(name.clone());
+            }
+        }
+        kept
+    }
+
+    /// Reports the delays that began, ended or changed since the last plan. `reasons` has the same keys as `self.clusters`.
     fn report(
         &mut self,
         cx: &Context<'_>,
-        mut previous: BTreeMap<Name, Removal>,
-        mut reasons: BTreeMap<&Name, RemovalDelay>,
+        mut last_plan: BTreeMap<Name, Removal>,
+        reasons: &BTreeMap<&Name, RemovalDelay>,
         ends: &BTreeMap<&Name, RemovalDelayEnd>,
         plan: &mut Plan,
     ) {
-        let url = cx.cluster_type.url();
-        let details = self.new_details(&reasons);
-        // Afterwards `reasons` has the new delays, and `previous` the ended ones.
-        reasons.retain(|name, _| previous.remove(*name).is_none());
-        // A delay without a recorded end is over because the cluster is published again.
-        let ended = previous.keys().map(|name| {
-            (
-                name,
-                ends.get(name).copied().unwrap_or(RemovalDelayEnd::Restored),
-            )
-        });
-        for (why, names) in grouped(reasons) {
-            plan.removal_delayed(url, names, why);
-        }
-        for (why, names) in grouped(ended) {
-            plan.removal_ended(url, names, why);
-        }
-        for (details, names) in details {
-            plan.removal_waits(url, names, details, cx.now);
-        }
-    }
-
-    /// The clusters whose reason or deadline changed since the last event, by these details.
-    fn new_details(
-        &mut self,
-        reasons: &BTreeMap<&Name, RemovalDelay>,
-    ) -> Vec<(Details, Vec<Name>)> {
-        // Both maps have the same keys.
-        let all = self.clusters.iter_mut().zip(reasons.values());
-        let mut changed = Vec::new();
-        for ((name, removal), reason) in all {
-            // Before the ACK, the deadline is only the limit for a silent client.
-            let awaits_answer = removal.clock.since.is_some();
-            let deadline = if awaits_answer {
-                None
-            } else {
-                removal.deadline
-            };
-            let details = (*reason, deadline);
+        let mut began = NamesByReason::new();
+        let mut changed = NamesByReason::new();
+        for ((name, removal), &reason) in self.clusters.iter_mut().zip(reasons.values()) {
+            if last_plan.remove(name).is_none() {
+                began.add(reason, name);
+            }
+            let details = removal.details(reason);
             if removal.shown != Some(details) {
                 removal.shown = Some(details);
-                changed.push((name, details));
+                changed.add(details, name);
             }
         }
-        grouped(changed)
+        let mut ended = NamesByReason::new();
+        for name in last_plan.keys() {
+            // A delay without a recorded end is over because the cluster is published again.
+            let why = ends.get(name).copied().unwrap_or(RemovalDelayEnd::Restored);
+            ended.add(why, name);
+        }
+
+        let url = cx.cluster_type.url();
+        for (why, names) in began.groups {
+            plan.removal_delayed(url, names, why);
+        }
+        for (why, names) in ended.groups {
+            plan.removal_ended(url, names, why);
+        }
+        for (details, names) in changed.groups {
+            plan.removal_waits(url, names, details, cx.now);
+        }
     }
 
     /// Delays the removal of a load assignment while the client may have a cluster that refers to it. If this cluster is
@@ -229,14 +193,13 @@ impl DelayedRemovals {
         &mut self,
         cx: &Context<'_>,
         clusters: &TypeChange<'_>,
-        change: &TypeChange<'_>,
-        resumes: bool,
+        endpoints: &TypeChange<'_>,
+        is_resuming: bool,
         plan: &mut Plan,
     ) {
-        let url = change.url();
-        let removed = change.diff.removals();
-        let previous = core::mem::take(&mut self.endpoints);
-        if removed.is_empty() {
+        let url = endpoints.url();
+        let last_plan = core::mem::take(&mut self.endpoints);
+        if !endpoints.has_removals() {
             return;
         }
         // Clusters that were permitted earlier may not have been sent yet.
@@ -246,59 +209,158 @@ impl DelayedRemovals {
             .clusters
             .keys()
             .filter_map(|name| clusters.from.get(name));
-        let users = kept.chain(clusters.diff.upserts()).chain(unsent.upserts());
-        let used = users.flat_map(|cluster| cx.facts(cluster).references_to(url));
-        let used: BTreeSet<_> = used.collect();
+        let mut used = BTreeSet::new();
+        for cluster in kept.chain(clusters.diff.upserts()).chain(unsent.upserts()) {
+            used.extend(cx.facts(cluster).references_to(url));
+        }
         // A cluster with unknown references may refer to any load assignment.
-        let any_unknown = self
+        let keeps_unknown_cluster = self
             .clusters
             .keys()
             .any(|name| clusters.from.is_pending(name));
-        let permitted = plan.permitted.set(clusters.url()).unwrap_or(clusters.to);
-        let is_kept = |name: &&Name| {
-            // Any cluster of a reconnecting client may be warming, regardless of when the client requests endpoints.
-            let may_warm = resumes || previous.binary_search(name).is_ok();
-            let is_referenced = || permitted.refers_to(cx.config.references(), url, name);
-            any_unknown || used.contains(name) || (may_warm && is_referenced())
-        };
-        self.endpoints = removed.iter().filter(is_kept).cloned().collect();
-        plan.permit(url, change.keeping(&self.endpoints));
+        let permitted_clusters = plan.permitted.set(clusters.url()).unwrap_or(clusters.to);
+
+        for name in endpoints.diff.removals() {
+            // An unchanged cluster may still be warming if the last plan kept its endpoints, and so may any cluster of a
+            // reconnecting client, regardless of when the client requests endpoints.
+            let may_be_warming = is_resuming || last_plan.binary_search(name).is_ok();
+            let stays = keeps_unknown_cluster
+                || used.contains(name)
+                || (may_be_warming
+                    && permitted_clusters.refers_to(cx.config.references(), url, name));
+            if stays {
+                self.endpoints.push(name.clone());
+            }
+        }
+        plan.permit(url, endpoints.keeping(&self.endpoints));
     }
 }
 
+/// Why a plan looks at a removed cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Visit {
+    Removed,
+    MemberOfAggregate,
+}
+
+/// The referrers that the client keeps although the publication changes or removes them.
+#[derive(Debug)]
+pub(super) struct KeptReferrers<'a> {
+    /// The clusters to which they refer.
+    clusters: BTreeSet<Name>,
+    /// The references of one of them are unknown.
+    has_unknown_references: bool,
+    /// Some of them belong to a delayed unit, and not to a draining listener.
+    has_delayed_unit: bool,
+    /// The client reconnects, and may have referrers that it has not requested yet.
+    is_resuming: bool,
+    /// The client's clusters from the previous stream, if they are known.
+    resumed_clusters: Option<&'a ResourceSet>,
+}
+
+impl<'a> KeptReferrers<'a> {
+    pub(super) fn new(
+        has_delayed_unit: bool,
+        is_resuming: bool,
+        resumed_clusters: Option<&'a ResourceSet>,
+    ) -> Self {
+        Self {
+            clusters: BTreeSet::new(),
+            has_unknown_references: false,
+            has_delayed_unit,
+            is_resuming,
+            resumed_clusters,
+        }
+    }
+
+    /// Adds the previous version of a referrer.
+    pub(super) fn add(
+        &mut self,
+        cx: &Context<'_>,
+        clusters: &TypeChange<'_>,
+        change: &TypeChange<'_>,
+        name: &Name,
+    ) {
+        if change.from.is_pending(name) {
+            self.has_unknown_references = true;
+        }
+        self.clusters
+            .extend(change.previous_clusters(cx, clusters, name));
+    }
+
+    fn may_refer_to(&self, cluster: &Name) -> bool {
+        self.has_unknown_references || self.clusters.contains(cluster)
+    }
+
+    /// Whether a reconnecting client may have a resource that refers to the cluster, and has not requested it yet.
+    fn unrequested_may_refer_to(&self, cluster: &Name) -> bool {
+        if !self.is_resuming {
+            return false;
+        }
+        match self.resumed_clusters {
+            // A resource from the previous stream can only use the clusters from there.
+            Some(resumed) => resumed.held(cluster).is_some(),
+            None => true,
+        }
+    }
+}
+
+/// The delayed removal of one cluster.
+#[derive(Clone, Copy, Debug, Default)]
+struct Removal {
+    clock: RemovalClock,
+    /// One of the [`KeptReferrers`] referred to the cluster at the last plan. The grace period starts when none does.
+    has_kept_referrer: bool,
+    /// `None` while a kept referrer or a NACK delays the removal.
+    deadline: Option<Duration>,
+    /// How often the cluster was re-sent so that the client lists it.
+    resends: u8,
+    /// The content of the last event.
+    shown: Option<RemovalDetails>,
+}
+
 impl Removal {
+    /// Continues with the clock of the previous stream, if that has delayed the removal too.
+    fn new(restored: Option<RemovalClock>) -> Self {
+        Self {
+            clock: restored.unwrap_or_default(),
+            ..Self::default()
+        }
+    }
+
     /// Updates the clocks. Returns why the delay is over, if it is.
     fn advance(
         &mut self,
         cx: &Context<'_>,
         usage: Usage,
-        is_held: bool,
-        resumes: bool,
+        has_kept_referrer: bool,
+        may_have_unrequested_referrer: bool,
     ) -> Option<RemovalDelayEnd> {
         let clock = &mut self.clock;
-        let limit = cx.times.max_removal_delay();
         // A reconnect does not start the grace period again.
-        let is_held = is_held || (resumes && clock.due.is_none());
-        if self.is_held && !is_held {
-            // The last holder has just left, and requests that it routed may still be running.
+        let has_kept_referrer =
+            has_kept_referrer || (may_have_unrequested_referrer && clock.due.is_none());
+        if self.has_kept_referrer && !has_kept_referrer {
+            // The last one has just left, and requests that it routed may still be running.
             let end_of_grace = cx.now.saturating_add(cx.times.grace_period());
             clock.due = clock.due.max(Some(end_of_grace));
         }
-        self.is_held = is_held;
+        self.has_kept_referrer = has_kept_referrer;
         clock.due = clock.due.max(usage.until);
 
         // The limit for a silent client runs only while the server waits for nothing but its answer.
+        let limit = cx.times.max_removal_delay();
         let is_late = clock.since.is_some_and(|since| cx.has_passed(since, limit));
-        if resumes {
-            // The limit continues through a reconnect.
+        let awaits_only_answer =
+            usage.unanswered.is_some() && !has_kept_referrer && !usage.is_nacked;
+        // The limit also continues through a reconnect.
+        if awaits_only_answer || may_have_unrequested_referrer {
             clock.since = clock.since.or(usage.unanswered);
-        } else if is_held || usage.is_nacked || usage.unanswered.is_none() {
+        } else {
             clock.since = None;
-        } else if clock.since.is_none() {
-            clock.since = usage.unanswered;
         }
 
-        if is_held || resumes || usage.is_nacked {
+        if has_kept_referrer || may_have_unrequested_referrer || usage.is_nacked {
             // The client may still route to the cluster, so no timer removes it.
             self.deadline = None;
             return None;
@@ -314,31 +376,72 @@ impl Removal {
             Some(RemovalDelayEnd::Unreferenced)
         }
     }
-}
 
-fn reason(usage: Usage, holders: &Holders) -> RemovalDelay {
-    let is_in_grace_period = usage.until.is_some() && !usage.drains;
-    if usage.is_nacked {
-        RemovalDelay::ReferencesNacked
-    } else if usage.unanswered.is_some()
-        || is_in_grace_period
-        || holders.is_changing
-        || holders.resumes
-    {
-        RemovalDelay::ReferencesChanging
-    } else {
-        RemovalDelay::Subscribed
+    fn details(&self, reason: RemovalDelay) -> RemovalDetails {
+        // Before the ACK, the deadline is only the limit for a silent client, and not the expected time of the removal.
+        let awaits_answer = self.clock.since.is_some();
+        let deadline = if awaits_answer { None } else { self.deadline };
+        RemovalDetails { reason, deadline }
     }
 }
 
-/// The names with each reason.
-fn grouped<'a, R: PartialEq>(all: impl IntoIterator<Item = (&'a Name, R)>) -> Vec<(R, Vec<Name>)> {
-    let mut groups: Vec<(R, Vec<Name>)> = Vec::new();
-    for (name, reason) in all {
-        match groups.iter_mut().find(|(known, _)| *known == reason) {
-            Some((_, names)) => names.push(name.clone()),
-            None => groups.push((reason, alloc::vec![name.clone()])),
+/// Whether a removed cluster must not stay, even if the client uses it.
+pub(super) fn cannot_stay(cx: &Context<'_>, name: &Name) -> bool {
+    let Some(clusters) = cx.clusters() else {
+        return false;
+    };
+    if clusters.status(name, None) == Status::Nacked {
+        // The client would NACK each further response with the cluster.
+        return true;
+    }
+    // If the publication still refers to the cluster, the publisher wants it to be unreachable.
+    for referrer in cx.referrers_of(clusters.url(), name) {
+        if !referrer.reference().is_needed() {
+            continue;
+        }
+        let url = referrer.type_url();
+        let resource = referrer.resource();
+        if cx
+            .requested(url)
+            .is_some_and(|client| client.subscription().covers(resource))
+        {
+            return true;
+        }
+        // Envoy will subscribe to a route configuration that a listener refers to.
+        if clusters.is_wildcard() && cx.referrers_of(url, resource.name()).next().is_some() {
+            return true;
         }
     }
-    groups
+    false
+}
+
+fn reason(usage: Usage, kept: &KeptReferrers<'_>) -> RemovalDelay {
+    if usage.is_nacked {
+        return RemovalDelay::ReferencesNacked;
+    }
+    let is_in_grace_period = usage.until.is_some() && !usage.drains;
+    if usage.unanswered.is_some() || is_in_grace_period || kept.has_delayed_unit || kept.is_resuming
+    {
+        return RemovalDelay::ReferencesChanging;
+    }
+    // Only a draining listener or its routes are left.
+    RemovalDelay::Subscribed
+}
+
+/// Collects names for one event per reason, in the order in which the reasons first occur.
+struct NamesByReason<R> {
+    groups: Vec<(R, Vec<Name>)>,
+}
+
+impl<R: PartialEq> NamesByReason<R> {
+    fn new() -> Self {
+        Self { groups: Vec::new() }
+    }
+
+    fn add(&mut self, reason: R, name: &Name) {
+        match self.groups.iter_mut().find(|(known, _)| *known == reason) {
+            Some((_, names)) => names.push(name.clone()),
+            None => self.groups.push((reason, alloc::vec![name.clone()])),
+        }
+    }
 }

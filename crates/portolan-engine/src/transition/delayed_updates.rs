@@ -1,79 +1,82 @@
 //! Delays units with new references to clusters until the clusters are active.
+//!
+//! Each plan decides anew about each unit, and only the clocks carry over. Say a publication moves the route configuration `a` to
+//! the new cluster `fast`, and `b` of another listener to the new cluster `slow`:
+//!
+//! | time | event | `a` | `b` |
+//! |---|---|---|---|
+//! | 0 s | The publication arrives. | waits until 20 s | waits until 20 s |
+//! | 1 s | The client ACKs the endpoints of `fast`. | is committed | waits until 20 s |
+//! | 20 s | The time limit ends. | | is committed early, with `Event::SteppedAside` |
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Name, ReadyWhen, Resource, ResourceSet, TypeUrl};
+use portolan_core::{Name, ResourceSet, TypeUrl};
 
-use super::changes::TypeChange;
+use super::acked_sets::AckedSets;
+use super::changes::{ChangedTypes, TypeChange};
+use super::client_state::ClientState;
+use super::clocks::PreviousStream;
 use super::context::Context;
-use super::empty_clusters::{lacks_endpoints, leaves_working_backend};
-use super::plan::{Key, Plan};
-use super::times::Limit;
-use super::units::{Obstacle, Unit, is_subscribed};
-use super::waits::{Clocks, Due, Wait, Waits};
-use super::warming::{Need, Warming};
-use super::{ClientState, Status};
-use crate::{Event, StepAsideReason};
+use super::new_clusters::{NewClusterSearch, NewClusters};
+use super::plan::Plan;
+use super::times::{Limit, earliest};
+use super::units::Unit;
+use super::update_reports::{UpdateReports, stepped_aside};
+use super::waits::{Wait, Waits};
+use super::warming::{NewCluster, Warming};
+use crate::{StepAsideReason, Variant};
 
 /// The delayed resources of all types, requested or not. The client keeps their previous versions, or has none.
 #[derive(Debug, Default)]
 pub(super) struct DelayedUpdates {
-    pub(super) waits: Waits,
-    pub(super) warming: Warming,
-    /// The resources to which the client was subscribed during their delay. Only such delays are reported.
-    reported: BTreeMap<Key, Report>,
+    waits: Waits,
+    warming: Warming,
+    reports: UpdateReports,
+    /// The earliest end of a wait.
     deadline: Option<Duration>,
-    /// Whether a unit was sent before its clusters were active, or before all its resources were known. The types that a reconnecting
-    /// client requests later must not wait then. The planner resets it at the end of the reconnect.
-    pub(super) has_stepped_aside: bool,
-    /// Whether units have waited without a pause since the client reconnected.
+    /// See [`has_stepped_aside`](Self::has_stepped_aside).
+    has_stepped_aside: bool,
+    /// See [`spans_reconnect`](Self::spans_reconnect).
+    spans_reconnect: bool,
+    /// Only kept while units wait.
+    acked_sets: AckedSets,
+}
+
+/// The units of one plan, of which at least one may have to wait.
+pub(super) struct Candidates {
+    pub(super) units: Vec<Unit>,
+    pub(super) new_clusters: NewClusters,
+    /// Whether the client is reconnecting, or was when the delays began.
     pub(super) spans_reconnect: bool,
-    /// The sets that a reconnected SotW client ACKed last, while units wait. The server must not send them, but they show where
-    /// the client's routes lead.
-    pub(super) acked_sets: Vec<(TypeUrl, ResourceSet)>,
-}
-
-#[derive(Debug)]
-struct Report {
-    began: Duration,
-    /// The unit, the cluster and the end of the wait in the last event.
-    shown: (Key, Name, Duration),
-}
-
-/// The clusters to which resources newly refer.
-#[derive(Debug, Default)]
-struct Needs {
-    clusters: BTreeMap<Name, Need>,
-    by_referrer: BTreeMap<Key, Vec<Name>>,
-    /// The resources that move requests from a working backend to a cluster without endpoints, with that cluster.
-    moves_to_empty: BTreeSet<(Key, Name)>,
-}
-
-impl Needs {
-    /// The clusters to which a unit newly refers.
-    fn of_unit(&self, unit: &Unit) -> BTreeMap<Name, Need> {
-        let mut needs = BTreeMap::new();
-        for key in unit.keys() {
-            for name in self.by_referrer.get(key).into_iter().flatten() {
-                let Some(need) = self.clusters.get(name) else {
-                    continue;
-                };
-                let need = needs.entry(name.clone()).or_insert(*need);
-                if self.moves_to_empty.contains(&(key.clone(), name.clone())) {
-                    // The cluster may be active, but the unit waits as if its endpoints had not been sent.
-                    need.status = need.status.min(Status::Unsent);
-                }
-            }
-        }
-        needs
-    }
 }
 
 impl DelayedUpdates {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waits.is_empty()
+    }
+
+    /// Whether the client subscribes to a delayed resource.
     pub(super) fn any_subscribed(&self) -> bool {
-        !self.reported.is_empty()
+        !self.reports.is_empty()
+    }
+
+    pub(super) fn waits(&self) -> &Waits {
+        &self.waits
+    }
+
+    pub(super) fn warming(&self) -> &Warming {
+        &self.warming
+    }
+
+    pub(super) fn acked_sets(&self) -> &AckedSets {
+        &self.acked_sets
+    }
+
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.deadline
     }
 
     /// Whether a response of this turn may have ended a delay.
@@ -81,280 +84,184 @@ impl DelayedUpdates {
         !self.waits.is_empty() && self.warming.is_outdated(cx)
     }
 
-    pub(super) fn deadline(&self) -> Option<Duration> {
-        self.deadline
+    pub(super) fn end_turn(&mut self, client: &[impl ClientState]) {
+        self.warming.end_turn(client);
     }
 
-    /// Ends all delays. Without a reason to step aside, their clusters are active.
-    pub(super) fn clear(
+    /// Starts a plan. Returns the clusters to which resources newly refer, or `None` if no resource has to wait for one.
+    pub(super) fn find_new_clusters(
         &mut self,
         cx: &Context<'_>,
-        reason: Option<StepAsideReason>,
-        plan: &mut Plan,
-    ) {
-        if reason.is_some() {
-            self.warming.begin(cx);
-            self.warming.assume();
-            self.has_stepped_aside = true;
+        changes: &ChangedTypes<'_>,
+        is_resuming: bool,
+        previous_stream: &PreviousStream,
+    ) -> Option<NewClusters> {
+        self.warming.begin_plan(cx);
+        if subscribes_to_clusters_by_name(cx) {
+            // gRPC requests a cluster only after it has received a route to it, so a wait would never end.
+            return None;
         }
-        self.waits = Waits::default();
-        self.deadline = None;
-        self.spans_reconnect = false;
-        self.acked_sets = Vec::new();
-        let mut units = BTreeSet::new();
-        for (key, report) in core::mem::take(&mut self.reported) {
-            let (unit, cluster, _) = report.shown.clone();
-            if let Some(reason) = reason
-                && units.insert(unit)
-            {
-                plan.events
-                    .push(Obstacle::from(reason).event(key.clone(), Some(cluster)));
-            }
-            plan.events
-                .push(report.ended(key, cx.now, reason.is_none()));
+        let search = NewClusterSearch {
+            cx,
+            changes,
+            warming: &self.warming,
+            acked_sets: &self.acked_sets,
+            previous_stream,
+            is_resuming,
+        };
+        let new_clusters = search.run();
+        self.warming.note_sent(cx, new_clusters.all());
+        if new_clusters.are_ready() {
+            return None;
         }
+        Some(new_clusters)
     }
 
-    /// Decides which units are delayed. `resumes` is set while a client reconnects, and `restored` has the clocks of its
-    /// previous stream. `units` is only called if a cluster is not active, and marks the inherited ones.
+    /// Decides which of the candidates wait. A unit that is not in [`waits`](Self::waits) afterwards is committed.
     pub(super) fn plan(
         &mut self,
         cx: &Context<'_>,
-        (clusters, changes): (&TypeChange<'_>, &[TypeChange<'_>]),
-        (resumes, restored): (bool, &Clocks),
-        units: impl FnOnce(&mut BTreeMap<Name, Need>, &Warming) -> Vec<Unit>,
+        changes: &[TypeChange<'_>],
+        candidates: Candidates,
+        is_resuming: bool,
+        previous_stream: &PreviousStream,
         plan: &mut Plan,
     ) {
-        let Some(mut needs) = self.needs(cx, clusters, changes, resumes, restored) else {
-            return self.clear(cx, None, plan);
-        };
-        let mut last = core::mem::take(&mut self.waits);
-        last.note_changes(cx);
-        let mut restored = restored.waits.clone();
-        restored.note_changes(cx);
+        let mut last_plan = core::mem::take(&mut self.waits);
+        last_plan.note_publication(cx);
+        let mut restored = previous_stream.waits();
+        restored.note_publication(cx);
         self.deadline = None;
-        let mut warming = BTreeSet::new();
-        if needs.clusters.values().any(|need| need.awaits_ack()) {
-            // One more than all units need is enough to find a cluster of another change for each.
-            warming = self
-                .warming
-                .unfinished(cx, resumes, needs.clusters.len() + 1);
-        }
-        for unit in units(&mut needs.clusters, &self.warming) {
-            let needed = needs.of_unit(&unit);
-            let mut wait = Wait::of(cx, &unit, &needed, &last, &restored);
-            let dues = wait.update(cx, &unit, &needed, &warming);
-            // The unit waits for its slowest cluster. A unit that is not added to `waits` again is committed.
-            let Some(due) = dues.iter().max_by_key(|due| due.at) else {
+        let ack_blockers = self.ack_blockers(cx, &candidates.new_clusters, is_resuming);
+
+        for unit in candidates.units {
+            let clusters = candidates.new_clusters.of_unit(&unit);
+            let mut wait = Wait::continued(cx, &unit, &clusters, &last_plan, &restored);
+            let ends = wait.update(cx, &unit, &clusters, &ack_blockers);
+            let Some(slowest) = ends.iter().max_by_key(|end| end.at) else {
+                // All new clusters of this unit are active.
                 continue;
             };
-            if cx.now < due.at && unit.obstacle.is_none() {
-                self.report(cx, changes, &unit, due, plan);
+            let may_wait = cx.now < slowest.at && unit.obstacle.is_none();
+            if may_wait {
+                self.deadline = earliest(self.deadline, slowest.deadline());
+                self.reports.report_wait(cx, changes, &unit, slowest, plan);
                 self.waits.add(cx, unit, wait);
-            } else {
-                // The time is up, or the unit must not wait.
-                plan.events
-                    .extend(stepped_aside(changes, &unit, &needed, &dues));
-                let is_ready = dues.iter().all(|due| due.limit == Limit::Nack);
-                self.commit_early(cx, &unit, is_ready, plan);
+                continue;
             }
+
+            plan.events
+                .extend(stepped_aside(changes, &unit, &clusters, &ends));
+            self.warming.note_early_commit();
+            // A static cluster is active when it arrives. Its unit only waited for a possible NACK.
+            let is_ready = ends.iter().all(|end| end.limit == Limit::Nack);
+            if !is_ready {
+                self.has_stepped_aside = true;
+            }
+            self.reports.end_unit(cx, &unit, is_ready, plan);
         }
-        self.reported.retain(|key, report| {
-            let still_waits = self.waits.contains(key);
-            if !still_waits {
-                plan.events.push(report.ended(key.clone(), cx.now, true));
-            }
-            still_waits
-        });
+
+        self.reports.end_others(cx, &self.waits, plan);
         if self.waits.is_empty() {
-            self.acked_sets = Vec::new();
+            self.forget_reconnect();
+        } else {
+            self.spans_reconnect = candidates.spans_reconnect;
         }
     }
 
-    /// Ends the delay of a unit without the ACK of its clusters.
-    fn commit_early(&mut self, cx: &Context<'_>, unit: &Unit, is_ready: bool, plan: &mut Plan) {
-        self.warming.assume();
-        self.has_stepped_aside |= !is_ready;
-        for key in unit.keys() {
-            if let Some(report) = self.reported.remove(key) {
-                plan.events
-                    .push(report.ended(key.clone(), cx.now, is_ready));
-            }
+    /// Some of the clusters that may be warming, if a unit depends on the ACK of clusters. Envoy delays this ACK until none is.
+    fn ack_blockers(
+        &self,
+        cx: &Context<'_>,
+        new_clusters: &NewClusters,
+        is_resuming: bool,
+    ) -> BTreeSet<Name> {
+        let needed = new_clusters.all();
+        if !needed.values().any(NewCluster::awaits_ack) {
+            return BTreeSet::new();
         }
+        // One more than all units need is enough to find a cluster of another change for each.
+        self.warming
+            .possibly_warming(cx, is_resuming, needed.len() + 1)
     }
 
-    /// The clusters to which resources newly refer, or `None` if no resource has to wait for one.
-    fn needs(
+    /// Ends all delays, because no cluster needs a wait.
+    pub(super) fn commit_all(&mut self, cx: &Context<'_>, plan: &mut Plan) {
+        self.forget_waits();
+        self.reports.end_all(cx, plan);
+    }
+
+    /// Ends all delays, although their clusters may not be active.
+    pub(super) fn step_aside(
         &mut self,
         cx: &Context<'_>,
-        clusters: &TypeChange<'_>,
-        changes: &[TypeChange<'_>],
-        resumes: bool,
-        restored: &Clocks,
-    ) -> Option<Needs> {
-        self.warming.begin(cx);
-        if subscribes_by_name(cx) {
-            return None;
-        }
-        let mut needs = Needs::default();
-        for change in changes {
-            change.new_references(cx, |reference| {
-                if reference.target() != clusters.url() {
-                    return;
-                }
-                let name = reference.name();
-                let cluster = clusters.to.get(name);
-                if cluster.is_none() && !awaits_removal(cx, name, restored) {
-                    // The cluster is in the client's bootstrap, or nowhere. No wait would change that.
-                    return;
-                }
-                needs
-                    .clusters
-                    .entry(name.clone())
-                    .or_insert_with(|| self.need(cx, cluster, resumes));
-                let referrer = reference.referrer();
-                needs
-                    .by_referrer
-                    .entry(change.key(referrer))
-                    .or_default()
-                    .push(name.clone());
-                if cluster.is_some_and(|cluster| lacks_endpoints(cx, cluster))
-                    && let Some(old) = self.old_version(change, referrer)
-                    && let Some(new) = change.to.get(referrer)
-                    // With an unknown version in `change.from`, all references count as new.
-                    && cx.facts(old).references_to(clusters.url()).all(|former| former != name)
-                    && leaves_working_backend(cx, clusters, old, new, name)
-                {
-                    needs
-                        .moves_to_empty
-                        .insert((change.key(referrer), name.clone()));
-                }
-            });
-        }
-        self.warming.end(cx, &needs.clusters);
-        let are_active = needs
-            .clusters
-            .values()
-            .all(|need| need.status == Status::Acked);
-        if are_active && needs.moves_to_empty.is_empty() {
-            return None;
-        }
-        Some(needs)
-    }
-
-    /// The state of a published cluster, or with `None` of one that [awaits its removal](awaits_removal).
-    fn need(&self, cx: &Context<'_>, cluster: Option<&Resource>, resumes: bool) -> Need {
-        let mut need = Need {
-            status: Status::Unsent,
-            ready_when: ReadyWhen::Acked,
-            is_inherited: false,
-        };
-        if let Some(cluster) = cluster {
-            need.status = self.warming.status(cx, cluster, resumes);
-            need.ready_when = cx.facts(cluster).ready_when();
-        }
-        need
-    }
-
-    /// The version of a changed resource that the client most likely uses.
-    fn old_version<'a>(&'a self, change: &'a TypeChange<'_>, name: &Name) -> Option<&'a Resource> {
-        if !change.from.is_pending(name) {
-            return change.from.get(name);
-        }
-        let (_, acked) = self
-            .acked_sets
-            .iter()
-            .find(|(url, _)| url == change.url())?;
-        acked.get(name)
-    }
-
-    /// Notes the end of a unit's wait, and reports what is new about it.
-    fn report(
-        &mut self,
-        cx: &Context<'_>,
-        changes: &[TypeChange<'_>],
-        unit: &Unit,
-        due: &Due,
+        reason: StepAsideReason,
         plan: &mut Plan,
     ) {
-        let limit = Some(due.at).filter(|at| *at < Duration::MAX);
-        self.deadline = self.deadline.into_iter().chain(limit).min();
-        let shown = (unit.name.clone(), due.cluster.clone(), due.at);
-        for key @ (url, name) in unit.keys() {
-            let began = match self.reported.get(key) {
-                // The last event is still true.
-                Some(report) if report.shown == shown => continue,
-                Some(report) => report.began,
-                None if !is_subscribed(changes, key) => continue,
-                None => {
-                    plan.events.push(Event::UpdateDelayed {
-                        type_url: url.clone(),
-                        name: name.clone(),
-                        awaits: due.cluster.clone(),
-                    });
-                    cx.now
-                }
-            };
-            plan.events.push(Event::UpdateWaits {
-                type_url: url.clone(),
-                name: name.clone(),
-                unit_type: unit.name.0.clone(),
-                unit: unit.name.1.clone(),
-                awaits: due.cluster.clone(),
-                remaining: limit.map(|at| at - cx.now),
-            });
-            let shown = shown.clone();
-            self.reported.insert(key.clone(), Report { began, shown });
+        self.warming.begin_plan(cx);
+        self.warming.note_early_commit();
+        self.has_stepped_aside = true;
+        self.forget_waits();
+        self.reports.abort_all(cx, reason, plan);
+    }
+
+    fn forget_waits(&mut self) {
+        self.waits = Waits::default();
+        self.deadline = None;
+        self.forget_reconnect();
+    }
+
+    fn forget_reconnect(&mut self) {
+        self.spans_reconnect = false;
+        self.acked_sets = AckedSets::default();
+    }
+
+    /// Whether units have waited without a pause since the client reconnected.
+    pub(super) fn spans_reconnect(&self) -> bool {
+        self.spans_reconnect
+    }
+
+    /// Whether a unit was sent before its clusters were active, or before all its resources were known. The client may then combine
+    /// two configurations, so the types that it requests later in a reconnect must not wait.
+    pub(super) fn has_stepped_aside(&self) -> bool {
+        self.has_stepped_aside
+    }
+
+    /// Notes that the client may combine two configurations for another reason than a wait that ended early.
+    pub(super) fn note_stepped_aside(&mut self) {
+        self.has_stepped_aside = true;
+    }
+
+    /// Notes that the client has requested all its types.
+    pub(super) fn end_reconnect(&mut self) {
+        self.has_stepped_aside = false;
+    }
+
+    /// Notes the clusters that a reconnecting client reports in its first request for them.
+    pub(super) fn resume_clusters(
+        &mut self,
+        cx: &Context<'_>,
+        client: &dyn ClientState,
+        clusters: &ResourceSet,
+    ) {
+        if client.subscription().variant() == Variant::Sotw {
+            self.warming.resume(clusters.clone());
         }
+        // Up to here, the delayed resources only waited for this request. Their clusters can be sent only from here on.
+        self.waits.restart(cx.now);
+    }
+
+    /// Notes the set that a reconnecting SotW client ACKed last.
+    pub(super) fn resume_acked_set(&mut self, url: &TypeUrl, set: ResourceSet) {
+        self.acked_sets.insert(url, set);
     }
 }
 
-impl Report {
-    fn ended(&self, (type_url, name): Key, now: Duration, ready: bool) -> Event {
-        Event::UpdateDelayEnded {
-            type_url,
-            name,
-            waited: now.saturating_sub(self.began),
-            ready,
-        }
+fn subscribes_to_clusters_by_name(cx: &Context<'_>) -> bool {
+    if let Some(clusters) = cx.clusters() {
+        return !clusters.is_wildcard();
     }
-}
-
-/// The event for a unit that is sent before its clusters are active, unless that cannot fail a request of this client.
-fn stepped_aside(
-    changes: &[TypeChange<'_>],
-    unit: &Unit,
-    clusters: &BTreeMap<Name, Need>,
-    dues: &[Due],
-) -> Option<Event> {
-    let is_risky = |due: &&Due| {
-        clusters
-            .get(&due.cluster)
-            .is_some_and(|need| need.is_risky())
-    };
-    let due = dues.iter().filter(is_risky).max_by_key(|due| due.at)?;
-    let why = match (&unit.obstacle, due.limit, &unit.short_wait_cause) {
-        (Some(why), ..) | (None, Limit::Brief, Some(why)) => why.clone(),
-        (None, Limit::Brief, None) => StepAsideReason::OtherChange.into(),
-        (None, ..) => StepAsideReason::TimeLimit.into(),
-    };
-    let first = unit.first_subscribed(changes)?.clone();
-    Some(why.event(first, Some(due.cluster.clone())))
-}
-
-/// Whether a reconnected client still has a removed cluster, and has not requested clusters. The server cannot remove the
-/// cluster yet, so a new reference would reach a backend that the publication does not have.
-fn awaits_removal(cx: &Context<'_>, name: &Name, restored: &Clocks) -> bool {
-    let key = || (cx.cluster_type.url().clone(), name.clone());
-    let has_endpoints = |client: &dyn ClientState| client.subscription().names_name(name);
-    cx.clusters().is_none()
-        && (restored.removals.contains_key(&key()) || cx.endpoints().is_some_and(has_endpoints))
-}
-
-/// Whether the client subscribes to clusters by name, and so only after it has received routes to them. Before it requests
-/// clusters, its listeners decide: a client uses names for both or for neither.
-fn subscribes_by_name(cx: &Context<'_>) -> bool {
-    let listeners = || cx.requested(cx.listener_type()?);
-    let deciding = cx.clusters().or_else(listeners);
-    deciding.is_some_and(|client| !client.is_wildcard())
+    // Before the request for clusters, the listeners decide: a client uses names for both or for neither.
+    let listeners = cx.listener_type().and_then(|url| cx.requested(url));
+    listeners.is_some_and(|listeners| !listeners.is_wildcard())
 }

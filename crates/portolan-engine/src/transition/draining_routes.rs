@@ -1,4 +1,8 @@
 //! Tracks the route configurations that connections of replaced listeners continue to use.
+//!
+//! Say a listener changes from the route configuration `old` to `new`, and the publication removes `old`. The connections of the
+//! replaced listener use `old` until they have drained, and Envoy stays subscribed to it for as long. So `old` remains permitted, with
+//! its virtual hosts and clusters, until Envoy unsubscribes or the time limit ends.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -7,45 +11,51 @@ use core::time::Duration;
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use super::changes::TypeChange;
+use super::client_state::{ClientState, Status};
+use super::clocks::{PreviousStream, RemovalClock};
 use super::context::Context;
 use super::plan::{Key, Plan};
-use super::preconditions::means;
-use super::waits::RemovalClock;
-use super::{ClientState, SafeTimes, Status};
+use super::preconditions::matches_name;
+use super::times::SafeTimes;
 use crate::{RemovalDelay, RemovalDelayEnd};
 
-/// The route configurations of draining listeners.
+/// The route configurations whose removal is delayed.
 #[derive(Debug, Default)]
-pub(super) struct Drains {
-    /// Those whose removal is delayed, and since when no listener refers to them. No inner map is empty.
+pub(super) struct DrainingRoutes {
+    /// Since when no listener refers to each of them. No inner map is empty.
     routes: BTreeMap<TypeUrl, BTreeMap<Name, Option<Duration>>>,
 }
 
-impl Drains {
-    pub(super) fn keeps_routes(&self) -> bool {
-        !self.routes.is_empty()
+/// How a client uses a removed route configuration.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RouteUse {
+    Unused,
+    /// A listener that is not replaced yet refers to it.
+    Active,
+    /// Only connections of a replaced listener may use it.
+    Draining,
+}
+
+impl DrainingRoutes {
+    pub(super) fn is_empty(&self) -> bool {
+        self.routes.is_empty()
     }
 
     pub(super) fn deadline(&self, times: &SafeTimes) -> Option<Duration> {
-        let since = self
-            .routes
-            .values()
-            .flat_map(BTreeMap::values)
-            .flatten()
-            .min()?;
-        Some(since.saturating_add(times.route_drain_time()))
+        let starts = self.routes.values().flat_map(BTreeMap::values);
+        let first = starts.flatten().min()?;
+        Some(first.saturating_add(times.route_drain_time()))
     }
 
-    pub(super) fn clocks(&self) -> impl Iterator<Item = (Key, RemovalClock)> {
-        self.routes.iter().flat_map(|(url, routes)| {
-            let clock = |(name, &since): (&Name, _)| {
-                (
+    pub(super) fn export_clocks(&self, clocks: &mut BTreeMap<Key, RemovalClock>) {
+        for (url, routes) in &self.routes {
+            for (name, &since) in routes {
+                clocks.insert(
                     (url.clone(), name.clone()),
                     RemovalClock { since, due: None },
-                )
-            };
-            routes.iter().map(clock)
-        })
+                );
+            }
+        }
     }
 
     /// Ends all delays.
@@ -57,85 +67,90 @@ impl Drains {
 
     /// The removed virtual hosts of the route configurations whose removal is delayed. They serve the old listener until the new
     /// one is warm, and then its connections.
-    pub(super) fn hosts(
+    pub(super) fn removed_hosts(
         &self,
         cx: &Context<'_>,
         change: &TypeChange<'_>,
         permitted: &Snapshot,
     ) -> Vec<Name> {
-        let kept = self.routes.iter().flat_map(|(url, routes)| {
-            routes
-                .keys()
-                .filter_map(move |name| permitted.set(url)?.get(name))
-        });
-        let references = kept.flat_map(|routes| cx.facts(routes).references());
-        let prefixes =
-            Vec::from_iter(references.filter(|reference| reference.target() == change.url()));
-        let is_kept = |name: &&Name| prefixes.iter().any(|prefix| means(prefix, name));
-        change
-            .diff
-            .removals()
-            .iter()
-            .filter(is_kept)
-            .cloned()
-            .collect()
+        let mut prefixes = Vec::new();
+        for (url, routes) in &self.routes {
+            let Some(set) = permitted.set(url) else {
+                continue;
+            };
+            for route in routes.keys().filter_map(|name| set.get(name)) {
+                let references = cx.facts(route).references().iter();
+                prefixes.extend(references.filter(|reference| reference.target() == change.url()));
+            }
+        }
+        let mut hosts = Vec::new();
+        for name in change.diff.removals() {
+            if prefixes.iter().any(|prefix| matches_name(prefix, name)) {
+                hosts.push(name.clone());
+            }
+        }
+        hosts
     }
 
-    /// Returns the route configurations whose removal is delayed. A client stays subscribed to a route configuration without
-    /// a listener while connections of a replaced listener use it. The sorted names in `held` belong to listeners that
-    /// are not replaced yet.
-    pub(super) fn plan_routes(
+    /// Returns the route configurations whose removal is delayed. The sorted names in `used_after_nack` belong to listeners whose
+    /// replacement the client NACKed.
+    pub(super) fn plan(
         &mut self,
         cx: &Context<'_>,
         client: &dyn ClientState,
         change: &TypeChange<'_>,
-        held: &[Name],
-        restored: &BTreeMap<Key, RemovalClock>,
+        used_after_nack: &[Name],
+        previous_stream: &PreviousStream,
         plan: &mut Plan,
     ) -> Vec<Name> {
         let url = change.url();
-        let mut previous = self.routes.remove(url).unwrap_or_default();
+        let mut last_plan = self.routes.remove(url).unwrap_or_default();
         let mut kept = BTreeMap::new();
-        let mut new = Vec::new();
+        let mut began = Vec::new();
         let mut timed_out = Vec::new();
         for name in change.diff.removals() {
-            let known = previous.get(name).copied();
-            let routes = change.from.held(name);
-            let is_used = routes.is_some_and(|routes| uses(cx, client, routes, known.is_some()));
-            // If the replacement of a listener that refers to the route configuration is delayed, its connections do not
-            // drain yet, and the client may still request the route configuration.
-            let is_active = held.binary_search(name).is_ok()
-                || (is_used || plan.permitted.id() != cx.target.id())
-                    && is_referenced(cx, &plan.permitted, url, name);
+            let was_delayed = last_plan.contains_key(name);
+            let route_use = if used_after_nack.binary_search(name).is_ok() {
+                RouteUse::Active
+            } else {
+                route_use(cx, client, change, name, was_delayed, &plan.permitted)
+            };
             // Connections do not use a route configuration that the client NACKed.
-            let drains = (is_active || is_used)
-                && client.status(name, None) != Status::Nacked
-                && (known.is_some() || !is_referenced(cx, cx.target, url, name));
-            if !drains {
+            if route_use == RouteUse::Unused || client.status(name, None) == Status::Nacked {
                 continue;
             }
-            previous.remove(name);
-            let earlier = known.unwrap_or_else(|| restored.get(&change.key(name))?.since);
-            // The drain time only runs while no listener refers to the route configuration.
-            let since = if is_active {
-                None
-            } else {
-                Some(earlier.unwrap_or(cx.now))
-            };
-            if since.is_some_and(|since| cx.has_passed(since, cx.times.route_drain_time())) {
-                // Only a delay whose start this stream reported has an end to report.
-                if known.is_some() {
-                    timed_out.push(name.clone());
-                }
-            } else {
-                if known.is_none() {
-                    new.push(name.clone());
-                }
-                kept.insert(name.clone(), since);
+            // If the publication still refers to the route configuration, the publisher wants it to be missing.
+            if !was_delayed && is_referenced(cx, cx.target, url, name) {
+                continue;
             }
+
+            let earlier_start = match last_plan.remove(name) {
+                Some(since) => since,
+                None => previous_stream
+                    .removal_clock(url, name)
+                    .and_then(|clock| clock.since),
+            };
+            // The drain time only runs while no listener refers to the route configuration.
+            let mut since = None;
+            if route_use == RouteUse::Draining {
+                let start = earlier_start.unwrap_or(cx.now);
+                if cx.has_passed(start, cx.times.route_drain_time()) {
+                    // Only a delay whose start this stream reported has an end to report.
+                    if was_delayed {
+                        timed_out.push(name.clone());
+                    }
+                    continue;
+                }
+                since = Some(start);
+            }
+            if !was_delayed {
+                began.push(name.clone());
+            }
+            kept.insert(name.clone(), since);
         }
-        let unreferenced = previous.into_keys().collect();
-        plan.removal_delayed(url, new, RemovalDelay::Subscribed);
+
+        let unreferenced = last_plan.into_keys().collect();
+        plan.removal_delayed(url, began, RemovalDelay::Subscribed);
         plan.removal_ended(url, timed_out, RemovalDelayEnd::TimedOut);
         plan.removal_ended(url, unreferenced, RemovalDelayEnd::Unreferenced);
         let names = kept.keys().cloned().collect();
@@ -146,28 +161,67 @@ impl Drains {
     }
 }
 
-/// Whether the client may have a route configuration, or is about to request it. `is_kept` is set if its removal is already
-/// delayed.
-fn uses(cx: &Context<'_>, client: &dyn ClientState, routes: &Resource, is_kept: bool) -> bool {
-    let url = client.url();
-    let name = routes.name();
-    let is_known = client.delivered().base().is_some() && routes.is_resource();
-    if client.subscription().names_resource(routes) && (is_kept || !is_known || client.has(name)) {
-        return true;
+/// `permitted` has the listeners of this plan.
+fn route_use(
+    cx: &Context<'_>,
+    client: &dyn ClientState,
+    change: &TypeChange<'_>,
+    name: &Name,
+    was_delayed: bool,
+    permitted: &Snapshot,
+) -> RouteUse {
+    let old = change.from.held(name);
+    let is_used = old.is_some_and(|routes| has_or_will_request(cx, client, routes, was_delayed));
+    // If the replacement of a listener that refers to the route configuration is delayed, its connections do not drain yet, and the
+    // client may still request the route configuration.
+    let may_delay_listener = permitted.id() != cx.target.id();
+    if (is_used || may_delay_listener) && is_referenced(cx, permitted, change.url(), name) {
+        RouteUse::Active
+    } else if is_used {
+        RouteUse::Draining
+    } else {
+        RouteUse::Unused
     }
-    // A client requests the routes of a listener before it ACKs the listener.
-    let others = cx.referrers().filter(|other| other.url() != url);
-    let in_flight = others.filter(|other| other.oldest_in_flight().is_some());
-    let mut sent = in_flight.filter_map(|other| other.delivered().base());
-    sent.any(|set| is_kept || set.refers_to(cx.config.references(), url, name))
 }
 
+/// Whether the client may have a route configuration, or is about to request it.
+fn has_or_will_request(
+    cx: &Context<'_>,
+    client: &dyn ClientState,
+    routes: &Resource,
+    was_delayed: bool,
+) -> bool {
+    let url = client.url();
+    let name = routes.name();
+    if client.subscription().names_resource(routes) {
+        // After a reconnect, the client can have a version that this stream has not sent.
+        let may_be_resumed = client.delivered().base().is_none() || !routes.is_resource();
+        if was_delayed || may_be_resumed || client.has(name) {
+            return true;
+        }
+    }
+    // A client requests the routes of a listener before it ACKs the listener, so only unanswered responses matter.
+    for other in cx.referrers() {
+        if other.url() != url
+            && other.oldest_in_flight().is_some()
+            && let Some(sent) = other.delivered().base()
+            && (was_delayed || sent.refers_to(cx.config.references(), url, name))
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether a referrer in the snapshot refers to a resource.
 fn is_referenced(cx: &Context<'_>, snapshot: &Snapshot, url: &TypeUrl, name: &Name) -> bool {
-    let referrers = cx
-        .config
-        .types()
-        .iter()
-        .filter(|candidate| cx.is_referrer(candidate));
-    let mut sets = referrers.filter_map(|referrer| snapshot.set(referrer.url()));
-    sets.any(|set| set.refers_to(cx.config.references(), url, name))
+    for resource_type in cx.config.types().iter() {
+        if cx.is_referrer(resource_type)
+            && let Some(set) = snapshot.set(resource_type.url())
+            && set.refers_to(cx.config.references(), url, name)
+        {
+            return true;
+        }
+    }
+    false
 }

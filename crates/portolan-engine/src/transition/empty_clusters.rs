@@ -6,8 +6,8 @@ use alloc::collections::BTreeSet;
 use portolan_core::{Name, References, Resource, Selection, Snapshot, TypeUrl};
 use portolan_references::former_clusters;
 
-use super::ClientState;
 use super::changes::TypeChange;
+use super::client_state::ClientState;
 use super::context::Context;
 use crate::{EmptyClusterReason, Event};
 
@@ -19,13 +19,15 @@ pub(super) fn emptied(
     references: &dyn References,
 ) -> Option<Event> {
     let mut names = BTreeSet::new();
-    for empty in assignments
-        .iter_referring_or_empty(references)
-        .filter(|r| r.facts(references).is_empty())
-    {
-        let users = snapshot.referrers(references, empty.type_url(), empty.name());
-        let users = users.filter(|r| r.type_url() == clusters.url() && clusters.has(r.name()));
-        names.extend(users.map(|cluster| cluster.name().clone()));
+    for assignment in assignments.iter_referring_or_empty(references) {
+        if !assignment.facts(references).is_empty() {
+            continue;
+        }
+        for user in snapshot.referrers(references, assignment.type_url(), assignment.name()) {
+            if user.type_url() == clusters.url() && clusters.has(user.name()) {
+                names.insert(user.name().clone());
+            }
+        }
     }
     event(clusters.url(), names, EmptyClusterReason::EndpointsRemoved)
 }
@@ -40,12 +42,14 @@ pub(super) fn referenced(
     let clusters = cx.target.set(url)?;
     let mut names = BTreeSet::new();
     change.new_references(cx, |reference| {
-        if reference.target() == url
-            && kept.binary_search(reference.referrer()).is_err()
-            && change.is_subscribed(reference.referrer())
-            && clusters
-                .get(reference.name())
-                .is_some_and(|cluster| is_empty(cx, cluster))
+        if reference.target() != url {
+            return;
+        }
+        let referrer = reference.referrer();
+        let is_sent = kept.binary_search(referrer).is_err() && change.is_subscribed(referrer);
+        if is_sent
+            && let Some(cluster) = clusters.get(reference.name())
+            && is_empty(cx, cluster)
         {
             names.insert(reference.name().clone());
         }
@@ -55,9 +59,15 @@ pub(super) fn referenced(
 
 /// Whether the published load assignment of a cluster has no endpoints.
 pub(super) fn is_empty(cx: &Context<'_>, cluster: &Resource) -> bool {
-    let names = cx.facts(cluster).references_to(cx.endpoint_type);
-    let mut assignments = names.filter_map(|name| cx.target.set(cx.endpoint_type)?.get(name));
-    assignments.any(|assignment| cx.facts(assignment).is_empty())
+    for name in cx.facts(cluster).references_to(cx.endpoint_type) {
+        if let Some(published) = cx.published_endpoints()
+            && let Some(assignment) = published.get(name)
+            && cx.facts(assignment).is_empty()
+        {
+            return true;
+        }
+    }
+    false
 }
 
 /// Whether the change of a referrer from `old` to `new` takes requests from a working backend to a cluster that
@@ -69,14 +79,17 @@ pub(super) fn leaves_working_backend(
     new: &Resource,
     cluster: &Name,
 ) -> bool {
-    let works = |name: &Name| match clusters.to.get(name).or_else(|| clusters.from.get(name)) {
-        Some(former) => !lacks_endpoints(cx, former),
+    let former = former_clusters(old, new, cluster, cx.config.references());
+    former.iter().any(|name| is_working(cx, clusters, name))
+}
+
+/// Whether a cluster serves requests during a wait. A removed one does, because its removal is delayed too.
+fn is_working(cx: &Context<'_>, clusters: &TypeChange<'_>, name: &Name) -> bool {
+    match clusters.to.get(name).or_else(|| clusters.from.get(name)) {
+        Some(cluster) => !lacks_endpoints(cx, cluster),
         // A reconnected client can have a removed cluster whose content the server does not know.
         None => clusters.from.is_pending(name),
-    };
-    former_clusters(old, new, cluster, cx.config.references())
-        .iter()
-        .any(works)
+    }
 }
 
 /// Whether the published load assignment of a cluster is empty, or the client's is because the newer one is not sent yet.
@@ -87,12 +100,18 @@ pub(super) fn lacks_endpoints(cx: &Context<'_>, cluster: &Resource) -> bool {
     let Some(client) = cx.endpoints() else {
         return false;
     };
-    let names = cx.facts(cluster).references_to(cx.endpoint_type);
-    let mut sent = names.filter_map(|name| client.delivered().base()?.get(name));
-    sent.any(|assignment| {
-        cx.facts(assignment).is_empty()
-            && client.delivered().holds(assignment, client.subscription())
-    })
+    let Some(sent) = client.delivered().base() else {
+        return false;
+    };
+    for name in cx.facts(cluster).references_to(cx.endpoint_type) {
+        if let Some(assignment) = sent.get(name)
+            && cx.facts(assignment).is_empty()
+            && client.has_version(assignment)
+        {
+            return true;
+        }
+    }
+    false
 }
 
 fn event(url: &TypeUrl, names: BTreeSet<Name>, reason: EmptyClusterReason) -> Option<Event> {

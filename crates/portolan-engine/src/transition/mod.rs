@@ -20,7 +20,7 @@
 //! | event | decision | permitted snapshot |
 //! |---|---|---|
 //! | The publication arrives. | `main` newly refers to `v2`, which is not active, so its unit waits. The old `main` keeps `v1`. | `v1`, `v2`, old `main` |
-//! | Envoy ACKs `v2` and its endpoints. | The unit is committed. The old `main` is now a former user of `v1`. | `v1`, `v2`, new `main` |
+//! | Envoy ACKs `v2` and its endpoints. | The unit is *committed*: it no longer waits. The old `main` is a *former user* of `v1`. | `v1`, `v2`, new `main` |
 //! | Envoy ACKs `main`. | The grace period of `v1` starts. | the same |
 //! | The grace period ends. | The transition is over. | `v2`, new `main` |
 //!
@@ -30,19 +30,41 @@
 //!
 //! | question | files |
 //! |---|---|
-//! | When does a plan run, and in which steps? | `planner/`; its inputs: `context`, `client_state`; its result: `plan` |
+//! | When does a plan run, and in which steps? | `planner/`, `overrides`; its inputs: `context`, `client_state`; its result: `plan` |
 //! | Which resources changed, and which belong together? | `changes`, `units` |
 //! | May a unit wait? | `preconditions`, `backends`, `baseline`, `size` |
-//! | For which clusters, and how long? | `delayed_updates`, `warming`, `empty_clusters`, `waits`, `times` |
-//! | How long does a removed resource remain? | `delayed_removals`, `former_users`, `draining_routes` |
-//! | Which resources does a reconnecting client have? | `claim`, `resume`, `resumed_resources`, `other_replica` |
+//! | For which clusters? | `new_clusters`, `warming`, `empty_clusters` |
+//! | For how long? | `delayed_updates`, `waits`, `times`; the events: `update_reports` |
+//! | How long does a removed resource remain? | `removals`, and below it `delayed_removals`, `former_users`, `draining_routes` |
+//! | Which resources does a reconnecting client have? | `claim`, `resume`, `resumed_resources`, `acked_sets`, `other_replica` |
+//! | Which state does it keep from its previous stream? | `clocks` |
 //! | When does it get clusters? | `cluster_stream`, `routes_first` |
+//!
+//! # Adding a resource type
+//!
+//! This module names no type URL. It derives the role of a type from its `ResourceType`, and reads references through `References`.
+//! So a new type that may refer to clusters, as filter chains do, needs changes only in other crates:
+//!
+//! | step | place | without it |
+//! |---|---|---|
+//! | Register the type with a rank above that of clusters, and not as `unordered`. Rank it below the route configurations if it refers to resources that listeners share. | `descriptors` in `portolan-core/src/resource_type.rs` | The type is no referrer (`context::may_refer`) if it is `unordered` or has a low rank. |
+//! | Set `with_draining` if connections of a replaced listener keep using it, and `with_split` if two of its resources can collide, as ports do. | the same | Its clusters are removed after the grace period, and colliding resources are separate units. |
+//! | Describe its references, and the references of other types to it. | `ROOTS` and the tables in `portolan-references/src/schema/` | It waits for no cluster, keeps none, and joins no listener's unit. |
+//! | If it decides about a request, append it to `CONFIGURATION`, and check the rules that name single types in `portolan-references/src/pieces/`. Stored ids of configurations depend on that list. | `portolan-core/src/internal/configuration.rs` | Each replaced backend that it uses ends its wait (`backends::is_comparable`). |
+//! | If it has routes with matches, compare them by these. | `portolan-references/src/moves.rs` | A move to an empty cluster is recognised by the position of the reference. |
+//! | Add it to the model of Envoy and to the random histories. | `EnvoyClient` and `tests/it/transitions/` in `portolan-testkit` | No test notices a lost request. |
+//!
+//! A type that others must *wait for* is a larger change, because there is one type each of clusters, endpoints, listeners and route
+//! configurations (see `Context`). If clusters warm until the new type arrives, as with secrets, it is enough that their `Facts` have
+//! `ReadyWhen::Acked`. Otherwise start at `new_clusters` and `warming` for updates, and at `removals` for removals.
 
+mod acked_sets;
 mod backends;
 mod baseline;
 mod changes;
 mod claim;
 mod client_state;
+mod clocks;
 mod cluster_stream;
 mod context;
 mod delayed_removals;
@@ -50,10 +72,13 @@ mod delayed_updates;
 mod draining_routes;
 mod empty_clusters;
 mod former_users;
+mod new_clusters;
 mod other_replica;
+mod overrides;
 mod plan;
 mod planner;
 mod preconditions;
+mod removals;
 mod resume;
 mod resumed_resources;
 mod routes_first;
@@ -62,11 +87,12 @@ mod size;
 mod tests;
 mod times;
 mod units;
+mod update_reports;
 mod waits;
 mod warming;
 
 pub(crate) use self::claim::Claim;
 pub(crate) use self::client_state::{ClientState, Status};
+pub(crate) use self::clocks::Clocks;
 pub(crate) use self::planner::Planner;
 pub use self::times::{SafeTimes, Transitions};
-pub(crate) use self::waits::Clocks;

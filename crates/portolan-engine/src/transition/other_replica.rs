@@ -3,11 +3,15 @@
 //! The client has a published set, plus the clusters that the publications before it removed. This server may never have
 //! built that set, but versions depend only on the content. If this server missed some of the publications, the subscribed
 //! endpoints show which of the other clusters the client has.
+//!
+//! Say the history has `{v1}`, `{v2}` and `{v3}`. The search starts from `{v3}`, and tries `{v2, v3}` and `{v1, v2, v3}`. It then
+//! starts from `{v2}`, and tries `{v1, v2}`.
 
 use alloc::vec::Vec;
 
 use portolan_core::{Resource, ResourceSet, View};
 
+use super::client_state::ClientState;
 use super::context::Context;
 
 /// The number of consecutive publications whose removals can be delayed together.
@@ -28,17 +32,17 @@ pub(super) fn with_delayed_removals<'a>(
             let after = pair[0];
             let before = pair[1];
             let diff = after.diff_from(before);
-            let Some(rest) = budget.checked_sub(diff.removals().len()) else {
+            if diff.removals().len() > budget {
                 break;
-            };
-            budget = rest;
+            }
+            budget -= diff.removals().len();
             let mut edit = candidate.edit();
-            let removed = diff
-                .removals()
-                .iter()
-                .filter(|name| !candidate.contains(name));
-            for cluster in removed.filter_map(|name| before.get(name)) {
-                edit.upsert(cluster.clone());
+            for name in diff.removals() {
+                if !candidate.contains(name)
+                    && let Some(cluster) = before.get(name)
+                {
+                    edit.upsert(cluster.clone());
+                }
             }
             candidate = edit.finish();
             if *candidate.version() == version {
@@ -51,41 +55,66 @@ pub(super) fn with_delayed_removals<'a>(
 
 /// The clusters that recent publications removed, newest first, if a subscription to their endpoints identifies them.
 pub(super) fn removed_clusters(cx: &Context<'_>, view: &dyn View) -> Vec<Resource> {
-    let Some(to) = cx.target.set(cx.cluster_type.url()) else {
-        return Vec::new();
-    };
-    let has_own_endpoints = |cluster: &&Resource| {
-        let mut names = cx.facts(cluster).references_to(cx.endpoint_type);
-        names.any(|name| !to.refers_to(cx.config.references(), cx.endpoint_type, name))
-    };
-    let earlier = view.history(cx.cluster_type.url());
     let mut removed = Vec::new();
-    for (after, before) in [to].into_iter().chain(&earlier).zip(&earlier) {
+    let Some(published) = cx.published_clusters() else {
+        return removed;
+    };
+    let history = view.history(cx.cluster_type.url());
+    let mut after = published;
+    for before in &history {
         let diff = after.diff_from(before);
-        let names = diff.removals().iter().filter(|name| !to.contains(name));
-        let clusters = names.take(MAX_ADDED).filter_map(|name| before.get(name));
-        removed.extend(clusters.filter(has_own_endpoints).cloned());
+        let still_removed = diff
+            .removals()
+            .iter()
+            .filter(|name| !published.contains(name));
+        for name in still_removed.take(MAX_ADDED) {
+            if let Some(cluster) = before.get(name)
+                && has_own_endpoints(cx, published, cluster)
+            {
+                removed.push(cluster.clone());
+            }
+        }
+        after = before;
     }
     removed
 }
 
+/// Whether a removed cluster has a load assignment that no `published` cluster refers to.
+fn has_own_endpoints(cx: &Context<'_>, published: &ResourceSet, cluster: &Resource) -> bool {
+    let mut assignments = cx.facts(cluster).references_to(cx.endpoint_type);
+    assignments.any(|name| !published.refers_to(cx.config.references(), cx.endpoint_type, name))
+}
+
 /// The published and `removed` clusters whose endpoints the client subscribes to, unless none of them was removed.
 pub(super) fn by_endpoints(cx: &Context<'_>, removed: Vec<Resource>) -> Option<ResourceSet> {
-    let to = cx.target.set(cx.cluster_type.url())?;
+    let published = cx.published_clusters()?;
     let endpoints = cx.endpoints()?;
-    let is_used = |cluster: &Resource| {
-        let mut names = cx.facts(cluster).references_to(cx.endpoint_type);
-        names.any(|name| endpoints.subscription().names_name(name))
-    };
-    if !removed.iter().any(is_used) {
+    if !removed
+        .iter()
+        .any(|cluster| has_subscribed_endpoints(cx, endpoints, cluster))
+    {
         return None;
     }
-    let mut had = to.edit();
-    for cluster in to.iter().filter(|cluster| !is_used(cluster)) {
-        had.remove(cluster.name());
+    let mut clusters = published.edit();
+    for cluster in published.iter() {
+        if !has_subscribed_endpoints(cx, endpoints, cluster) {
+            clusters.remove(cluster.name());
+        }
     }
-    for cluster in removed.into_iter().rev().filter(is_used) {
-        had.upsert(cluster);
+    // Oldest first, so that the newest version of a cluster that was removed twice wins.
+    for cluster in removed.into_iter().rev() {
+        if has_subscribed_endpoints(cx, endpoints, &cluster) {
+            clusters.upsert(cluster);
+        }
     }
-    Some(had.finish())
+    Some(clusters.finish())
+}
+
+fn has_subscribed_endpoints(
+    cx: &Context<'_>,
+    endpoints: &dyn ClientState,
+    cluster: &Resource,
+) -> bool {
+    let mut assignments = cx.facts(cluster).references_to(cx.endpoint_type);
+    assignments.any(|name| endpoints.subscription().names_name(name))
 }

@@ -8,8 +8,12 @@ use crate::{Event, RemovalDelay, RemovalDelayEnd};
 /// The type and name of a resource.
 pub(super) type Key = (TypeUrl, Name);
 
-/// The reason for a delayed removal, and its deadline.
-pub(super) type Details = (RemovalDelay, Option<Duration>);
+/// The state of a delayed removal, as an event reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RemovalDetails {
+    pub(super) reason: RemovalDelay,
+    pub(super) deadline: Option<Duration>,
+}
 
 /// The planner's decision for one turn.
 #[derive(Debug)]
@@ -52,14 +56,14 @@ impl Plan {
         &mut self,
         url: &TypeUrl,
         names: Vec<Name>,
-        (reason, deadline): Details,
+        details: RemovalDetails,
         now: Duration,
     ) {
-        let limit = deadline.filter(|at| *at < Duration::MAX);
+        let limit = details.deadline.filter(|at| *at < Duration::MAX);
         self.events.push(Event::RemovalWaits {
             type_url: url.clone(),
             names,
-            reason,
+            reason: details.reason,
             remaining: limit.map(|at| at.saturating_sub(now)),
         });
     }

@@ -27,6 +27,7 @@ use crate::StepAsideReason;
 pub(super) struct Preconditions<'a> {
     pub(super) cx: &'a Context<'a>,
     pub(super) changes: &'a [TypeChange<'a>],
+    /// The publication without the changes.
     pub(super) old: &'a Snapshot,
     /// Whether the client has requested all types that it will request on this stream.
     pub(super) has_all_types: bool,
@@ -37,19 +38,25 @@ pub(super) struct Preconditions<'a> {
 impl Preconditions<'_> {
     /// Marks the units that must not wait, and those that may only wait briefly.
     pub(super) fn mark(&self, units: &mut [Unit]) {
-        let short_wait_causes = self.short_wait_causes();
+        let mut short_wait_causes = Vec::new();
+        for change in self.changes {
+            self.find_moves_from_empty_clusters(change, &mut short_wait_causes);
+            find_waiting_requests(change, &mut short_wait_causes);
+        }
         for unit in units {
             if let Some(name) = self.on_other_stream(unit) {
                 unit.obstacle = Some(Obstacle::by(StepAsideReason::OtherStream, &name));
             }
-            let short_wait_cause = short_wait_causes
+            if let Some((_, why)) = short_wait_causes
                 .iter()
-                .find(|(key, _)| unit.has_member(key));
-            unit.short_wait_cause = short_wait_cause.map(|(_, why)| why.clone());
+                .find(|(key, _)| unit.has_member(key))
+            {
+                unit.short_wait_cause = Some(why.clone());
+            }
         }
     }
 
-    /// A resource of the unit that another stream changes at once.
+    /// A resource of the unit that another stream changes at once. If the rest waited, the client would combine two versions.
     fn on_other_stream(&self, unit: &Unit) -> Option<Name> {
         if let Some(listener) = self.listener_on_other_stream(unit) {
             return Some(listener.clone());
@@ -61,18 +68,16 @@ impl Preconditions<'_> {
         );
         let mut seen = BTreeSet::from_iter(unit.resources.iter().cloned());
         while let Some(resource) = unvisited.pop() {
-            for reference in self.to_referrers(&resource) {
-                let is_target =
-                    |(url, name): &Key| url == reference.target() && means(reference, name);
-                // After a reconnect, any resource of another stream may have changed.
-                if reference.is_on_own_stream()
-                    && (self.spans_reconnect || unit.keys().any(is_target))
-                {
+            for reference in self.cx.facts(&resource).references() {
+                if !self.leads_to_referrer(reference) {
+                    continue;
+                }
+                if reference.is_on_own_stream() && self.may_have_changed(unit, reference) {
                     return Some(reference.name().clone());
                 }
                 // The unit contains the path to each known change, but not to the unknown ones.
                 if self.spans_reconnect {
-                    for used in self.below(reference) {
+                    for used in self.old_targets(reference) {
                         if seen.insert((used.type_url().clone(), used.name().clone())) {
                             unvisited.push(used);
                         }
@@ -83,6 +88,16 @@ impl Preconditions<'_> {
         None
     }
 
+    /// Whether the target of a reference may change together with the unit.
+    fn may_have_changed(&self, unit: &Unit, reference: &Reference) -> bool {
+        if self.spans_reconnect {
+            // The client reports only the versions of this stream, so any resource of another one may have changed.
+            return true;
+        }
+        unit.keys()
+            .any(|(url, name)| url == reference.target() && matches_name(reference, name))
+    }
+
     /// No reference shows the stream of listeners. A client that has the routes but no listeners here gets them elsewhere.
     fn listener_on_other_stream<'u>(&self, unit: &'u Unit) -> Option<&'u Name> {
         let listener_type = self.cx.listener_type()?;
@@ -91,6 +106,7 @@ impl Preconditions<'_> {
             return None;
         }
         for key @ (url, name) in &unit.resources {
+            // An unchanged listener is harmless, but after a reconnect the server does not know whether it is unchanged.
             if url == listener_type && (self.spans_reconnect || unit.has_member(key)) {
                 return Some(name);
             }
@@ -105,62 +121,66 @@ impl Preconditions<'_> {
         snapshot.set(url)?.get(name).cloned()
     }
 
-    fn to_referrers<'r>(&self, resource: &'r Resource) -> Vec<&'r Reference> {
+    fn leads_to_referrer(&self, reference: &Reference) -> bool {
         let cx = self.cx;
-        let all = cx.facts(resource).references().iter();
-        // Nearly all references are to clusters.
-        let others = all.filter(|reference| reference.target() != cx.cluster_type.url());
-        let is_referrer =
-            |reference: &&Reference| cx.is_referrer(&cx.config.types().get(reference.target()));
-        others.filter(is_referrer).collect()
+        // Nearly all references are to clusters, and need no lookup of their type.
+        if reference.target() == cx.cluster_type.url() {
+            return false;
+        }
+        cx.is_referrer(&cx.config.types().get(reference.target()))
     }
 
-    /// The old versions of the resources that a reference means.
-    fn below(&self, reference: &Reference) -> Vec<Resource> {
+    /// The old versions of the resources that a reference names.
+    fn old_targets(&self, reference: &Reference) -> Vec<Resource> {
         let Some(set) = self.old.set(reference.target()) else {
             return Vec::new();
         };
         match reference.name().as_str() {
             "*" => set.iter().cloned().collect(),
-            name => set.get(name).into_iter().cloned().collect(),
+            name => Vec::from_iter(set.get(name).cloned()),
         }
     }
 
-    /// The changed resources under whose old version requests fail or wait.
-    fn short_wait_causes(&self) -> Vec<(Key, Obstacle)> {
+    /// Finds the resources that stop using a cluster without endpoints. A long wait would only prolong their failures.
+    fn find_moves_from_empty_clusters(
+        &self,
+        change: &TypeChange<'_>,
+        found: &mut Vec<(Key, Obstacle)>,
+    ) {
         let cx = self.cx;
-        let mut found = Vec::new();
-        let clusters = self.old.set(cx.cluster_type.url());
-        for change in self.changes {
-            let TypeChange { from, to, .. } = change;
-            to.for_each_dropped_reference(from, cx.config.references(), |dropped| {
-                // The old version leads to a cluster without endpoints, so a long wait would only prolong its failures.
+        let Some(old_clusters) = self.old.set(cx.cluster_type.url()) else {
+            return;
+        };
+        change
+            .to
+            .for_each_dropped_reference(&change.from, cx.config.references(), |dropped| {
                 if dropped.target() == cx.cluster_type.url()
-                    && let Some(cluster) =
-                        clusters.and_then(|clusters| clusters.get(dropped.name()))
+                    && let Some(cluster) = old_clusters.get(dropped.name())
                     && is_empty(cx, cluster)
                 {
                     let why = Obstacle::by(StepAsideReason::BackendLeft, dropped.name());
                     found.push((change.key(dropped.referrer()), why));
                 }
             });
-            // The lookup of an on-demand name has ended, and the request that caused it still has no answer.
-            let is_awaited = |name: &&Name| {
-                to.get(name).is_some_and(Resource::on_demand)
-                    && change.is_subscribed(name)
-                    && change.client.is_some_and(|client| !client.has(name))
-            };
-            for name in from.pending().filter(is_awaited) {
-                let why = Obstacle::by(StepAsideReason::RequestWaits, name);
-                found.push((change.key(name), why));
-            }
-        }
-        found
     }
 }
 
-/// Whether a reference means the resource with this name: by that name, `*`, a glob collection, or a prefix that ends in `/`.
-pub(super) fn means(reference: &Reference, name: &Name) -> bool {
+/// Finds the on-demand resources whose lookup has just ended. The request that caused the lookup waits until they are sent.
+fn find_waiting_requests(change: &TypeChange<'_>, found: &mut Vec<(Key, Obstacle)>) {
+    let Some(client) = change.client else {
+        return;
+    };
+    for name in change.from.pending() {
+        let is_on_demand = change.to.get(name).is_some_and(Resource::on_demand);
+        if is_on_demand && change.is_subscribed(name) && !client.has(name) {
+            let why = Obstacle::by(StepAsideReason::RequestWaits, name);
+            found.push((change.key(name), why));
+        }
+    }
+}
+
+/// Whether a reference includes the resource with this name: by that name, `*`, a glob collection, or a prefix that ends in `/`.
+pub(super) fn matches_name(reference: &Reference, name: &Name) -> bool {
     let pattern = reference.name();
     pattern == name
         || pattern.as_str() == "*"

@@ -1,24 +1,34 @@
 //! Follows a reconnecting client while it requests its types. Its transition starts from the resources that it has.
+//!
+//! The first request of each type has a [`Claim`]. The requests arrive one by one, and none is marked as the last:
+//!
+//! | time | request | effect |
+//! |---|---|---|
+//! | 0 s | clusters, with `v1` | The plan starts from `v1`. Unrequested routes may use it, so it stays until 1 s at least. |
+//! | 0.1 s | listeners | The client has until 1.1 s for its next type. |
+//! | 0.2 s | routes, with the old `main` | The plan starts from the old `main`. The client has until 1.2 s. |
+//! | 1.2 s | | The reconnect is over, and the ordinary rules apply. |
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Name, Resource, ResourceSet, TypeUrl, Version, View};
+use portolan_core::{ResourceSet, TypeUrl, Version, View};
 
 use super::changes::TypeChange;
+use super::claim::Claim;
+use super::client_state::ClientState;
 use super::context::{Context, is_cluster};
+use super::times::RESUME_TIME;
 use super::units::Knowledge;
-use super::{Claim, ClientState, other_replica, resumed_resources};
+use super::{other_replica, resumed_resources};
 
-/// The time that a reconnecting client has to request all its types. The server removes none of its clusters earlier.
-pub(super) const RESUME_TIME: Duration = Duration::from_secs(1);
-
-/// The changes that the server may delay for a reconnecting client.
+/// The changes that the server may delay for a reconnecting client, from the most to the fewest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Delayable {
     All,
     /// The client requested further referrers. They may use clusters that an earlier plan of this stream replaced.
     IntactUnits,
+    /// The client's old version of a unit may not work, so no update waits.
     Removals,
     /// The client's clusters are unknown, so the next response may remove some that it uses.
     Nothing,
@@ -50,7 +60,7 @@ pub(super) struct Resume {
     /// The version of the client's clusters is unknown, and all responses are delayed until this time.
     paused_until: Option<Duration>,
     /// The route configurations that were permitted at the end of the previous stream.
-    pub(super) routes: Option<Version>,
+    permitted_routes: Option<Version>,
 }
 
 impl Resume {
@@ -64,6 +74,14 @@ impl Resume {
     pub(super) fn forget_claims(&mut self) {
         self.claims = Vec::new();
         self.has_new_claim = true;
+    }
+
+    pub(super) fn permitted_routes(&self) -> Option<&Version> {
+        self.permitted_routes.as_ref()
+    }
+
+    pub(super) fn set_permitted_routes(&mut self, version: Option<Version>) {
+        self.permitted_routes = version;
     }
 
     pub(super) fn has_new_claim(&self) -> bool {
@@ -89,7 +107,10 @@ impl Resume {
     }
 
     pub(super) fn expire(&mut self, now: Duration) {
-        self.has_new_claim |= self.paused_until.is_some_and(|until| until <= now);
+        if self.paused_until.is_some_and(|until| until <= now) {
+            // The next plan reads the claim for clusters again.
+            self.has_new_claim = true;
+        }
         if !self.is_running(now) {
             self.until = None;
             self.clusters = None;
@@ -114,15 +135,7 @@ impl Resume {
         if !self.is_running(cx.now) && cx.clusters().is_some() {
             return Knowledge::Complete;
         }
-        // The client will request the published types, and those to which only its previous resources refer.
-        let mut published = cx.target.sets().filter(|(_, set)| !set.is_empty());
-        let mut is_missing = published.any(|(url, _)| cx.is_unrequested_referrer(url));
-        for TypeChange { from, to, .. } in changes {
-            to.for_each_dropped_reference(from, cx.config.references(), |reference| {
-                is_missing |= cx.is_unrequested_referrer(reference.target());
-            });
-        }
-        if is_missing {
+        if will_request_referrers(cx, changes) {
             Knowledge::Arriving
         } else {
             Knowledge::Complete
@@ -140,11 +153,15 @@ impl Resume {
     /// first while one of its clusters is warming.
     pub(super) fn expects_clusters(&self, cx: &Context<'_>) -> bool {
         let listeners = cx.referrers().filter(|client| client.is_wildcard());
-        let mut first = listeners.chain(cx.endpoints());
-        first.any(|client| {
-            self.claim(client)
+        for client in listeners.chain(cx.endpoints()) {
+            if self
+                .claim(client)
                 .is_some_and(|claim| *claim != Claim::Nothing)
-        })
+            {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns the client's resources of the types that were not sent on this stream yet.
@@ -155,65 +172,104 @@ impl Resume {
     ) -> Vec<Resumed<'a>> {
         self.has_new_claim = false;
         let paused_until = self.paused_until.take();
-        let is_final = cx.clusters().is_some();
+        let has_requested_clusters = cx.clusters().is_some();
         let expects_clusters = self.expects_clusters(cx);
-        let mut read = Vec::new();
+        let mut all = Vec::new();
+        // Clusters come before referrers in this order, and decide whether those matter.
         for &client in &cx.types {
             let Some(at) = self.claims.iter().position(|(url, _)| url == client.url()) else {
                 continue;
             };
-            let claim = &self.claims[at].1;
-            let has_version = *claim != Claim::Nothing;
-            let is_clusters = is_cluster(client.resource_type());
-            let is_referrer = cx.is_referrer(client.resource_type());
-            let matters = if !is_final {
-                // Before the request for clusters, only referrers can wait.
-                expects_clusters && is_referrer
-            } else if is_clusters {
-                // `RoutesFirst` handles a client that subscribes to clusters by name.
-                has_version && client.is_wildcard()
-            } else {
-                self.has_clusters && (has_version || self.is_running(cx.now))
-            };
-            if !matters || client.delivered().base().is_some() {
+            let (_, claim) = &self.claims[at];
+            let is_sent = client.delivered().base().is_some();
+            if is_sent || !self.matters(cx, client, claim, expects_clusters) {
                 continue;
             }
-            let new = || self.with_new_clusters(cx, client.url());
-            let mut set =
-                resumed_resources::reconstruct(cx, client, claim, view, self.routes.as_ref(), new);
-            let mut acked = None;
-            if is_referrer && set.as_ref().is_some_and(ResourceSet::has_pending) {
-                acked = resumed_resources::acked_set(cx, client, claim, view);
-            }
-            if set.is_none() && is_clusters && matches!(claim, Claim::Version(_)) {
-                set = self.infer_clusters(cx, view, paused_until);
-            }
-            match &set {
-                // The claim is read again after the pause.
-                None if is_clusters && self.is_paused() => continue,
-                None if !is_clusters => self.claims[at].1 = Claim::Unknown,
-                Some(clusters) if is_clusters => {
+            let mut resumed = self.read_claim(cx, client, claim, view);
+
+            if is_cluster(client.resource_type()) {
+                if resumed.set.is_none() && matches!(claim, Claim::Version(_)) {
+                    resumed.set = self.infer_clusters(cx, view, paused_until);
+                }
+                if let Some(clusters) = &resumed.set {
                     self.has_clusters = true;
                     self.clusters = Some(clusters.clone());
+                    self.await_next_type(cx);
+                } else if self.is_paused() {
+                    // The claim is read again after the pause.
+                    continue;
                 }
-                _ => {}
+            } else {
+                if resumed.set.is_none() {
+                    self.claims[at].1 = Claim::Unknown;
+                    // The client may have any version, so this does not count as a client without one.
+                    resumed.reports_version = true;
+                }
+                if has_requested_clusters && cx.is_referrer(client.resource_type()) {
+                    self.await_next_type(cx);
+                }
             }
-            // Each such request gives the client more time for its next one.
-            if is_final && (is_referrer || (is_clusters && set.is_some())) {
-                self.until = Some(cx.now.saturating_add(RESUME_TIME));
-            }
-            let reports_version = self.claims[at].1 != Claim::Nothing;
-            read.push(Resumed {
-                client,
-                reports_version,
-                set,
-                acked,
-            });
+            all.push(resumed);
         }
-        if is_final && !self.is_paused() {
+        if has_requested_clusters && !self.is_paused() {
             self.claims = Vec::new();
         }
-        read
+        all
+    }
+
+    /// Whether the client's earlier resources of a type can affect the transition.
+    fn matters(
+        &self,
+        cx: &Context<'_>,
+        client: &dyn ClientState,
+        claim: &Claim,
+        expects_clusters: bool,
+    ) -> bool {
+        if cx.clusters().is_none() {
+            // Before the request for clusters, only referrers can wait.
+            return expects_clusters && cx.is_referrer(client.resource_type());
+        }
+        let has_version = *claim != Claim::Nothing;
+        if is_cluster(client.resource_type()) {
+            // `RoutesFirst` handles a client that subscribes to clusters by name.
+            return has_version && client.is_wildcard();
+        }
+        // A type without a version matters only during the reconnect. Later, it is an ordinary new subscription.
+        self.has_clusters && (has_version || self.is_running(cx.now))
+    }
+
+    fn read_claim<'a>(
+        &self,
+        cx: &Context<'_>,
+        client: &'a dyn ClientState,
+        claim: &Claim,
+        view: &dyn View,
+    ) -> Resumed<'a> {
+        let set = resumed_resources::reconstruct(
+            cx,
+            client,
+            claim,
+            view,
+            self.permitted_routes(),
+            self.clusters(),
+        );
+        let mut acked = None;
+        if cx.is_referrer(client.resource_type())
+            && set.as_ref().is_some_and(ResourceSet::has_pending)
+        {
+            acked = resumed_resources::acked_set(cx, client, claim, view);
+        }
+        Resumed {
+            client,
+            reports_version: *claim != Claim::Nothing,
+            set,
+            acked,
+        }
+    }
+
+    /// Gives the client time for its next first request.
+    fn await_next_type(&mut self, cx: &Context<'_>) {
+        self.until = Some(cx.now.saturating_add(RESUME_TIME));
     }
 
     /// Infers the clusters of a SotW client with an unknown version. A new stream pauses first: the client has to request
@@ -226,46 +282,32 @@ impl Resume {
     ) -> Option<ResourceSet> {
         let removed = other_replica::removed_clusters(cx, view);
         let until = paused_until.unwrap_or_else(|| cx.now.saturating_add(RESUME_TIME));
-        let is_new = cx
+        let is_new_stream = cx
             .referrers()
             .all(|client| client.delivered().base().is_none());
-        if is_new && !removed.is_empty() && cx.now < until {
+        if is_new_stream && !removed.is_empty() && cx.now < until {
             self.paused_until = Some(until);
             return None;
         }
         other_replica::by_endpoints(cx, removed)
     }
+}
 
-    /// The resources of a type that refer to clusters which the client did not have when it reconnected, or whose endpoints
-    /// are missing. Unless the client has these resources, they are new to it, regardless of when it subscribes to them.
-    ///
-    /// Costs O(clusters) before the client requests clusters.
-    pub(super) fn with_new_clusters(&self, cx: &Context<'_>, url: &TypeUrl) -> Vec<Name> {
-        let cluster_url = cx.cluster_type.url();
-        let referrers = |referrer_type: &TypeUrl, target: &TypeUrl, name: &Name| -> Vec<Name> {
-            let all = cx.target.referrers(cx.config.references(), target, name);
-            let of_type = all.filter(|referrer| referrer.type_url() == referrer_type);
-            of_type.map(|referrer| referrer.name().clone()).collect()
-        };
-        let had = match cx.clusters() {
-            Some(_) => self.clusters.clone(),
-            None => Some(ResourceSet::empty()),
-        };
-        let mut clusters = Vec::new();
-        if let Some((had, to)) = had.zip(cx.target.set(cluster_url)) {
-            let diff = to.diff_from(&had);
-            clusters.extend(diff.upserts().iter().map(Resource::name).cloned());
+/// Whether a reconnecting client will request a further type of referrers.
+fn will_request_referrers(cx: &Context<'_>, changes: &[TypeChange<'_>]) -> bool {
+    for (url, set) in cx.target.sets() {
+        if !set.is_empty() && cx.is_unrequested_referrer(url) {
+            return true;
         }
-        if let Some((client, to)) = cx.endpoints().zip(cx.target.set(cx.endpoint_type)) {
-            for name in client.subscription().names().missing_in(to) {
-                clusters.extend(referrers(cluster_url, cx.endpoint_type, &name));
-                // The client may have a removed cluster of this name, and keeps it until it requests clusters.
-                if cx.clusters().is_none() {
-                    clusters.push(name);
-                }
-            }
-        }
-        let of_cluster = |name| referrers(url, cluster_url, name);
-        clusters.iter().flat_map(of_cluster).collect()
     }
+    // It also requests a type to which only its previous resources refer, such as routes after a change to inline routes.
+    let mut has_unrequested_target = false;
+    for change in changes {
+        change
+            .to
+            .for_each_dropped_reference(&change.from, cx.config.references(), |reference| {
+                has_unrequested_target |= cx.is_unrequested_referrer(reference.target());
+            });
+    }
+    has_unrequested_target
 }

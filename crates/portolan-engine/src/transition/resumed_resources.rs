@@ -2,16 +2,20 @@
 //!
 //! A resource is pending in this set if the server does not know the client's version of it. The client keeps the resource
 //! until the server replaces or removes it, and its references are unknown.
+//!
+//! Say the publication has the clusters `a` and `b`, and a delta client lists `a` in a version from the history, and `c` in a version
+//! that the server has never seen. Its set then has the old `a`, no `b`, and a pending `c`.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, Version, View};
+use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, TypeUrl, Version, View};
 
+use super::claim::Claim;
+use super::client_state::ClientState;
 use super::context::{Context, is_cluster};
 use super::other_replica::with_delayed_removals;
 use super::plan::Plan;
-use super::{Claim, ClientState};
 use crate::Variant;
 use crate::response::version;
 
@@ -21,66 +25,59 @@ pub(super) const MAX_SURPLUS: usize = 4096;
 
 /// The client's resources of a type, or `None` if they are unknown.
 ///
-/// `new` returns the resources that are new to the client unless it has them already, even if it has not subscribed to them
-/// yet. Other resources to which it may subscribe later do not affect the transition. `routes` were permitted at the end of
-/// the previous stream.
+/// `permitted_routes` is the version of the route configurations at the end of the previous stream. `resumed_clusters` are the
+/// clusters with which the client reconnected.
 pub(super) fn reconstruct(
     cx: &Context<'_>,
     client: &dyn ClientState,
     claim: &Claim,
     view: &dyn View,
-    routes: Option<&Version>,
-    new: impl FnOnce() -> Vec<Name>,
+    permitted_routes: Option<&Version>,
+    resumed_clusters: Option<&ResourceSet>,
 ) -> Option<ResourceSet> {
-    let to = cx.target.set(client.url())?;
-    let earlier = view.history(client.url());
-    let known = || [to].into_iter().chain(&earlier);
-    if is_implausible(client, known().map(ResourceSet::len).max()?) {
+    let known = KnownSets {
+        published: cx.target.set(client.url())?,
+        history: view.history(client.url()),
+    };
+    if is_implausible(client, known.iter().map(ResourceSet::len).max()?) {
         return None;
     }
-    let of_version = |text: &str| known().find_map(|set| set.of_version(version::of_set(text)));
-    let of_clusters = |text: &str| {
-        of_version(text).or_else(|| with_delayed_removals(known(), version::of_set(text)))
-    };
-    let mut had = Reconstruction::new(client, to);
-    let by_name = cx.is_referrer(client.resource_type()) && !client.is_wildcard();
-    if by_name {
-        let routes = routes.map(Version::as_str);
-        had.permitted = routes.and_then(of_version);
-        if let (Claim::Version(acked), Some(routes)) = (claim, routes) {
-            // If the client has a newer set from another replica, the permitted routes may refer to clusters that it removed.
-            let mut not_newer = known().skip_while(|set| set.of_version(routes).is_none());
-            had.permitted
-                .take_if(|_| !not_newer.any(|set| set.of_version(acked).is_some()));
+
+    // These claims describe a whole set.
+    let is_named_referrer = cx.is_referrer(client.resource_type()) && !client.is_wildcard();
+    match claim {
+        Claim::Applied(version, rejected) => return known.applied_clusters(version, rejected),
+        Claim::Version(version) if is_cluster(client.resource_type()) => {
+            return known.clusters(version);
         }
-        for name in new().iter().filter(|name| !client.delivered().claims(name)) {
-            had.edit.remove(name);
-            had.new.insert(name.clone());
-        }
+        Claim::Version(version) if !is_named_referrer => return known.find(version),
+        Claim::Unknown if !is_named_referrer => return None,
+        _ => {}
     }
-    match (claim, by_name) {
-        (Claim::Nothing | Claim::Versions, _) => had.add_claimed(&earlier),
-        (Claim::Version(text), true) => had.add_subscribed(&of_version(text).unwrap_or_default()),
-        (Claim::Unknown, true) => had.add_subscribed(&ResourceSet::empty()),
-        (Claim::Version(text), false) if is_cluster(client.resource_type()) => {
-            return of_clusters(text);
+
+    // The others need a look at each resource.
+    let mut resources = Reconstruction::new(client, known.published);
+    if is_named_referrer {
+        if let Some(routes) = permitted_routes {
+            resources.permitted = known.permitted_routes(routes.as_str(), claim);
         }
-        (Claim::Applied(text, rejected), _) => {
-            // The client may use an earlier version of a rejected cluster, which the server could not keep in a response.
-            let is_known = rejected.iter().all(|name| to.contains(name));
-            let mut applied = of_clusters(text).filter(|_| is_known)?.edit();
-            for name in rejected {
-                applied.remove(name);
-            }
-            return Some(applied.finish());
-        }
-        (Claim::Version(text), false) => return of_version(text),
-        (Claim::Unknown, false) => return None,
+        resources.leave_out_unclaimed(referrers_of_new_clusters(
+            cx,
+            client.url(),
+            resumed_clusters,
+        ));
     }
+    match claim {
+        Claim::Version(version) => {
+            resources.add_subscribed(&known.find(version).unwrap_or_default())
+        }
+        Claim::Unknown => resources.add_subscribed(&ResourceSet::empty()),
+        _ => resources.add_claimed(&known),
+    }
+    let resources = resources.edit.finish();
     // Streams that start from the same publication share the differences and intermediate sets.
-    let had = had.edit.finish();
-    let same = known().find(|set| set.same_content(&had));
-    Some(same.cloned().unwrap_or(had))
+    let shared = known.iter().find(|set| set.same_content(&resources));
+    Some(shared.cloned().unwrap_or(resources))
 }
 
 /// The set that a SotW client ACKed last, if the server knows its version.
@@ -90,12 +87,74 @@ pub(super) fn acked_set(
     claim: &Claim,
     view: &dyn View,
 ) -> Option<ResourceSet> {
-    let Claim::Version(text) = claim else {
+    let Claim::Version(version) = claim else {
         return None;
     };
-    let earlier = view.history(client.url());
-    let mut known = cx.target.set(client.url()).into_iter().chain(&earlier);
-    known.find_map(|set| set.of_version(version::of_set(text)))
+    let known = KnownSets {
+        published: cx.target.set(client.url())?,
+        history: view.history(client.url()),
+    };
+    known.find(version)
+}
+
+/// The resources of a type that refer to clusters which the client did not have when it reconnected, or whose endpoints
+/// are missing. Unless the client has these resources, they are new to it, regardless of when it subscribes to them.
+///
+/// Costs O(clusters) before the client requests clusters.
+pub(super) fn referrers_of_new_clusters(
+    cx: &Context<'_>,
+    url: &TypeUrl,
+    resumed_clusters: Option<&ResourceSet>,
+) -> Vec<Name> {
+    let mut referrers = Vec::new();
+    for cluster in &new_clusters(cx, resumed_clusters) {
+        for referrer in cx.referrers_of(cx.cluster_type.url(), cluster) {
+            if referrer.type_url() == url {
+                referrers.push(referrer.name().clone());
+            }
+        }
+    }
+    referrers
+}
+
+fn new_clusters(cx: &Context<'_>, resumed_clusters: Option<&ResourceSet>) -> Vec<Name> {
+    let has_requested_clusters = cx.clusters().is_some();
+    let mut clusters = Vec::new();
+    // Before the request for clusters, the client may lack any of them.
+    let old = if has_requested_clusters {
+        resumed_clusters.cloned()
+    } else {
+        Some(ResourceSet::empty())
+    };
+    if let Some(old) = old
+        && let Some(published) = cx.published_clusters()
+    {
+        clusters.extend(
+            published
+                .diff_from(&old)
+                .upserts()
+                .iter()
+                .map(Resource::name)
+                .cloned(),
+        );
+    }
+
+    if let Some(client) = cx.endpoints()
+        && let Some(published) = cx.published_endpoints()
+    {
+        for assignment in client.subscription().names().missing_in(published) {
+            for referrer in cx.referrers_of(cx.endpoint_type, &assignment) {
+                if referrer.type_url() == cx.cluster_type.url() {
+                    clusters.push(referrer.name().clone());
+                }
+            }
+            // The client may have a removed cluster of this name, and keeps it until it requests clusters.
+            if !has_requested_clusters {
+                clusters.push(assignment);
+            }
+        }
+    }
+    clusters
 }
 
 /// Delays the removal of the load assignments that a delta client has, before it requests clusters. One of its clusters is
@@ -104,19 +163,25 @@ pub(super) fn acked_set(
 /// Envoy requests clusters only when none is warming, so the delay also holds back all changes of clusters. It is therefore
 /// limited to the time in which units wait anyway.
 pub(super) fn keep_endpoints(cx: &Context<'_>, plan: &mut Plan) {
-    let Some((client, to)) = cx.endpoints().zip(cx.target.set(cx.endpoint_type)) else {
+    let Some(client) = cx.endpoints() else {
         return;
     };
-    if client.subscription().variant() != Variant::Delta || is_implausible(client, to.len()) {
+    let Some(published) = cx.published_endpoints() else {
+        return;
+    };
+    // SotW cannot report the removal of a load assignment.
+    if client.subscription().variant() != Variant::Delta || is_implausible(client, published.len())
+    {
         return;
     }
-    let mut had = Reconstruction::new(client, to);
-    let claimed = client.delivered().claimed_names();
-    // The server does not report pending resources as removed.
-    for name in claimed.filter(|name| to.held(name).is_none()) {
-        had.add(name, None);
+    let mut resources = Reconstruction::new(client, published);
+    for name in client.delivered().claimed_names() {
+        if published.held(name).is_none() {
+            // The server does not report pending resources as removed.
+            resources.add(name, None);
+        }
     }
-    plan.permit(client.url(), had.edit.finish());
+    plan.permit(client.url(), resources.edit.finish());
 }
 
 /// Whether the client lists so many more names than a set has that its resources count as unknown.
@@ -125,53 +190,129 @@ fn is_implausible(client: &dyn ClientState, known: usize) -> bool {
     claimed.max(client.subscription().len()) > known + MAX_SURPLUS
 }
 
+/// The sets of one type that the server knows.
+struct KnownSets<'a> {
+    published: &'a ResourceSet,
+    history: Vec<ResourceSet>,
+}
+
+impl KnownSets<'_> {
+    /// Newest first.
+    fn iter(&self) -> impl Iterator<Item = &ResourceSet> {
+        core::iter::once(self.published).chain(&self.history)
+    }
+
+    /// The set of a response with this version: a published one, or one from a transition of this server.
+    fn find(&self, version: &str) -> Option<ResourceSet> {
+        let version = version::of_set(version);
+        self.iter().find_map(|set| set.of_version(version))
+    }
+
+    /// Like [`find`](Self::find), but also for the clusters from a transition of another replica.
+    fn clusters(&self, version: &str) -> Option<ResourceSet> {
+        if let Some(set) = self.find(version) {
+            return Some(set);
+        }
+        with_delayed_removals(self.iter(), version::of_set(version))
+    }
+
+    /// The clusters of a client that NACKed the response with this version, and applied all but the `rejected` ones.
+    fn applied_clusters(&self, version: &str, rejected: &[Name]) -> Option<ResourceSet> {
+        let mut applied = self.clusters(version)?.edit();
+        for name in rejected {
+            if !self.published.contains(name) {
+                // The client may use an earlier version of this cluster, which the server could not keep in a response.
+                return None;
+            }
+            applied.remove(name);
+        }
+        Some(applied.finish())
+    }
+
+    /// The route configurations that the previous stream permitted, if they are still safe to send.
+    fn permitted_routes(&self, version: &str, claim: &Claim) -> Option<ResourceSet> {
+        let permitted = self.find(version)?;
+        if let Claim::Version(acked) = claim {
+            // If the client has a newer set from another replica, the permitted routes may refer to clusters that it removed.
+            let mut same_or_older = self
+                .iter()
+                .skip_while(|set| set.of_version(version).is_none());
+            if !same_or_older.any(|set| set.of_version(acked).is_some()) {
+                return None;
+            }
+        }
+        Some(permitted)
+    }
+}
+
 /// Edits the published set into the client's.
 struct Reconstruction<'a> {
     client: &'a dyn ClientState,
-    to: &'a ResourceSet,
+    published: &'a ResourceSet,
     edit: ResourceSetEdit,
     /// The set that the server permitted at the end of the previous stream, if it is known.
     permitted: Option<ResourceSet>,
     /// The resources that refer to clusters which are new to the client.
-    new: BTreeSet<Name>,
+    with_new_clusters: BTreeSet<Name>,
 }
 
 impl<'a> Reconstruction<'a> {
-    fn new(client: &'a dyn ClientState, to: &'a ResourceSet) -> Self {
+    fn new(client: &'a dyn ClientState, published: &'a ResourceSet) -> Self {
         Self {
             client,
-            to,
-            edit: to.edit(),
+            published,
+            edit: published.edit(),
             permitted: None,
-            new: BTreeSet::new(),
+            with_new_clusters: BTreeSet::new(),
+        }
+    }
+
+    /// Makes the resources with new clusters count as changes, even if the client subscribes to them only later. Other resources to
+    /// which it may subscribe later do not affect the transition.
+    fn leave_out_unclaimed(&mut self, with_new_clusters: Vec<Name>) {
+        for name in with_new_clusters {
+            if !self.client.delivered().claims(&name) {
+                self.edit.remove(&name);
+                self.with_new_clusters.insert(name);
+            }
         }
     }
 
     /// Follows the names and versions in the client's first request.
-    fn add_claimed(&mut self, earlier: &[ResourceSet]) {
+    fn add_claimed(&mut self, known: &KnownSets<'_>) {
         let delivered = self.client.delivered();
         let subscription = self.client.subscription();
+        let published = self.published;
         // Resources of an unordered type have no references, so only their removal matters.
         let has_references = !self.client.resource_type().unordered();
-        for (name, version) in delivered.unlike(self.to, subscription) {
-            if !has_references && self.to.entry(name).is_some() {
+        for (name, claimed_version) in delivered.unlike(published, subscription) {
+            if !has_references && published.entry(name).is_some() {
                 continue;
             }
-            let Some(version) = version else {
+            let Some(claimed_version) = claimed_version else {
+                // The client does not have this published resource.
                 self.edit.remove(name);
                 continue;
             };
-            let sets = [self.to].into_iter().chain(earlier);
-            let mut known = sets.filter_map(|set| set.get(name));
-            self.add(name, known.find(|known| known.version() == version));
+            let mut versions = known.iter().filter_map(|set| set.get(name));
+            self.add(
+                name,
+                versions.find(|resource| resource.version() == claimed_version),
+            );
         }
-        if has_references {
-            // A client lists neither removed resources nor the valid ones of a response that it NACKed, but may have them.
-            // More likely it waits for them, so the clusters of other resources must not delay them.
-            let names = subscription.names().iter();
-            let to = self.to;
-            for name in names.filter(|name| !delivered.claims(name)) {
-                self.add_uncertain(name, to.get(name).filter(|_| !self.new.contains(name)));
+        if !has_references {
+            return;
+        }
+        // A client lists neither removed resources nor the valid ones of a response that it NACKed, but may have them.
+        // More likely it waits for them, so the clusters of other resources must not delay them.
+        for name in subscription.names().iter() {
+            if delivered.claims(name) {
+                continue;
+            }
+            if self.with_new_clusters.contains(name) {
+                self.add_uncertain(name, None);
+            } else {
+                self.add_uncertain(name, published.get(name));
             }
         }
     }
@@ -185,8 +326,9 @@ impl<'a> Reconstruction<'a> {
     ///   the old version in this case.
     fn add_subscribed(&mut self, acked: &ResourceSet) {
         for name in self.client.subscription().names().iter() {
-            let version = acked.held(name).map(Resource::version);
-            let unchanged = self.to.held(name).filter(|r| Some(r.version()) == version);
+            let acked_version = acked.held(name).map(Resource::version);
+            let published = self.published.held(name);
+            let unchanged = published.filter(|resource| Some(resource.version()) == acked_version);
             self.add_uncertain(name, unchanged);
         }
     }
@@ -194,15 +336,21 @@ impl<'a> Reconstruction<'a> {
     /// Adds a subscribed resource of which the client may have any version, or none. The server sends the version that it
     /// permitted before, and delays only newer ones.
     fn add_uncertain(&mut self, name: &Name, fallback: Option<&Resource>) {
-        let permitted = self.permitted.as_ref().and_then(|set| set.get(name));
-        self.add(name, permitted.or(fallback).cloned().as_ref());
+        if let Some(permitted) = &self.permitted
+            && let Some(resource) = permitted.get(name)
+        {
+            self.edit.upsert(resource.clone());
+        } else {
+            self.add(name, fallback);
+        }
     }
 
     /// Adds a resource, or else a pending entry unless the name is invalid.
     fn add(&mut self, name: &Name, known: Option<&Resource>) {
-        let pending = || Resource::pending(self.client.url(), name).ok();
-        if let Some(entry) = known.cloned().or_else(pending) {
-            self.edit.upsert(entry);
+        if let Some(resource) = known {
+            self.edit.upsert(resource.clone());
+        } else if let Ok(pending) = Resource::pending(self.client.url(), name) {
+            self.edit.upsert(pending);
         }
     }
 }

@@ -1,12 +1,16 @@
 //! Decides when a reconnecting client that subscribes to clusters by name is sent clusters.
+//!
+//! Say a gRPC client has a route to `v1`, and while it is disconnected the route moves to `v2` and `v1` is removed. The client
+//! reconnects and requests `v1` first. A response would delete `v1` under the old route. So the server sends the listener and the
+//! route, and answers the request for clusters when the client has ACKed them and has requested `v2`.
 
 use core::time::Duration;
 
-use portolan_core::{Draining, Reference, Strength};
+use portolan_core::{Reference, Strength, TypeUrl};
 
-use super::ClientState;
+use super::client_state::ClientState;
 use super::context::Context;
-use super::resume::RESUME_TIME;
+use super::times::RESUME_TIME;
 use crate::Variant;
 
 /// Whether the first response with clusters waits until the client has ACKed its routes. The client deletes a subscribed
@@ -51,14 +55,14 @@ impl RoutesFirst {
         self.awaits_acks() && progress(cx) != RouteProgress::InFlight
     }
 
-    /// The response waits for `most` at most, and for [`RESUME_TIME`] at most after the client ACKed all its routes.
-    fn review(&mut self, progress: RouteProgress, now: Duration, most: Duration) -> bool {
+    /// The response waits for `limit` at most, and for [`RESUME_TIME`] at most after the client ACKed all its routes.
+    fn review(&mut self, progress: RouteProgress, now: Duration, limit: Duration) -> bool {
         let (since, acked) = match *self {
             Self::No => return false,
             Self::Reconnected => (now, None),
             Self::Waits { since, acked, .. } => (since, acked),
         };
-        let end = since.saturating_add(most);
+        let end = since.saturating_add(limit);
         let (acked, until) = match progress {
             RouteProgress::InFlight => (None, end),
             RouteProgress::Acked => {
@@ -104,39 +108,60 @@ impl RoutesFirst {
 /// Whether the client is subscribed by name to a cluster that was removed. In delta, this only applies to clusters that the
 /// client listed in its first request, because it has no others.
 fn deletes_any(cx: &Context<'_>, clusters: &dyn ClientState) -> bool {
+    let Some(published) = cx.target.set(clusters.url()) else {
+        return false;
+    };
     let subscription = clusters.subscription();
-    cx.target.set(clusters.url()).is_some_and(|set| {
-        subscription.names().missing_in(set).iter().any(|name| {
-            subscription.resolve(set, name).next().is_none()
-                && (subscription.variant() == Variant::Sotw || clusters.delivered().claims(name))
-        })
-    })
+    for name in subscription.names().missing_in(published).iter() {
+        // The name can be an alias or a glob.
+        let exists = subscription.resolve(published, name).next().is_some();
+        if !exists && (subscription.variant() == Variant::Sotw || clusters.delivered().claims(name))
+        {
+            return true;
+        }
+    }
+    false
 }
 
 fn progress(cx: &Context<'_>) -> RouteProgress {
-    let types = cx
-        .referrers()
-        .filter_map(|client| Some((client, cx.target.set(client.url())?)));
-    if !types.clone().all(|(client, set)| client.has_answered(set)) {
-        return RouteProgress::InFlight;
+    for client in cx.referrers() {
+        if let Some(set) = cx.target.set(client.url())
+            && !client.has_answered(set)
+        {
+            return RouteProgress::InFlight;
+        }
     }
-    let routes = cx.config.type_with(Draining::KeepsSubscription);
-    let is_unrequested = |reference: &Reference| {
-        let url = reference.target();
-        let name = reference.name();
-        reference.strength() == Strength::Hard
-            && (url == cx.cluster_type.url() || Some(url) == routes)
-            && !cx
-                .requested(url)
-                .is_some_and(|client| client.subscription().covers_name(name))
-    };
-    let referrers = types.flat_map(|(client, set)| client.subscription().named(set));
-    // If none of them exists, the client has yet to request its listener.
-    let lacks =
-        referrers.map(|referrer| cx.facts(referrer).references().iter().any(is_unrequested));
-    match lacks.max() {
-        Some(false) => RouteProgress::Complete,
-        Some(true) | None => RouteProgress::Acked,
+    let route_type = cx.route_type();
+    // If no subscribed referrer exists, the client has yet to request its listener.
+    let mut progress = RouteProgress::Acked;
+    for client in cx.referrers() {
+        let Some(set) = cx.target.set(client.url()) else {
+            continue;
+        };
+        for referrer in client.subscription().named(set) {
+            let references = cx.facts(referrer).references();
+            if references
+                .iter()
+                .any(|reference| is_unrequested(cx, route_type, reference))
+            {
+                return RouteProgress::Acked;
+            }
+            progress = RouteProgress::Complete;
+        }
+    }
+    progress
+}
+
+/// Whether a reference names a cluster or a route configuration that the client needs, and has not requested.
+fn is_unrequested(cx: &Context<'_>, route_type: Option<&TypeUrl>, reference: &Reference) -> bool {
+    let url = reference.target();
+    let is_cluster_or_routes = url == cx.cluster_type.url() || Some(url) == route_type;
+    if reference.strength() != Strength::Hard || !is_cluster_or_routes {
+        return false;
+    }
+    match cx.requested(url) {
+        Some(client) => !client.subscription().covers_name(reference.name()),
+        None => true,
     }
 }
 
@@ -148,32 +173,32 @@ mod tests {
     use super::*;
 
     /// Reviews a response at these times, in seconds. Returns for each time whether the response waits.
-    fn waits(looks: &[(u64, RouteProgress)]) -> Vec<bool> {
+    fn waits(reviews: &[(u64, RouteProgress)]) -> Vec<bool> {
         let secs = Duration::from_secs;
         let mut first = RoutesFirst::Reconnected;
-        let look =
+        let review =
             |(now, progress): &(u64, RouteProgress)| first.review(*progress, secs(*now), secs(20));
-        looks.iter().map(look).collect()
+        reviews.iter().map(review).collect()
     }
 
     #[test]
     fn clusters_wait_until_the_client_requested_the_clusters_of_its_routes() {
-        let looks = [(0, InFlight), (5, InFlight), (6, Complete), (6, InFlight)];
-        assert_eq!(waits(&looks), [true, true, false, false]);
+        let reviews = [(0, InFlight), (5, InFlight), (6, Complete), (6, InFlight)];
+        assert_eq!(waits(&reviews), [true, true, false, false]);
     }
 
     #[test]
     fn a_client_has_a_second_after_its_ack_to_request_more() {
         assert_eq!(waits(&[(0, InFlight), (7, Acked)]), [true, true]);
-        let looks = [(0, InFlight), (7, Acked), (8, Acked)];
-        assert_eq!(waits(&looks), [true, true, false]);
-        let looks = [(0, Acked), (0, InFlight), (7, Acked), (8, Acked)];
-        assert_eq!(waits(&looks), [true, true, true, false]);
+        let reviews = [(0, InFlight), (7, Acked), (8, Acked)];
+        assert_eq!(waits(&reviews), [true, true, false]);
+        let reviews = [(0, Acked), (0, InFlight), (7, Acked), (8, Acked)];
+        assert_eq!(waits(&reviews), [true, true, true, false]);
     }
 
     #[test]
     fn clusters_wait_20_seconds_at_most() {
-        let looks = [(0, InFlight), (19, InFlight), (20, InFlight)];
-        assert_eq!(waits(&looks), [true, true, false]);
+        let reviews = [(0, InFlight), (19, InFlight), (20, InFlight)];
+        assert_eq!(waits(&reviews), [true, true, false]);
     }
 }

@@ -1,10 +1,13 @@
 use core::time::Duration;
 
 /// How long a resource is delayed for a possible NACK of its cluster, if the client can use the cluster immediately.
-const NACK: Duration = Duration::from_millis(500);
+const NACK_WAIT: Duration = Duration::from_millis(500);
 
 /// How long a unit waits because of another change: for its cluster, or for an ACK that its cluster prevents.
-pub(super) const BRIEF: Duration = Duration::from_secs(2);
+pub(super) const SHORT_WAIT: Duration = Duration::from_secs(2);
+
+/// The time that a reconnecting client has to request its next type. The server removes none of its clusters earlier.
+pub(super) const RESUME_TIME: Duration = Duration::from_secs(1);
 
 /// The order and timing in which the server sends the changes of a publication.
 ///
@@ -146,8 +149,8 @@ impl SafeTimes {
     /// The time limit of a delay.
     pub(super) fn limit(&self, limit: Limit) -> Duration {
         match limit {
-            Limit::Nack => self.max_update_delay.min(NACK),
-            Limit::Brief => self.max_update_delay.min(BRIEF),
+            Limit::Nack => self.max_update_delay.min(NACK_WAIT),
+            Limit::Short => self.max_update_delay.min(SHORT_WAIT),
             Limit::Full => self.max_update_delay,
         }
     }
@@ -167,7 +170,16 @@ pub(super) enum Limit {
     /// The cluster is active as soon as the client receives it. The delay leaves time for a NACK.
     Nack,
     /// The cluster is not active, and others would pay for a longer wait.
-    Brief,
+    Short,
     /// The cluster is not active.
     Full,
+}
+
+/// The earlier of two times. Unlike with `Option::min`, `None` stands for no time at all.
+pub(super) fn earliest(first: Option<Duration>, second: Option<Duration>) -> Option<Duration> {
+    match (first, second) {
+        (Some(first), Some(second)) => Some(first.min(second)),
+        (Some(time), None) | (None, Some(time)) => Some(time),
+        (None, None) => None,
+    }
 }

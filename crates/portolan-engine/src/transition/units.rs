@@ -1,17 +1,23 @@
 //! Groups changed referrers into units: a listener with everything that it uses before or after the change.
 //!
+//! Say the listeners `http` and `https` both use the route configuration `main`, and `admin` uses `internal`. A publication changes
+//! `https`, `main` and `internal`:
+//!
+//! | name of the unit | members | resources |
+//! |---|---|---|
+//! | `http` | `https`, `main` | `http`, `https`, `main` |
+//! | `admin` | `internal` | `admin`, `internal` |
+//!
 //! [`Pieces`] has the rules. This module adds what the stream knows about its client.
 
 use alloc::vec;
 use alloc::vec::Vec;
 
-use portolan_core::{
-    Draining, Name, Resource, ResourceSet, ResponseSplit, Snapshot, TypeUrl, Version,
-};
+use portolan_core::{Name, Resource, ResponseSplit, TypeUrl, Version};
 use portolan_references::has_socket;
 use portolan_references::pieces::{Piece, Pieces};
 
-use super::changes::TypeChange;
+use super::changes::{TypeChange, is_subscribed};
 use super::context::Context;
 use super::plan::Key;
 use crate::{Event, StepAsideReason};
@@ -21,7 +27,7 @@ use crate::{Event, StepAsideReason};
 pub(super) struct Unit {
     /// The first listener, or else the resource with the lowest rank.
     pub(super) name: Key,
-    /// The changed resources with their published versions. Removed ones have none.
+    /// The changed resources with their published versions, sorted. Removed ones have no version.
     pub(super) members: Vec<(Key, Option<Version>)>,
     /// The members, and the unchanged resources above them.
     pub(super) resources: Vec<Key>,
@@ -35,6 +41,69 @@ pub(super) struct Unit {
     pub(super) is_guessed: bool,
     /// The unit opens an address on which the client refuses connections meanwhile.
     pub(super) adds_listener: bool,
+}
+
+impl Unit {
+    /// Returns `None` without pieces.
+    fn new(
+        cx: &Context<'_>,
+        changes: &[TypeChange<'_>],
+        pieces: &[Piece],
+        is_guessed: bool,
+    ) -> Option<Self> {
+        let mut resources = Vec::from_iter(pieces.iter().map(Piece::key));
+        resources.sort_unstable();
+
+        let mut members = Vec::new();
+        let mut nacked = Vec::new();
+        for key @ (url, name) in &resources {
+            let change = changes
+                .iter()
+                .find(|change| change.url() == url && change.changes(name));
+            if let Some(change) = change {
+                let version = change.to.entry(name).map(Resource::version);
+                members.push((key.clone(), version.cloned()));
+            }
+            if let Some(client) = cx.requested(url)
+                && client.uses_previous(name)
+            {
+                nacked.push(key.clone());
+            }
+        }
+
+        let listener_type = cx.listener_type();
+        let name = resources.iter().min_by_key(|(url, _)| {
+            // Listeners come first, although extension configurations have a lower rank.
+            let is_other_type = Some(url) != listener_type;
+            (is_other_type, cx.config.types().get(url).rank())
+        })?;
+        Some(Self {
+            name: name.clone(),
+            members,
+            obstacle: None,
+            short_wait_cause: None,
+            nacked,
+            is_guessed,
+            adds_listener: adds_listener(cx, changes, pieces),
+            resources,
+        })
+    }
+
+    /// The changed resources, sorted.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.members.iter().map(|(key, _)| key)
+    }
+
+    pub(super) fn has_member(&self, key: &Key) -> bool {
+        self.members
+            .binary_search_by(|(member, _)| member.cmp(key))
+            .is_ok()
+    }
+
+    /// The first changed resource that this stream delivers.
+    pub(super) fn first_subscribed(&self, changes: &[TypeChange<'_>]) -> Option<&Key> {
+        self.keys().find(|key| is_subscribed(changes, key))
+    }
 }
 
 /// Why a unit is sent before its clusters are active.
@@ -79,32 +148,6 @@ pub(super) enum Knowledge {
     UnknownType,
 }
 
-/// The publication without these changes.
-pub(super) fn previous<'a>(
-    cx: &Context<'_>,
-    changes: impl IntoIterator<Item = &'a TypeChange<'a>>,
-) -> Snapshot {
-    let changes = changes.into_iter();
-    cx.target
-        .with_sets(changes.map(|change| (change.url().clone(), change.from.clone())))
-}
-
-/// Replaces the unknown versions in `previous` by those in the sets that a SotW client ACKed last.
-pub(super) fn with_acked(previous: &Snapshot, acked_sets: &[(TypeUrl, ResourceSet)]) -> Snapshot {
-    let mut known = previous.clone();
-    for (url, acked) in acked_sets {
-        let Some(set) = previous.set(url) else {
-            continue;
-        };
-        let mut edit = set.edit();
-        for resource in set.pending().filter_map(|name| acked.get(name)) {
-            edit.upsert(resource.clone());
-        }
-        known = known.with_sets([(url.clone(), edit.finish())]);
-    }
-    known
-}
-
 /// Divides the changes into units, so that two changes are in one unit if a request can pass both.
 pub(super) fn divide(
     cx: &Context<'_>,
@@ -113,133 +156,112 @@ pub(super) fn divide(
     knowledge: Knowledge,
     spans_reconnect: bool,
 ) -> Vec<Unit> {
-    let changed = || {
-        changes
-            .iter()
-            .flat_map(|change| change.diff.names().map(move |name| (change, name)))
-    };
-    let collides =
-        |url: &TypeUrl| cx.config.types().get(url).split() != ResponseSplit::RemovalsLast;
-    let seeds = changed().map(|(change, name)| Piece::whole(change.url(), name.clone()));
-    let mut sets = pieces.units(&Vec::from_iter(seeds), collides);
-    // Route configurations and virtual hosts refer to no resource that another listener could use.
-    let routes = cx.config.type_with(Draining::KeepsSubscription);
-    let routes = routes.map_or(u16::MAX, |url| cx.config.types().get(url).rank());
-    let has_unknown_references = changed()
-        .any(|(change, name)| change.resource_type.rank() < routes && change.from.is_pending(name));
-    // Routes can still lead to an internal listener, through clusters and endpoints whose old versions a reconnect has hidden.
+    let mut changed = Vec::new();
+    for change in changes {
+        changed.extend(
+            change
+                .diff
+                .names()
+                .map(|name| Piece::whole(change.url(), name.clone())),
+        );
+    }
+    let mut connected = pieces.units(&changed, |url| can_collide(cx, url));
+
+    // Routes can lead to an internal listener, through clusters and endpoints whose old versions a reconnect has hidden.
     let has_unknown_callers = spans_reconnect
-        && sets
+        && connected
             .iter()
             .flatten()
-            .any(|piece| is_internal(cx, changes, piece));
-    let is_guessed =
-        knowledge == Knowledge::UnknownType || has_unknown_references || has_unknown_callers;
+            .any(|piece| is_internal_listener(cx, changes, piece));
+    let is_guessed = knowledge == Knowledge::UnknownType
+        || has_unknown_callers
+        || changes_unknown_version_above_routes(cx, changes);
     if is_guessed || knowledge == Knowledge::Arriving {
         // Unknown references could connect any two changes.
-        sets = vec![sets.concat()];
+        connected = vec![connected.concat()];
     }
-    let unit = |set: Vec<Piece>| Unit::new(cx, changes, &set, is_guessed);
-    sets.into_iter().filter_map(unit).collect()
+
+    let mut units = Vec::with_capacity(connected.len());
+    for pieces in &connected {
+        units.extend(Unit::new(cx, changes, pieces, is_guessed));
+    }
+    units
 }
 
-/// Whether a resource is a listener without a socket.
-fn is_internal(cx: &Context<'_>, changes: &[TypeChange<'_>], piece: &Piece) -> bool {
+/// Whether a new resource of this type can need something that an old one occupies, such as the port of a listener.
+fn can_collide(cx: &Context<'_>, url: &TypeUrl) -> bool {
+    cx.config.types().get(url).split() != ResponseSplit::RemovalsLast
+}
+
+/// Whether a resource changes whose old version is unknown, and may refer to resources that other listeners use too.
+fn changes_unknown_version_above_routes(cx: &Context<'_>, changes: &[TypeChange<'_>]) -> bool {
+    let route_rank = match cx.route_type() {
+        Some(url) => cx.config.types().get(url).rank(),
+        None => u16::MAX,
+    };
+    for change in changes {
+        // Route configurations and virtual hosts refer to no resource that another listener could use.
+        let is_above_routes = change.resource_type.rank() < route_rank;
+        if is_above_routes && change.diff.names().any(|name| change.from.is_pending(name)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether a resource is a listener without a socket, before or after the change.
+fn is_internal_listener(cx: &Context<'_>, changes: &[TypeChange<'_>], piece: &Piece) -> bool {
     if cx.listener_type() != Some(&piece.type_url) {
         return false;
     }
-    let old = changes
-        .iter()
-        .filter(|change| *change.url() == piece.type_url);
-    let sets = old
-        .map(|change| &change.from)
-        .chain(cx.target.set(&piece.type_url));
-    let mut versions = sets.filter_map(|set| set.get(&piece.name));
-    // The reader leaves out port 0, which collides with no other.
-    versions.any(|listener| {
-        cx.addresses(listener).is_some_and(|all| all.is_empty()) && !has_socket(&listener.body())
-    })
+    for change in changes {
+        if *change.url() == piece.type_url
+            && let Some(old) = change.from.get(&piece.name)
+            && lacks_socket(cx, old)
+        {
+            return true;
+        }
+    }
+    let published = cx
+        .target
+        .set(&piece.type_url)
+        .and_then(|set| set.get(&piece.name));
+    published.is_some_and(|listener| lacks_socket(cx, listener))
+}
+
+fn lacks_socket(cx: &Context<'_>, listener: &Resource) -> bool {
+    let Some(addresses) = cx.addresses(listener) else {
+        return false;
+    };
+    // The addresses leave out port 0, which collides with no other.
+    addresses.is_empty() && !has_socket(&listener.body())
 }
 
 /// Whether the pieces include a new listener with a socket, which does not take over the addresses of a removed one.
 fn adds_listener(cx: &Context<'_>, changes: &[TypeChange<'_>], pieces: &[Piece]) -> bool {
+    let listener_type = cx.listener_type();
     let Some(listeners) = changes
         .iter()
-        .find(|change| Some(change.url()) == cx.listener_type())
+        .find(|change| Some(change.url()) == listener_type)
     else {
         return false;
     };
     let mut added = Vec::new();
     let mut removed = Vec::new();
-    for piece in pieces
-        .iter()
-        .filter(|piece| piece.type_url == *listeners.url())
-    {
-        match (
-            listeners.from.held(&piece.name),
-            listeners.to.get(&piece.name),
-        ) {
-            (None, Some(new)) if !is_internal(cx, changes, piece) => added.push(cx.addresses(new)),
+    for piece in pieces {
+        if piece.type_url != *listeners.url() {
+            continue;
+        }
+        let old = listeners.from.held(&piece.name);
+        let new = listeners.to.get(&piece.name);
+        match (old, new) {
+            (None, Some(new)) if !is_internal_listener(cx, changes, piece) => {
+                added.push(cx.addresses(new))
+            }
             (Some(old), None) => removed.push(cx.addresses(old)),
             _ => {}
         }
     }
+    // A renamed listener is added and removed with the same addresses, and its old version serves them meanwhile.
     added.iter().any(|addresses| !removed.contains(addresses))
-}
-
-impl Unit {
-    fn new(
-        cx: &Context<'_>,
-        changes: &[TypeChange<'_>],
-        pieces: &[Piece],
-        is_guessed: bool,
-    ) -> Option<Self> {
-        let mut resources = Vec::from_iter(pieces.iter().map(Piece::key));
-        resources.sort_unstable();
-        let listeners = cx.listener_type();
-        let naming_order =
-            |(url, _): &&Key| (Some(url) != listeners, cx.config.types().get(url).rank());
-        let member = |key @ (url, name): &Key| {
-            let mut changes = changes.iter();
-            let change = changes.find(|change| change.url() == url && change.changes(name))?;
-            let version = change.to.entry(name).map(Resource::version);
-            Some((key.clone(), version.cloned()))
-        };
-        let is_nacked = |(url, name): &&Key| {
-            cx.requested(url)
-                .is_some_and(|client| client.uses_previous(name))
-        };
-        Some(Self {
-            name: resources.iter().min_by_key(naming_order)?.clone(),
-            members: resources.iter().filter_map(member).collect(),
-            obstacle: None,
-            short_wait_cause: None,
-            nacked: resources.iter().filter(is_nacked).cloned().collect(),
-            is_guessed,
-            adds_listener: adds_listener(cx, changes, pieces),
-            resources,
-        })
-    }
-
-    /// The changed resources, sorted.
-    pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.members.iter().map(|(key, _)| key)
-    }
-
-    pub(super) fn has_member(&self, key: &Key) -> bool {
-        self.members
-            .binary_search_by(|(member, _)| member.cmp(key))
-            .is_ok()
-    }
-
-    /// The first changed resource that this stream delivers.
-    pub(super) fn first_subscribed(&self, changes: &[TypeChange<'_>]) -> Option<&Key> {
-        self.keys().find(|key| is_subscribed(changes, key))
-    }
-}
-
-/// Whether the client is subscribed to the previous or the published version of a resource.
-pub(super) fn is_subscribed(changes: &[TypeChange<'_>], (url, name): &Key) -> bool {
-    let mut of_type = changes.iter().filter(|change| change.url() == url);
-    of_type.any(|change| change.is_subscribed(name) || change.was_subscribed(name))
 }

@@ -1,4 +1,13 @@
 //! The clocks of delayed units. They continue through later publications, and through a reconnect to the same process.
+//!
+//! A unit has a clock for each of its new clusters, and waits until the last of them ends. With the default times:
+//!
+//! | time | event | clock of `v2` | clock of `v3` |
+//! |---|---|---|---|
+//! | 0 s | `main` gets a route to `v2`, which stays warming. | ends at 20 s | |
+//! | 5 s | `main` also gets a route to `v3`. | ends at 7 s: the later change pays at most the short wait for `v2` | ends at 20 s, the limit of the unit |
+//! | 6 s | `v3` is active. | ends at 7 s | is over |
+//! | 7 s | `main` is committed. | | |
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -6,104 +15,31 @@ use core::time::Duration;
 
 use portolan_core::{Name, Resource, TypeUrl, Version};
 
-use super::Status;
-use super::cluster_stream::ClusterStream;
+use super::client_state::Status;
 use super::context::Context;
 use super::plan::Key;
-use super::times::{BRIEF, Limit};
+use super::times::{Limit, SHORT_WAIT, earliest};
 use super::units::Unit;
-use super::warming::Need;
+use super::warming::NewCluster;
 
-/// The clocks of a stream's delays, for its next stream.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Clocks {
-    pub(super) waits: Waits,
-    pub(super) removals: BTreeMap<Key, RemovalClock>,
-    /// A unit was sent before its clusters were active, and they may still be warming. The client's version of it may not work,
-    /// so no unit waits while the client reconnects.
-    pub(super) has_stepped_aside: bool,
-    /// Whether the next stream can expect a request for clusters.
-    pub(super) cluster_stream: ClusterStream,
-    /// The client has not answered a response with clusters. If one of them is warming, the next stream starts without clusters.
-    pub(super) may_be_warming: bool,
-}
-
-/// The times of one delayed removal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct RemovalClock {
-    /// The start of the time limit for a client that does not answer or unsubscribe.
-    pub(super) since: Option<Duration>,
-    /// The end of the grace period or drain time, once it has started.
-    pub(super) due: Option<Duration>,
-}
+/// The approximate size in memory of a clock, without the text of its name.
+pub(super) const BYTES_PER_NAME: usize = size_of::<(Key, ClusterClock)>();
 
 /// The delayed units of one plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Waits {
     units: Vec<Wait>,
-    /// The position of each delayed resource's unit, and the published version that waits.
-    members: BTreeMap<Key, (usize, Option<Version>)>,
-    /// The versions of the published sets.
-    sets: Vec<(TypeUrl, Version)>,
+    members: BTreeMap<Key, DelayedResource>,
+    /// The versions of the sets that were published at the time of the plan.
+    set_versions: Vec<(TypeUrl, Version)>,
 }
 
-/// The clocks of one unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Wait {
-    since: Duration,
-    /// Whether the wait began on an earlier stream.
-    is_restored: bool,
-    /// The clusters to which the unit newly refers.
-    clusters: BTreeMap<Name, Clock>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Clock {
-    /// When the unit first needed the cluster. The clusters of one publication have the same time.
-    began: Duration,
-    /// The start of the time limit.
-    since: Duration,
-    /// Since when the wait is at the cost of others, for example because a later publication changed the unit again.
-    changed: Option<Duration>,
-    /// Since when the cluster of another change keeps the client from ACKing this one.
-    hidden: Option<Duration>,
-    /// The client NACKed the cluster at the last plan, so the time limit starts with the next version.
-    is_stopped: bool,
-}
-
-/// The end of a unit's wait for one cluster.
-#[derive(Debug)]
-pub(super) struct Due {
-    /// `Duration::MAX` if there is no limit.
-    pub(super) at: Duration,
-    pub(super) cluster: Name,
-    pub(super) limit: Limit,
-}
-
-impl Clocks {
-    /// Whether the next stream needs none of this.
-    pub(crate) fn is_empty(&self) -> bool {
-        let may_start_without_clusters =
-            self.may_be_warming || self.cluster_stream == ClusterStream::Elsewhere;
-        self.waits.is_empty()
-            && self.removals.is_empty()
-            && !self.has_stepped_aside
-            && !may_start_without_clusters
-    }
-
-    /// The approximate size in memory, in bytes.
-    pub(crate) fn size(&self) -> usize {
-        let keys = self.waits.members.keys().chain(self.removals.keys());
-        let clusters = self
-            .waits
-            .units
-            .iter()
-            .flat_map(|wait| wait.clusters.keys());
-        let names = keys.map(|(_, name)| name).chain(clusters);
-        names
-            .map(|name| name.len() + size_of::<(Key, Clock)>())
-            .sum()
-    }
+struct DelayedResource {
+    /// The position in [`Waits::units`].
+    unit: usize,
+    /// The published version that waits, or `None` for a removal.
+    version: Option<Version>,
 }
 
 impl Waits {
@@ -126,23 +62,47 @@ impl Waits {
             .map(|(_, name)| name)
     }
 
+    /// The approximate size in memory, in bytes.
+    pub(super) fn size(&self) -> usize {
+        let mut size = 0;
+        for (_, name) in self.members.keys() {
+            size += name.len() + BYTES_PER_NAME;
+        }
+        for wait in &self.units {
+            for name in wait.clusters.keys() {
+                size += name.len() + BYTES_PER_NAME;
+            }
+        }
+        size
+    }
+
     pub(super) fn add(&mut self, cx: &Context<'_>, unit: Unit, wait: Wait) {
         if self.is_empty() {
             let sets = cx.target.sets();
-            self.sets = sets
+            self.set_versions = sets
                 .map(|(url, set)| (url.clone(), set.version().clone()))
                 .collect();
         }
-        let members = unit.members.into_iter();
-        self.members
-            .extend(members.map(|(key, version)| (key, (self.units.len(), version))));
+        let position = self.units.len();
+        for (key, version) in unit.members {
+            self.members.insert(
+                key,
+                DelayedResource {
+                    unit: position,
+                    version,
+                },
+            );
+        }
         self.units.push(wait);
     }
 
-    /// Starts the time limits again, unless they come from an earlier stream: a client could otherwise extend them by each
-    /// reconnect.
+    /// Starts the time limits again.
     pub(super) fn restart(&mut self, now: Duration) {
-        for wait in self.units.iter_mut().filter(|wait| !wait.is_restored) {
+        for wait in &mut self.units {
+            if wait.is_restored {
+                // A client could otherwise extend its limits by each reconnect.
+                continue;
+            }
             wait.since = now;
             for clock in wait.clusters.values_mut() {
                 clock.since = now;
@@ -150,183 +110,303 @@ impl Waits {
         }
     }
 
-    /// Notes which units the publication changes again.
-    pub(super) fn note_changes(&mut self, cx: &Context<'_>) {
-        let mut changed = BTreeSet::new();
-        for ((url, name), (position, delayed_version)) in &self.members {
+    /// Starts the short wait of the units that the newest publication changes again. That change may block a path, and must not
+    /// wait long for the clusters of an earlier one.
+    pub(super) fn note_publication(&mut self, cx: &Context<'_>) {
+        let mut changed_units = BTreeSet::new();
+        for ((url, name), delayed) in &self.members {
             let published = cx.target.set(url).and_then(|set| set.entry(name));
-            if published.map(Resource::version) != delayed_version.as_ref() {
-                changed.insert(*position);
+            if published.map(Resource::version) != delayed.version.as_ref() {
+                changed_units.insert(delayed.unit);
             }
         }
-        for position in changed {
-            for clock in self.units[position].clusters.values_mut() {
-                // Only the first further change starts the short wait. Later ones must not extend it.
-                clock.changed.get_or_insert(cx.now);
-            }
+        for position in changed_units {
+            self.units[position].start_short_wait(cx.now);
         }
     }
 
-    /// Whether the publication adds a resource to a unit. After a reconnect, a resource can also join because the client's
-    /// version of it became known.
-    fn is_joined(&self, cx: &Context<'_>, unit: &Unit) -> bool {
-        let mut new = unit.members.iter().filter(|(key, _)| !self.contains(key));
-        new.any(|((url, _), _)| {
-            let before = self.sets.iter().find(|(type_url, _)| type_url == url);
-            let now = cx.target.sets().find(|(type_url, _)| *type_url == url);
-            before.map(|(_, version)| version) != now.map(|(_, set)| set.version())
-        })
+    /// The positions of the waits that share a resource with a unit. A publication can join several units into one.
+    fn overlapping(&self, unit: &Unit) -> BTreeSet<usize> {
+        let delayed = unit.keys().filter_map(|key| self.members.get(key));
+        delayed.map(|resource| resource.unit).collect()
     }
+
+    /// Whether a later publication has added a resource to a unit.
+    fn has_gained_member(&self, cx: &Context<'_>, unit: &Unit) -> bool {
+        for key @ (url, _) in unit.keys() {
+            if self.contains(key) {
+                continue;
+            }
+            // After a reconnect, a resource can also join because the client's version of it became known. Its published set is
+            // then the same as before.
+            let before = self.set_versions.iter().find(|(other, _)| other == url);
+            let published = cx.target.sets().find(|(other, _)| *other == url);
+            if before.map(|(_, version)| version) != published.map(|(_, set)| set.version()) {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// The clocks of one unit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Wait {
+    /// The start of the unit's time limit.
+    since: Duration,
+    /// Whether the wait began on an earlier stream.
+    is_restored: bool,
+    /// The clusters to which the unit newly refers.
+    clusters: BTreeMap<Name, ClusterClock>,
+}
+
+/// The origin of the waits from which a unit continues.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    LastPlan,
+    PreviousStream,
 }
 
 impl Wait {
     /// The clocks of a unit continue from the earliest ones of its resources, in the last plan or on the previous stream.
-    pub(super) fn of(
+    pub(super) fn continued(
         cx: &Context<'_>,
         unit: &Unit,
-        needs: &BTreeMap<Name, Need>,
-        last: &Waits,
-        restored: &Waits,
+        clusters: &BTreeMap<Name, NewCluster>,
+        last_plan: &Waits,
+        previous_stream: &Waits,
     ) -> Self {
         let mut wait = Self {
             since: cx.now,
             is_restored: false,
             clusters: BTreeMap::new(),
         };
-        for (waits, is_restored) in [(last, false), (restored, true)] {
-            let members = unit.keys().filter_map(|key| waits.members.get(key));
-            let positions: BTreeSet<_> = members.map(|(position, _)| *position).collect();
-            let is_changed = !positions.is_empty() && waits.is_joined(cx, unit);
-            let is_first = wait.clusters.is_empty();
-            for position in positions {
-                let earlier = &waits.units[position];
-                if is_restored && earlier.is_over(cx, needs) {
-                    continue;
-                }
-                if is_first {
-                    wait.since = wait.since.min(earlier.since);
-                }
-                wait.is_restored |= is_restored || earlier.is_restored;
-                for (name, clock) in &earlier.clusters {
-                    let own = wait.clusters.entry(name.clone()).or_insert(*clock);
-                    own.changed = [own.changed, clock.changed].into_iter().flatten().min();
-                    if is_changed {
-                        own.changed = Some(own.changed.unwrap_or(cx.now).min(cx.now));
-                    }
-                    // The clock of an earlier stream can be ahead if the caller's time starts again.
-                    own.since = own.since.min(cx.now);
-                }
-            }
-        }
+        wait.take_over(cx, unit, clusters, last_plan, Origin::LastPlan);
+        wait.take_over(cx, unit, clusters, previous_stream, Origin::PreviousStream);
         wait
     }
 
-    /// Whether this wait of an earlier stream has expired, and was for other clusters than the unit `needs` now. The client may
-    /// have finished that move at another replica, and the next move needs its own time.
-    fn is_over(&self, cx: &Context<'_>, needs: &BTreeMap<Name, Need>) -> bool {
-        let is_needed = |name: &Name| {
-            needs
-                .get(name)
-                .is_some_and(|need| need.status != Status::Acked)
-        };
-        cx.has_passed(self.since, cx.times.max_update_delay())
-            && !self.clusters.keys().any(is_needed)
+    fn take_over(
+        &mut self,
+        cx: &Context<'_>,
+        unit: &Unit,
+        clusters: &BTreeMap<Name, NewCluster>,
+        waits: &Waits,
+        origin: Origin,
+    ) {
+        let positions = waits.overlapping(unit);
+        if positions.is_empty() {
+            return;
+        }
+        let is_changed_again = waits.has_gained_member(cx, unit);
+        // If the last plan had this unit, its start is newer than that of the previous stream: a repair may have reset it.
+        let takes_start = self.clusters.is_empty();
+        for position in positions {
+            let earlier = &waits.units[position];
+            if origin == Origin::PreviousStream && earlier.is_obsolete(cx, clusters) {
+                continue;
+            }
+            if takes_start {
+                self.since = self.since.min(earlier.since);
+            }
+            if origin == Origin::PreviousStream || earlier.is_restored {
+                self.is_restored = true;
+            }
+            for (name, earlier_clock) in &earlier.clusters {
+                let clock = self.clusters.entry(name.clone()).or_insert(*earlier_clock);
+                clock.short_since = earliest(clock.short_since, earlier_clock.short_since);
+                if is_changed_again {
+                    clock.short_since = earliest(clock.short_since, Some(cx.now));
+                }
+                // The clock of an earlier stream can be ahead if the caller's time starts again.
+                clock.since = clock.since.min(cx.now);
+            }
+        }
     }
 
-    /// Returns until when the unit waits for each of its new clusters that is not active. `warming` has clusters that may keep
-    /// the client from ACKing others.
+    /// Whether this wait of an earlier stream has expired, and was for none of the `clusters` that the unit still lacks. The client
+    /// may have finished that move at another replica, and the next move needs its own time.
+    fn is_obsolete(&self, cx: &Context<'_>, clusters: &BTreeMap<Name, NewCluster>) -> bool {
+        if !cx.has_passed(self.since, cx.times.max_update_delay()) {
+            return false;
+        }
+        let mut still_needed = self.clusters.keys().filter_map(|name| clusters.get(name));
+        still_needed.all(NewCluster::is_active)
+    }
+
+    /// Returns until when the unit waits for each of its new `clusters` that is not active. The `ack_blockers` are clusters that may
+    /// keep the client from ACKing others.
     pub(super) fn update(
         &mut self,
         cx: &Context<'_>,
         unit: &Unit,
-        clusters: &BTreeMap<Name, Need>,
-        warming: &BTreeSet<Name>,
-    ) -> Vec<Due> {
+        clusters: &BTreeMap<Name, NewCluster>,
+        ack_blockers: &BTreeSet<Name>,
+    ) -> Vec<WaitEnd> {
+        self.update_clocks(cx, unit, clusters);
+        if self.delays_finished_change(clusters) {
+            self.start_short_wait(cx.now);
+        }
+        let is_ack_blocked = ack_blockers
+            .iter()
+            .any(|name| self.is_of_other_change(name));
+        // The limit of the unit also bounds clusters that join later. Constant changes could otherwise delay it forever.
+        let unit_deadline = self.since.saturating_add(cx.times.max_update_delay());
+
+        let mut ends = Vec::new();
+        for ((name, cluster), clock) in clusters.iter().zip(self.clusters.values_mut()) {
+            if is_ack_blocked && cluster.awaits_ack() {
+                // This cluster may be active already, and the server cannot find out while the other one is warming.
+                clock.ack_blocked_since.get_or_insert(cx.now);
+            } else {
+                clock.ack_blocked_since = None;
+            }
+            if !cluster.is_active() {
+                ends.push(clock.end(cx, name, cluster.limit(), unit_deadline));
+            }
+        }
+        ends
+    }
+
+    /// Afterwards there is exactly one clock for each of the `clusters`, so the two maps can be zipped.
+    fn update_clocks(
+        &mut self,
+        cx: &Context<'_>,
+        unit: &Unit,
+        clusters: &BTreeMap<Name, NewCluster>,
+    ) {
         self.clusters.retain(|name, _| clusters.contains_key(name));
         // After a NACK, a unit keeps its old version without a limit. But a guessed unit may contain changes that do not need the
         // cluster, and an added listener has no old version.
-        let can_outlast_nack = !unit.is_guessed && !unit.adds_listener;
-        for (name, need) in clusters {
-            let clock = self
-                .clusters
-                .entry(name.clone())
-                .or_insert_with(|| Clock::start(cx.now, *need));
+        let nack_stops_clock = !unit.is_guessed && !unit.adds_listener;
+        for (name, cluster) in clusters {
+            let entry = self.clusters.entry(name.clone());
+            let clock = entry.or_insert_with(|| ClusterClock::start(cx.now, cluster));
             if unit.short_wait_cause.is_some() {
-                clock.changed.get_or_insert(cx.now);
+                clock.short_since.get_or_insert(cx.now);
             }
-            // A repaired cluster gets the full time, unless a later change of the unit has already used up its own.
-            let is_used_up = clock.changed.is_some_and(|at| cx.has_passed(at, BRIEF));
-            if clock.is_stopped && !is_used_up {
+            // A repaired cluster gets the full time, unless a later change of the unit has already used up its short wait.
+            if clock.is_stopped && !clock.is_short_wait_over(cx) {
                 clock.since = cx.now;
                 self.since = cx.now;
             }
-            clock.is_stopped = need.status == Status::Nacked && can_outlast_nack;
+            clock.is_stopped = cluster.status == Status::Nacked && nack_stops_clock;
         }
-        if self.holds_finished_change(clusters) {
-            for clock in self.clusters.values_mut() {
-                clock.changed.get_or_insert(cx.now);
-            }
+    }
+
+    /// Only the first cause starts the short wait of a cluster. Later ones must not extend it.
+    fn start_short_wait(&mut self, now: Duration) {
+        for clock in self.clusters.values_mut() {
+            clock.short_since.get_or_insert(now);
         }
-        let is_of_other_change = |name| {
-            self.clusters
-                .get(name)
-                .is_none_or(|clock: &Clock| clock.changed.is_some())
-        };
-        let is_hidden = warming.iter().any(is_of_other_change);
-        // The limit of the unit also bounds clusters that join later. Constant changes could otherwise delay it forever.
-        let latest = self.since.saturating_add(cx.times.max_update_delay());
-        let mut dues = Vec::new();
-        for ((name, need), clock) in clusters.iter().zip(self.clusters.values_mut()) {
-            if is_hidden && need.awaits_ack() {
-                clock.hidden.get_or_insert(cx.now);
-            } else {
-                clock.hidden = None;
-            }
-            if need.status != Status::Acked {
-                dues.push(clock.due(cx, name, need.limit(), latest));
-            }
+    }
+
+    /// Whether a cluster belongs to another unit, or to an earlier publication of this one.
+    fn is_of_other_change(&self, cluster: &Name) -> bool {
+        match self.clusters.get(cluster) {
+            Some(clock) => clock.short_since.is_some(),
+            None => true,
         }
-        dues
     }
 
     /// Whether all clusters of an earlier publication are active, so that its changes only wait for those of a later one.
-    fn holds_finished_change(&self, clusters: &BTreeMap<Name, Need>) -> bool {
-        let all = || clusters.values().zip(self.clusters.values());
-        let inactive = all().filter(|(need, _)| need.status != Status::Acked);
-        let unfinished = BTreeSet::from_iter(inactive.map(|(_, clock)| clock.began));
-        all().any(|(_, clock)| clock.changed.is_some() && !unfinished.contains(&clock.began))
+    fn delays_finished_change(&self, clusters: &BTreeMap<Name, NewCluster>) -> bool {
+        // The time at which a cluster was first needed identifies its publication.
+        let mut unfinished = BTreeSet::new();
+        for (cluster, clock) in clusters.values().zip(self.clusters.values()) {
+            if !cluster.is_active() {
+                unfinished.insert(clock.first_needed);
+            }
+        }
+        let mut of_earlier = self
+            .clusters
+            .values()
+            .filter(|clock| clock.short_since.is_some());
+        of_earlier.any(|clock| !unfinished.contains(&clock.first_needed))
     }
 }
 
-impl Clock {
-    fn start(now: Duration, need: Need) -> Self {
+/// The wait of one unit for one cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ClusterClock {
+    /// When the unit first needed the cluster. The clusters of one publication have the same time.
+    first_needed: Duration,
+    /// The start of the time limit.
+    since: Duration,
+    /// Since when the wait is at the cost of others, for example because a later publication changed the unit again.
+    short_since: Option<Duration>,
+    /// Since when the cluster of another change keeps the client from ACKing this one. It also starts the short wait, but can end.
+    ack_blocked_since: Option<Duration>,
+    /// The client NACKed the cluster at the last plan, so the time limit starts with the next version.
+    is_stopped: bool,
+}
+
+impl ClusterClock {
+    fn start(now: Duration, cluster: &NewCluster) -> Self {
+        let mut short_since = None;
+        if cluster.is_of_earlier_change {
+            short_since = Some(now);
+        }
         Self {
-            began: now,
+            first_needed: now,
             since: now,
-            changed: if need.is_inherited { Some(now) } else { None },
-            hidden: None,
+            short_since,
+            ack_blocked_since: None,
             is_stopped: false,
         }
     }
 
-    fn due(&self, cx: &Context<'_>, cluster: &Name, limit: Limit, latest: Duration) -> Due {
-        let own = if self.is_stopped {
-            Duration::MAX
-        } else {
-            self.since.saturating_add(cx.times.limit(limit)).min(latest)
-        };
-        // The short wait runs from the first of its two causes.
-        let since = [self.changed, self.hidden].into_iter().flatten().min();
-        let brief = since.map_or(Duration::MAX, |start| start.saturating_add(BRIEF));
-        let ends_by_short_wait = brief < own && limit != Limit::Nack;
-        Due {
-            at: own.min(brief),
+    fn is_short_wait_over(&self, cx: &Context<'_>) -> bool {
+        self.short_since
+            .is_some_and(|since| cx.has_passed(since, SHORT_WAIT))
+    }
+
+    fn end(
+        &self,
+        cx: &Context<'_>,
+        cluster: &Name,
+        limit: Limit,
+        unit_deadline: Duration,
+    ) -> WaitEnd {
+        let mut end = WaitEnd {
+            at: Duration::MAX,
             cluster: cluster.clone(),
-            limit: if ends_by_short_wait {
-                Limit::Brief
-            } else {
-                limit
-            },
+            limit,
+        };
+        if !self.is_stopped {
+            let own_deadline = self.since.saturating_add(cx.times.limit(limit));
+            end.at = own_deadline.min(unit_deadline);
         }
+        // The short wait runs from the first of its two causes, and also ends the wait for a NACKed cluster.
+        if let Some(since) = earliest(self.short_since, self.ack_blocked_since) {
+            let short_deadline = since.saturating_add(SHORT_WAIT);
+            if short_deadline < end.at {
+                end.at = short_deadline;
+                // A static cluster counts as ready, whichever time ends the wait for its NACK.
+                if limit != Limit::Nack {
+                    end.limit = Limit::Short;
+                }
+            }
+        }
+        end
+    }
+}
+
+/// The end of a unit's wait for one cluster.
+#[derive(Debug)]
+pub(super) struct WaitEnd {
+    /// `Duration::MAX` if there is no limit.
+    pub(super) at: Duration,
+    pub(super) cluster: Name,
+    pub(super) limit: Limit,
+}
+
+impl WaitEnd {
+    /// The time, if there is a limit.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        if self.at == Duration::MAX {
+            return None;
+        }
+        Some(self.at)
     }
 }

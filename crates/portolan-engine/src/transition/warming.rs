@@ -1,12 +1,18 @@
 //! Determines from the client's ACKs whether a cluster is warming or active.
+//!
+//! The protocol has no message for that. Say response 7 has the new EDS clusters `fast` and `slow`, and response 8 has the endpoints
+//! of `fast`. Envoy ACKs 7 only when no cluster is warming, so `slow` holds that ACK back. But Envoy ACKs 8 at once, and it has only
+//! requested these endpoints because it took `fast`. So `fast` counts as active with the ACK of 8.
+//!
+//! That does not work for a cluster that also waits for health checks or secrets. [`ReadyWhen`] distinguishes these kinds.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::{Name, ReadyWhen, Reference, Resource, ResourceSet};
 
+use super::client_state::{ClientState, Status};
 use super::context::{Context, clusters_of};
 use super::times::Limit;
-use super::{ClientState, Status};
 use crate::Nonce;
 
 /// The clusters that delayed resources wait for.
@@ -16,31 +22,52 @@ pub(super) struct Warming {
     /// frequent changes of endpoints do not extend the delay.
     sent_by: BTreeMap<Name, Nonce>,
     /// The newest response with clusters at the last plan.
-    planned: Option<Nonce>,
-    /// The newest response with clusters when a delay ended without an ACK. The client may never receive it.
-    assumed: Option<Nonce>,
-    /// The last plan ended such a delay. Its turn may send clusters, so `assumed` is not final yet.
-    is_assuming: bool,
+    newest_at_plan: Option<Nonce>,
+    /// The newest response with clusters when a unit was committed *early*, which means without the ACK of its clusters. The client
+    /// may never receive this response.
+    newest_at_early_commit: Option<Nonce>,
+    /// The last plan committed a unit early. Its turn may still send clusters, so `newest_at_early_commit` is not final yet.
+    has_fresh_early_commit: bool,
     /// The clusters that a SotW client reported and that have not changed since, until it has answered. The first response of a
     /// stream repeats them, but they stay active: Envoy requests clusters only while none is warming.
     resumed: Option<ResourceSet>,
 }
 
 impl Warming {
-    /// Starts a plan.
-    pub(super) fn begin(&mut self, cx: &Context<'_>) {
-        self.planned = cx.clusters().and_then(ClientState::newest_response);
-        if core::mem::take(&mut self.is_assuming) {
-            self.assumed = self.planned;
+    /// Catches up with the responses that were sent since the last plan.
+    pub(super) fn begin_plan(&mut self, cx: &Context<'_>) {
+        self.newest_at_plan = cx.clusters().and_then(ClientState::newest_response);
+        if self.has_fresh_early_commit {
+            self.has_fresh_early_commit = false;
+            self.newest_at_early_commit = self.newest_at_plan;
         }
-        let sent = cx.clusters().and_then(|client| client.delivered().base());
-        if let (Some(resumed), Some(sent)) = (&mut self.resumed, sent) {
+        if let Some(resumed) = &mut self.resumed
+            && let Some(sent) = cx.sent_clusters()
+        {
+            // A cluster that was sent in another version warms again.
             let mut unchanged = resumed.edit();
             for name in sent.diff_from(resumed).names() {
                 unchanged.remove(name);
             }
             *resumed = unchanged.finish();
         }
+    }
+
+    /// Notes by which response each of the new clusters was sent.
+    pub(super) fn note_sent(&mut self, cx: &Context<'_>, clusters: &BTreeMap<Name, NewCluster>) {
+        self.sent_by
+            .retain(|name, _| clusters.get(name).is_some_and(NewCluster::is_in_flight));
+        let newest = cx.newest_response();
+        for (name, cluster) in clusters {
+            if cluster.is_in_flight() {
+                self.sent_by.entry(name.clone()).or_insert(newest);
+            }
+        }
+    }
+
+    /// Whether clusters were sent after the last plan. Some clusters are active as soon as they are sent.
+    pub(super) fn is_outdated(&self, cx: &Context<'_>) -> bool {
+        cx.clusters().and_then(ClientState::newest_response) > self.newest_at_plan
     }
 
     /// Notes the clusters with which a SotW client reconnects.
@@ -60,82 +87,98 @@ impl Warming {
     }
 
     fn is_resumed(&self, cluster: &Resource) -> bool {
-        let resumed = self
-            .resumed
-            .as_ref()
-            .and_then(|set| set.get(cluster.name()));
-        resumed.is_some_and(|resumed| resumed.same_content(cluster))
-    }
-
-    /// Ends a plan in which resources waited for these clusters.
-    pub(super) fn end(&mut self, cx: &Context<'_>, needs: &BTreeMap<Name, Need>) {
-        let is_in_flight = |need: &Need| need.status == Status::InFlight;
-        self.sent_by
-            .retain(|name, _| needs.get(name).is_some_and(is_in_flight));
-        let newest = cx.newest_response();
-        for (name, _) in needs.iter().filter(|(_, need)| is_in_flight(need)) {
-            self.sent_by.entry(name.clone()).or_insert(newest);
-        }
+        let Some(resumed) = &self.resumed else {
+            return false;
+        };
+        let reported = resumed.get(cluster.name());
+        reported.is_some_and(|reported| reported.same_content(cluster))
     }
 
     /// Notes that a unit is sent although a cluster may not be active.
-    pub(super) fn assume(&mut self) {
-        self.is_assuming = true;
+    pub(super) fn note_early_commit(&mut self) {
+        self.has_fresh_early_commit = true;
+    }
+
+    /// The newest response with clusters that a unit may need which was committed early.
+    fn needed_by_early_commit(&self, client: &[impl ClientState]) -> Option<Nonce> {
+        if !self.has_fresh_early_commit {
+            return self.newest_at_early_commit;
+        }
+        let newest = clusters_of(client).and_then(ClientState::newest_response);
+        self.newest_at_early_commit.max(newest)
     }
 
     /// Whether a client that has read the responses up to `read` has the clusters of all permitted resources.
-    pub(super) fn is_proven(&self, client: &[impl ClientState], read: Option<Nonce>) -> bool {
-        let newest = clusters_of(client).and_then(ClientState::newest_response);
-        self.assumed.max(newest.filter(|_| self.is_assuming)) <= read
-    }
-
-    /// Whether a client that has read the responses up to `read` has a unit whose clusters may still be warming.
-    pub(super) fn is_still_assumed(
+    pub(super) fn has_received_clusters(
         &self,
         client: &[impl ClientState],
         read: Option<Nonce>,
     ) -> bool {
-        let Some(clusters) = clusters_of(client) else {
-            return false;
-        };
-        let newest = clusters.newest_response().filter(|_| self.is_assuming);
-        let oldest = clusters.oldest_in_flight();
-        oldest.is_some() && oldest <= self.assumed.max(newest) && self.is_proven(client, read)
+        self.needed_by_early_commit(client) <= read
     }
 
-    /// Whether clusters were sent after the last plan. Some clusters are active as soon as they are sent.
-    pub(super) fn is_outdated(&self, cx: &Context<'_>) -> bool {
-        cx.clusters().and_then(ClientState::newest_response) > self.planned
+    /// Whether a client that has read the responses up to `read` has a unit whose clusters may still be warming.
+    pub(super) fn may_route_to_warming(
+        &self,
+        client: &[impl ClientState],
+        read: Option<Nonce>,
+    ) -> bool {
+        let Some(unanswered) = clusters_of(client).and_then(ClientState::oldest_in_flight) else {
+            return false;
+        };
+        let Some(needed) = self.needed_by_early_commit(client) else {
+            return false;
+        };
+        // The unit follows its clusters on the stream, so a client that has not read them does not have the unit either.
+        unanswered <= needed && Some(needed) <= read
+    }
+
+    /// The state of a published cluster to which a resource newly refers.
+    pub(super) fn new_cluster(
+        &self,
+        cx: &Context<'_>,
+        cluster: &Resource,
+        is_resuming: bool,
+    ) -> NewCluster {
+        NewCluster {
+            status: self.status(cx, cluster, is_resuming),
+            ready_when: cx.facts(cluster).ready_when(),
+            is_of_earlier_change: false,
+        }
     }
 
     /// The status of a cluster together with its endpoints. The cluster is active if it is [`Status::Acked`].
     ///
     /// The server re-sends endpoints after their cluster changed, so their ACK proves that the client has the cluster.
-    pub(super) fn status(&self, cx: &Context<'_>, cluster: &Resource, resumes: bool) -> Status {
-        let through = self.sent_by.get(cluster.name()).copied();
-        let own = cx
-            .clusters()
-            .map(|client| client.status(cluster.name(), through));
-        let endpoints = self.endpoints_status(cx, cluster, resumes);
+    fn status(&self, cx: &Context<'_>, cluster: &Resource, is_resuming: bool) -> Status {
+        let endpoints = self.endpoints_status(cx, cluster, is_resuming);
         let has_endpoints_here = cx.endpoints().is_some();
         let endpoints_suffice =
             has_endpoints_here && cx.facts(cluster).ready_when() == ReadyWhen::ChildAcked;
-        match own {
-            // While other clusters are warming, the client does not ACK this one, but it can NACK it. A client that
-            // reconnects in the meantime requests the endpoints of its clusters, but no clusters.
-            None | Some(Status::InFlight) if endpoints_suffice => endpoints,
-            None => Status::Unsent,
-            Some(Status::InFlight) if self.is_resumed(cluster) => endpoints,
-            // The NACK may concern another cluster of the response. A client requests only the endpoints of clusters that it took.
-            Some(Status::Nacked)
-                if has_endpoints_here
-                    && endpoints == Status::Acked
-                    && assignments_here(cx, cluster).any(|name| has_one_user(cx, name)) =>
-            {
-                Status::Acked
-            }
-            Some(own) => own.min(endpoints),
+        let Some(client) = cx.clusters() else {
+            // An Envoy that reconnects while a cluster is warming requests the endpoints of its clusters, but no clusters.
+            return if endpoints_suffice {
+                endpoints
+            } else {
+                Status::Unsent
+            };
+        };
+
+        let through = self.sent_by.get(cluster.name()).copied();
+        let own = client.status(cluster.name(), through);
+        if own == Status::InFlight && (endpoints_suffice || self.is_resumed(cluster)) {
+            // While other clusters are warming, the client does not ACK this one.
+            return endpoints;
         }
+        if own == Status::Nacked && has_endpoints_here && endpoints == Status::Acked {
+            // The NACK may concern another cluster of the response. A client requests only the endpoints of clusters that it took,
+            // so their ACK clears this cluster, unless a second cluster has the same endpoints.
+            let mut assignments = assignments_on_this_stream(cx, cluster);
+            if assignments.any(|name| has_one_user(cx, name)) {
+                return Status::Acked;
+            }
+        }
+        own.min(endpoints)
     }
 
     /// The status of the cluster's endpoints, as far as this stream delivers them.
@@ -143,50 +186,120 @@ impl Warming {
         &self,
         cx: &Context<'_>,
         cluster: &Resource,
-        resumes: bool,
+        is_resuming: bool,
     ) -> Status {
         let through = self.sent_by.get(cluster.name()).copied();
-        let status = |name| match cx.endpoints() {
-            // Only the NACK of the cluster itself removes the time limit.
-            Some(client) => client.status(name, through).max(Status::Unsent),
-            // The endpoints of a reconnecting client are unknown until it requests them.
-            None if resumes => Status::Unsent,
-            None => Status::Acked,
-        };
-        assignments_here(cx, cluster)
-            .map(status)
-            .min()
-            .unwrap_or(Status::Acked)
+        let mut lowest = Status::Acked;
+        for name in assignments_on_this_stream(cx, cluster) {
+            let status = match cx.endpoints() {
+                // NACKed endpoints count as unsent, because only the NACK of the cluster itself removes the time limit.
+                Some(client) => client.status(name, through).max(Status::Unsent),
+                // The endpoints of a reconnecting client are unknown until it requests them.
+                None if is_resuming => Status::Unsent,
+                // No ACK of endpoints can be expected, so the ACK of the cluster decides.
+                None => Status::Acked,
+            };
+            lowest = lowest.min(status);
+        }
+        lowest
     }
 
     /// Up to `max` clusters that may be warming. Envoy ACKs no clusters while one of them is.
-    pub(super) fn unfinished(&self, cx: &Context<'_>, resumes: bool, max: usize) -> BTreeSet<Name> {
+    pub(super) fn possibly_warming(
+        &self,
+        cx: &Context<'_>,
+        is_resuming: bool,
+        max: usize,
+    ) -> BTreeSet<Name> {
         let mut found = BTreeSet::new();
         let Some(client) = cx.clusters() else {
             return found;
         };
-        let sent = |name: &Name| client.delivered().base()?.get(name);
-        for cluster in client.awaited().into_iter().filter_map(sent) {
-            let may_warm = match cx.facts(cluster).ready_when() {
-                _ if self.is_resumed(cluster) => false,
-                ReadyWhen::Sent => false,
-                // Endpoints that are in flight end the warming within a round trip.
-                ReadyWhen::ChildAcked => self.status(cx, cluster, resumes) == Status::Unsent,
-                _ => true,
-            };
-            if may_warm {
+        let Some(sent) = client.delivered().base() else {
+            return found;
+        };
+        for name in client.awaited() {
+            if let Some(cluster) = sent.get(name)
+                && self.may_be_warming(cx, cluster, is_resuming)
+            {
                 found.insert(cluster.name().clone());
-            }
-            if found.len() >= max {
-                break;
+                if found.len() >= max {
+                    break;
+                }
             }
         }
         found
     }
+
+    /// For a cluster in a response that the client has not answered.
+    fn may_be_warming(&self, cx: &Context<'_>, cluster: &Resource, is_resuming: bool) -> bool {
+        if self.is_resumed(cluster) {
+            return false;
+        }
+        match cx.facts(cluster).ready_when() {
+            ReadyWhen::Sent => false,
+            // Endpoints that are in flight end the warming within a round trip.
+            ReadyWhen::ChildAcked => self.status(cx, cluster, is_resuming) == Status::Unsent,
+            _ => true,
+        }
+    }
 }
 
-/// The names of the cluster's load assignments on this stream. It does not show the ACK of those on another one.
-fn assignments_here<'a>(cx: &Context<'a>, cluster: &'a Resource) -> impl Iterator<Item = &'a Name> {
+/// A cluster to which a resource newly refers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NewCluster {
+    pub(super) status: Status,
+    ready_when: ReadyWhen,
+    /// An earlier publication brought the cluster for another resource, so it costs this change only the short wait.
+    pub(super) is_of_earlier_change: bool,
+}
+
+impl NewCluster {
+    /// A cluster that is not published, and that a reconnected client keeps until it requests clusters.
+    pub(super) fn awaiting_removal() -> Self {
+        Self {
+            status: Status::Unsent,
+            ready_when: ReadyWhen::Acked,
+            is_of_earlier_change: false,
+        }
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.status == Status::Acked
+    }
+
+    fn is_in_flight(&self) -> bool {
+        self.status == Status::InFlight
+    }
+
+    pub(super) fn limit(&self) -> Limit {
+        if self.is_in_flight() && self.ready_when == ReadyWhen::Sent {
+            Limit::Nack
+        } else {
+            Limit::Full
+        }
+    }
+
+    /// Whether the cluster may be active already, and only the ACK of clusters would show it.
+    pub(super) fn awaits_ack(&self) -> bool {
+        self.is_in_flight() && !matches!(self.ready_when, ReadyWhen::Sent | ReadyWhen::ChildAcked)
+    }
+
+    /// Whether requests can fail if a reference follows the cluster at once.
+    pub(super) fn is_risky(&self) -> bool {
+        match self.status {
+            Status::Acked => false,
+            Status::Nacked => true,
+            Status::Unsent | Status::InFlight => self.ready_when != ReadyWhen::Sent,
+        }
+    }
+}
+
+/// The names of the cluster's load assignments on this stream. The stream does not show the ACK of those on another one.
+fn assignments_on_this_stream<'a>(
+    cx: &Context<'a>,
+    cluster: &'a Resource,
+) -> impl Iterator<Item = &'a Name> {
     let endpoint_type = cx.endpoint_type;
     let references = cx.facts(cluster).references().iter();
     let here = references.filter(move |reference| {
@@ -195,49 +308,26 @@ fn assignments_here<'a>(cx: &Context<'a>, cluster: &'a Resource) -> impl Iterato
     here.map(Reference::name)
 }
 
-/// A cluster to which a resource newly refers.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Need {
-    pub(super) status: Status,
-    pub(super) ready_when: ReadyWhen,
-    /// An earlier publication brought the cluster for another resource.
-    pub(super) is_inherited: bool,
-}
-
-impl Need {
-    pub(super) fn limit(self) -> Limit {
-        match (self.status, self.ready_when) {
-            (Status::InFlight, ReadyWhen::Sent) => Limit::Nack,
-            _ => Limit::Full,
-        }
-    }
-
-    /// Whether the cluster may be active already, and only the ACK of clusters would show it.
-    pub(super) fn awaits_ack(self) -> bool {
-        self.status == Status::InFlight
-            && !matches!(self.ready_when, ReadyWhen::Sent | ReadyWhen::ChildAcked)
-    }
-
-    /// Whether requests can fail if a reference follows the cluster at once.
-    pub(super) fn is_risky(self) -> bool {
-        match self.status {
-            Status::Acked => false,
-            Status::Nacked => true,
-            _ => self.ready_when != ReadyWhen::Sent,
-        }
-    }
-}
-
 /// Whether only one of the client's clusters refers to a load assignment.
-fn has_one_user(cx: &Context<'_>, endpoints: &Name) -> bool {
-    let sent = cx.clusters().and_then(|client| client.delivered().base());
-    let Some((sent, published)) = sent.zip(cx.target.set(cx.cluster_type.url())) else {
+fn has_one_user(cx: &Context<'_>, assignment: &Name) -> bool {
+    let Some(sent) = cx.sent_clusters() else {
         return false;
     };
-    let diff = published.diff_from(sent);
-    let removed = diff.removals().iter().filter_map(|name| sent.get(name));
-    let mut of_removed =
-        removed.flat_map(|cluster| cx.facts(cluster).references_to(cx.endpoint_type));
-    cx.referrers_of(cx.endpoint_type, endpoints).count() == 1
-        && of_removed.all(|name| name != endpoints)
+    let Some(published) = cx.published_clusters() else {
+        return false;
+    };
+    if cx.referrers_of(cx.endpoint_type, assignment).count() != 1 {
+        return false;
+    }
+    // The client also has the clusters whose removal is delayed.
+    for removed in published.diff_from(sent).removals() {
+        let Some(cluster) = sent.get(removed) else {
+            continue;
+        };
+        let mut assignments = cx.facts(cluster).references_to(cx.endpoint_type);
+        if assignments.any(|name| name == assignment) {
+            return false;
+        }
+    }
+    true
 }

@@ -6,7 +6,6 @@
 mod reconnect;
 mod steps;
 
-use alloc::boxed::Box;
 use alloc::sync::Arc;
 use core::time::Duration;
 
@@ -14,17 +13,19 @@ use portolan_core::{Name, Publication, Selection, Snapshot, TypeUrl, View};
 
 use super::baseline::Baseline;
 use super::changes::keeps_needed;
-use super::cluster_stream::{AwaitedRequest, ClusterStream};
+use super::client_state::ClientState;
+use super::clocks::PreviousStream;
+use super::cluster_stream::ClusterRequest;
 use super::context::{Context, clusters_of, is_cluster, may_refer};
-use super::delayed_removals::DelayedRemovals;
 use super::delayed_updates::DelayedUpdates;
-use super::draining_routes::Drains;
-use super::former_users::FormerUsers;
+use super::empty_clusters;
+use super::overrides::Override;
 use super::plan::Plan;
+use super::removals::Removals;
 use super::resume::Resume;
 use super::routes_first::RoutesFirst;
-use super::{ClientState, Clocks, empty_clusters};
-use crate::{Event, RemovalDelayEnd, Scope, SessionConfig, StepAsideReason};
+use super::times::earliest;
+use crate::{Event, Scope, SessionConfig};
 
 /// The progress of one stream from one publication to the next.
 #[derive(Debug, Default)]
@@ -34,19 +35,12 @@ pub(crate) struct Planner {
     permitted: Permitted,
     baseline: Baseline,
     updates: DelayedUpdates,
-    removals: DelayedRemovals,
-    users: FormerUsers,
-    drains: Drains,
+    removals: Removals,
+    overriding: Override,
     resume: Resume,
     routes_first: RoutesFirst,
-    cluster_stream: ClusterStream,
-    awaited_request: Option<Box<AwaitedRequest>>,
-    /// The clocks of the previous stream, until the client has requested all its types.
-    restored: Option<Box<Clocks>>,
-    /// The [urgency](Publication::urgency) of the last publication.
-    urgency: Option<u64>,
-    /// The next plan ends all delays. So do the following ones until the client has requested clusters.
-    is_overridden: bool,
+    cluster_request: ClusterRequest,
+    previous_stream: PreviousStream,
     /// The earliest time at which a delay of the last plan may end.
     deadline: Option<Duration>,
 }
@@ -63,26 +57,27 @@ enum Permitted {
     All(Snapshot),
 }
 
+impl Permitted {
+    fn snapshot(&self) -> Option<&Snapshot> {
+        match self {
+            Self::Unknown => None,
+            Self::Partial(snapshot) | Self::All(snapshot) => Some(snapshot),
+        }
+    }
+}
+
 impl Planner {
     pub(crate) fn new(config: &Arc<SessionConfig>, scope: &Scope) -> Self {
-        let applies = matches!(scope, Scope::Aggregated) && config.transitions().safe().is_some();
-        Self {
-            config: if applies {
-                Some(Arc::clone(config))
-            } else {
-                None
-            },
-            ..Self::default()
+        let mut planner = Self::default();
+        if matches!(scope, Scope::Aggregated) && config.transitions().safe().is_some() {
+            planner.config = Some(Arc::clone(config));
         }
+        planner
     }
 
     /// Ends all delays if an urgent publication is new to the client.
     pub(crate) fn note_publication(&mut self, publication: &Publication) {
-        let urgency = publication.urgency();
-        self.is_overridden |= self
-            .urgency
-            .map_or_else(|| publication.is_urgent(), |seen| seen < urgency);
-        self.urgency = self.urgency.max(Some(urgency));
+        self.overriding.note_publication(publication);
     }
 
     /// Continues from a publication that did not affect the client. Its changes are over, and must not start a transition.
@@ -94,7 +89,7 @@ impl Planner {
 
     /// Makes the next plan permit the whole publication.
     pub(crate) fn end_delays(&mut self) {
-        self.is_overridden = true;
+        self.overriding.start();
     }
 
     /// Decides which resources of `target` the server may send now. Returns `None` if there is no transition.
@@ -105,33 +100,68 @@ impl Planner {
         view: &dyn View,
         now: Duration,
     ) -> Option<Plan> {
-        let needs_plan = self.has_new_type() || self.is_overridden;
+        let needs_plan = self.has_new_type() || self.overriding.is_active();
         if self.config.is_none() || (!needs_plan && self.skip_to(client, target)) {
             return None;
         }
         let config = self.config.clone()?;
         let cx = &Context::new(&config, client, target, now)?;
+        // A newly requested type can bring resources from an earlier stream, which the last plan did not know.
+        let mut last_permitted = None;
+        if !self.has_new_type() {
+            last_permitted = self.permitted.snapshot().cloned();
+        }
+
         let mut plan = Plan::new(target);
-        // A newly requested type can bring resources from an earlier stream.
-        let before = self.permitted().filter(|_| !self.has_new_type()).cloned();
-        if self.is_overridden {
-            (self.resume, self.routes_first) = Default::default();
-            self.is_overridden = cx.clusters().is_none();
+        if self.overriding.is_active() {
             self.plan_override(cx, &mut plan);
         } else {
             self.plan_transition(cx, view, &mut plan);
         }
-        // The reconnect is over, and this stream has taken over the clocks that still run.
+
         if cx.clusters().is_some() && !self.resume.is_running(now) && !self.resume.is_paused() {
-            self.restored = None;
-            self.updates.has_stepped_aside = false;
+            self.end_reconnect();
         }
-        match before {
+        match last_permitted {
             Some(before) => self.baseline.note_plan(cx, &before, &plan.permitted),
             None => self.baseline = Baseline::Unknown,
         }
-        self.set_deadline(cx);
+        let end_of_delay = earliest(self.updates.deadline(), self.removals.deadline(cx.times));
+        self.deadline = earliest(end_of_delay, self.resume.deadline());
         Some(plan)
+    }
+
+    /// Permits all of `target` if no transition is in progress and none is needed: referrers are unchanged, and no cluster
+    /// or load assignment was removed. This is true for most publications, so each push pays for this function.
+    fn skip_to(&mut self, client: &[impl ClientState], target: &Snapshot) -> bool {
+        let Some(state) = clusters_of(client) else {
+            // Without clusters on this stream, only a reconnecting client can have a transition.
+            return !self.resume.has_claims();
+        };
+        let Permitted::All(permitted) = &mut self.permitted else {
+            return false;
+        };
+        let Some(config) = &self.config else {
+            return false;
+        };
+        if permitted.id() == target.id() {
+            return true;
+        }
+        let clusters = state.resource_type();
+        let is_harmless = target.all_changed_sets(permitted, |url, from, to| {
+            let is_backend = url == clusters.url() || Some(url) == clusters.resent_child();
+            if !is_backend {
+                !may_refer(&config.types().get(url), clusters)
+            } else if state.subscription().is_wildcard() {
+                to.keeps_all_of(from)
+            } else {
+                keeps_needed(client, url, from, to)
+            }
+        });
+        if is_harmless {
+            *permitted = target.clone();
+        }
+        is_harmless
     }
 
     /// Ends a turn that sent `permitted`, completely unless changes are paced. Returns whether another plan is needed.
@@ -142,22 +172,24 @@ impl Planner {
         is_paced: bool,
         now: Duration,
     ) -> bool {
-        self.updates.warming.end_turn(client);
+        self.updates.end_turn(client);
         if self.config.is_some() && !is_paced {
             self.baseline.review(client);
         }
-        let is_planning =
+        let is_in_transition =
             matches!(self.permitted, Permitted::Partial(_)) || self.routes_first.awaits_acks();
-        if !is_planning && !self.users.needs_review(now) {
+        if !is_in_transition && !self.removals.needs_review(now) {
             return false;
         }
-        let config = self.config.clone();
-        let context = |config| Context::new(config, client, permitted, now);
-        let Some(cx) = &config.as_deref().and_then(context) else {
+        let Some(config) = &self.config else {
             return false;
         };
-        let has_ack = self.users.review(cx, !is_paced);
-        (has_ack && self.is_delaying())
+        let Some(cx) = &Context::new(config, client, permitted, now) else {
+            return false;
+        };
+        // An ACK starts the grace period, for which a delayed removal needs a new deadline.
+        let has_new_ack = self.removals.review_answers(cx, !is_paced);
+        (has_new_ack && self.is_delaying())
             || self.updates.is_outdated(cx)
             || self.routes_first.is_outdated(cx)
     }
@@ -175,22 +207,25 @@ impl Planner {
         }
         let state: &dyn ClientState = &client[at];
         if self.routes_first != RoutesFirst::No && is_cluster(state.resource_type()) {
-            let context = |config| Context::new(config, client, permitted, now);
-            let cx = self.config.as_deref().and_then(context);
-            return cx.is_some_and(|cx| self.routes_first.delays(&cx, state));
+            if let Some(config) = &self.config
+                && let Some(cx) = Context::new(config, client, permitted, now)
+            {
+                return self.routes_first.delays(&cx, state);
+            }
+            return false;
         }
         // The server cannot send the previous versions of the delayed resources.
-        !self.updates.waits.is_empty() && self.resume.is_unknown(state)
+        !self.updates.is_empty() && self.resume.is_unknown(state)
     }
 
     /// Whether the resource is delayed. The server must not report such a resource as missing.
     pub(crate) fn delays(&self, url: &TypeUrl, name: &Name) -> bool {
-        self.updates.waits.contains(&(url.clone(), name.clone()))
+        self.updates.waits().contains(&(url.clone(), name.clone()))
     }
 
     /// The resources of the delayed units, subscribed or not.
     pub(crate) fn delayed_updates(&self) -> impl Iterator<Item = &(TypeUrl, Name)> {
-        self.updates.waits.keys()
+        self.updates.waits().keys()
     }
 
     /// Whether the client subscribes to a delayed update.
@@ -200,7 +235,7 @@ impl Planner {
 
     /// Whether subscribed resources of the publication are delayed.
     pub(crate) fn is_delaying(&self) -> bool {
-        self.updates.any_subscribed() || !self.removals.is_empty() || self.drains.keeps_routes()
+        self.updates.any_subscribed() || !self.removals.is_empty()
     }
 
     /// Reports the clusters that lose their endpoints by the new and changed resources of a response for `client[at]`.
@@ -218,18 +253,9 @@ impl Planner {
         empty_clusters::emptied(clusters, fresh, permitted, references)
     }
 
-    /// The snapshot of the last plan.
-    fn permitted(&self) -> Option<&Snapshot> {
-        match &self.permitted {
-            Permitted::Unknown => None,
-            Permitted::Partial(snapshot) | Permitted::All(snapshot) => Some(snapshot),
-        }
-    }
-
     /// When to call [`expire`](Self::expire).
     pub(crate) fn deadline(&self) -> Option<Duration> {
-        let deadlines = [self.deadline, self.routes_first.deadline()];
-        deadlines.into_iter().flatten().min()
+        earliest(self.deadline, self.routes_first.deadline())
     }
 
     /// Returns once for each deadline that it has passed, so that another plan is needed.
@@ -237,65 +263,18 @@ impl Planner {
         let was_resuming = self.resume.deadline().is_some();
         self.resume.expire(now);
         if was_resuming && self.resume.deadline().is_none() {
-            self.restored = None;
-            self.updates.has_stepped_aside = false;
+            self.end_reconnect();
         }
-        self.deadline.take_if(|at| *at <= now).is_some() || self.routes_first.expire(now)
-    }
-
-    /// Permits all of `target` if no transition is in progress and none is needed: referrers are unchanged, and no cluster
-    /// or load assignment was removed. This is true for most publications.
-    fn skip_to(&mut self, client: &[impl ClientState], target: &Snapshot) -> bool {
-        let Some(state) = clusters_of(client) else {
-            return !self.resume.has_claims();
-        };
-        let clusters = state.resource_type();
-        let (Permitted::All(permitted), Some(config)) = (&mut self.permitted, &self.config) else {
-            return false;
-        };
-        if permitted.id() == target.id() {
+        if self.deadline.is_some_and(|deadline| deadline <= now) {
+            self.deadline = None;
             return true;
         }
-        let is_harmless = target.all_changed_sets(permitted, |url, from, to| {
-            let is_backend = url == clusters.url() || Some(url) == clusters.resent_child();
-            if !is_backend {
-                !may_refer(&config.types().get(url), clusters)
-            } else if state.subscription().is_wildcard() {
-                to.keeps_all_of(from)
-            } else {
-                keeps_needed(client, url, from, to)
-            }
-        });
-        if is_harmless {
-            *permitted = target.clone();
-        }
-        is_harmless
+        self.routes_first.expire(now)
     }
 
-    /// Ends all delays, and permits the whole publication as ordered transitions do.
-    fn step_aside(&mut self, cx: &Context<'_>, reason: StepAsideReason, plan: &mut Plan) {
-        self.updates.clear(cx, Some(reason), plan);
-        self.clear_removals(cx, RemovalDelayEnd::Overridden, plan);
-        plan.permitted = cx.target.clone();
-        self.permitted = match cx.clusters() {
-            Some(_) => Permitted::All(cx.target.clone()),
-            None => Permitted::Unknown,
-        };
-    }
-
-    fn clear_removals(&mut self, cx: &Context<'_>, why: RemovalDelayEnd, plan: &mut Plan) {
-        core::mem::take(&mut self.removals).clear(cx, why, plan);
-        self.drains.clear(why, plan);
-        self.users = FormerUsers::default();
-    }
-
-    fn set_deadline(&mut self, cx: &Context<'_>) {
-        let deadlines = [
-            self.updates.deadline(),
-            self.removals.deadline(),
-            self.drains.deadline(cx.times),
-            self.resume.deadline(),
-        ];
-        self.deadline = deadlines.into_iter().flatten().min();
+    /// The client has requested all its types, and this stream has taken over the clocks that still run.
+    fn end_reconnect(&mut self) {
+        self.previous_stream.forget();
+        self.updates.end_reconnect();
     }
 }

@@ -6,12 +6,14 @@ use alloc::vec::Vec;
 use portolan_core::{Draining, Name, Snapshot, TypeUrl, Version, View};
 
 use super::{Permitted, Planner};
-use crate::transition::cluster_stream::{AwaitedRequest, ClusterStream};
-use crate::transition::context::{Context, clusters_of, is_cluster, may_refer};
+use crate::Nonce;
+use crate::transition::claim::Claim;
+use crate::transition::client_state::ClientState;
+use crate::transition::clocks::{Clocks, PreviousStream};
+use crate::transition::cluster_stream::ClusterStream;
+use crate::transition::context::{Context, cluster_type, clusters_of, is_cluster, may_refer};
 use crate::transition::resume::{Delayable, Resumed};
 use crate::transition::routes_first::RoutesFirst;
-use crate::transition::{Claim, ClientState, Clocks};
-use crate::{Nonce, Variant};
 
 impl Planner {
     /// Handles the first request for a type.
@@ -20,26 +22,24 @@ impl Planner {
             return;
         };
         if is_cluster(client.resource_type()) {
-            self.cluster_stream = ClusterStream::Requested;
-            self.awaited_request = None;
+            self.cluster_request.note_requested();
             if claim != Claim::Nothing && !client.is_wildcard() {
                 self.routes_first = RoutesFirst::Reconnected;
             }
-        } else if self.cluster_stream != ClusterStream::Requested {
+        } else if self.cluster_request.stream() != ClusterStream::Requested {
             // An override forgets the claims, so their absence then proves nothing.
-            let is_new_process =
-                claim == Claim::Nothing && !self.resume.has_claims() && !self.is_overridden;
-            let clusters = config
-                .types()
-                .iter()
-                .find(|candidate| is_cluster(candidate));
+            let is_new_process = claim == Claim::Nothing
+                && !self.resume.has_claims()
+                && !self.overriding.is_active();
             if is_new_process
-                && clusters.is_some_and(|clusters| may_refer(client.resource_type(), clusters))
+                && let Some(clusters) = cluster_type(config)
+                && may_refer(client.resource_type(), clusters)
             {
-                self.cluster_stream = ClusterStream::Elsewhere;
+                // A new Envoy initialises its clusters before it requests listeners, so it has them from another source.
+                self.cluster_request.note_elsewhere();
             }
         }
-        if self.cluster_stream == ClusterStream::Elsewhere {
+        if self.cluster_request.stream() == ClusterStream::Elsewhere {
             // This stream has no transitions, so the client's resources do not matter.
             claim = Claim::Nothing;
         }
@@ -47,28 +47,27 @@ impl Planner {
     }
 
     /// Stops expecting a request for clusters when it is overdue. A running wait keeps its full time.
-    pub(super) fn review_cluster_stream(&mut self, cx: &Context<'_>) {
-        if self.cluster_stream != ClusterStream::Unknown || !self.resume.expects_clusters(cx) {
+    pub(super) fn review_cluster_request(&mut self, cx: &Context<'_>) {
+        if self.cluster_request.stream() != ClusterStream::Unknown
+            || !self.resume.expects_clusters(cx)
+        {
             return;
         }
-        let awaited = self
-            .awaited_request
-            .get_or_insert_with(|| AwaitedRequest::start(cx));
-        if awaited.is_overdue(cx) && self.updates.waits.is_empty() {
+        self.cluster_request.start_waiting(cx);
+        if self.cluster_request.is_overdue(cx) && self.updates.is_empty() {
             self.note_clusters_elsewhere();
         }
     }
 
     /// Whether an update waits for a request for clusters that may never come.
     pub(crate) fn may_wait_in_vain(&self) -> bool {
-        self.awaited_request.is_some() && !self.updates.waits.is_empty()
+        self.cluster_request.is_awaited() && !self.updates.is_empty()
     }
 
     /// Stops expecting a request for clusters. The next plan ends all delays.
     pub(crate) fn note_clusters_elsewhere(&mut self) {
-        if self.config.is_some() && self.cluster_stream != ClusterStream::Requested {
-            self.cluster_stream = ClusterStream::Elsewhere;
-            self.awaited_request = None;
+        if self.config.is_some() && self.cluster_request.stream() != ClusterStream::Requested {
+            self.cluster_request.note_elsewhere();
             self.resume.forget_claims();
         }
     }
@@ -76,14 +75,14 @@ impl Planner {
     /// Notes that the client NACKed listeners or scopes on its previous stream. It may combine two configurations, so no unit
     /// waits while it reconnects.
     pub(crate) fn note_earlier_nack(&mut self) {
-        self.updates.has_stepped_aside = true;
+        self.updates.note_stepped_aside();
     }
 
     /// Whether the previous stream ended during a transition, and the client has not requested clusters on this one. Envoy does not
     /// while a cluster is warming, so it lacks some of the publication although it has answered all responses.
     pub(crate) fn awaits_clusters(&self) -> bool {
-        self.cluster_stream == ClusterStream::Expected
-            && (self.resume.has_claims() || self.is_overridden)
+        self.cluster_request.stream() == ClusterStream::Expected
+            && (self.resume.has_claims() || self.overriding.is_active())
     }
 
     /// Whether the client requested a type since the last plan. It may have resources that must not be removed yet.
@@ -100,27 +99,21 @@ impl Planner {
                 let Some(clusters) = &resumed.set else {
                     return Delayable::Nothing;
                 };
-                if client.subscription().variant() == Variant::Sotw {
-                    self.updates.warming.resume(clusters.clone());
-                }
-                // Until now, the delayed resources only waited for this request.
-                self.updates.waits.restart(cx.now);
+                self.updates.resume_clusters(cx, client, clusters);
             } else if cx.is_referrer(client.resource_type()) {
                 delayable = delayable.max(self.resume_referrers(cx, &resumed));
             }
             if let Some(acked) = resumed.acked {
-                self.updates
-                    .acked_sets
-                    .retain(|(url, _)| url != client.url());
-                self.updates.acked_sets.push((client.url().clone(), acked));
+                self.updates.resume_acked_set(client.url(), acked);
             }
             if let Some(set) = resumed.set {
-                let others = self
-                    .permitted()
-                    .cloned()
-                    .unwrap_or_else(|| as_delivered(cx));
+                // The plan treats the client's resources as if the last plan had permitted them.
+                let other_types = match self.permitted.snapshot() {
+                    Some(permitted) => permitted.clone(),
+                    None => as_delivered(cx),
+                };
                 self.permitted =
-                    Permitted::Partial(others.with_sets([(client.url().clone(), set)]));
+                    Permitted::Partial(other_types.with_sets([(client.url().clone(), set)]));
             }
         }
         delayable
@@ -130,9 +123,9 @@ impl Planner {
     fn resume_referrers(&mut self, cx: &Context<'_>, resumed: &Resumed<'_>) -> Delayable {
         let client = resumed.client;
         if resumed.set.is_none() {
-            self.users.add_unknown(cx, client.url());
+            self.removals.resume_unknown_type(cx, client.url());
         } else if resumed.reports_version {
-            self.users.add_resumed(cx, client);
+            self.removals.resume_known_type(cx, client);
         }
         // Unknown resources are replaced now, and so were those of a unit that did not wait. The new type may have other resources of
         // their units.
@@ -147,11 +140,7 @@ impl Planner {
 
     /// Whether this or the previous stream has sent a unit whose clusters may still be warming.
     pub(super) fn has_stepped_aside(&self) -> bool {
-        self.updates.has_stepped_aside
-            || self
-                .restored
-                .as_ref()
-                .is_some_and(|clocks| clocks.has_stepped_aside)
+        self.updates.has_stepped_aside() || self.previous_stream.has_stepped_aside()
     }
 
     /// The version of the route configurations that the client may request. If the stream ends now, the client may have
@@ -161,35 +150,36 @@ impl Planner {
         client: &[impl ClientState],
         read: Option<Nonce>,
     ) -> Option<Version> {
-        if !self.updates.warming.is_proven(client, read) {
+        if !self.updates.warming().has_received_clusters(client, read) {
             return None;
         }
         let url = self
             .config
             .as_ref()?
             .type_with(Draining::KeepsSubscription)?;
-        let mut sent = client
+        let has_sent_routes = client
             .iter()
-            .filter(|state| state.delivered().base().is_some());
-        let is_sent = sent.any(|state| state.resource_type().url() == url);
-        let previous = self.resume.routes.as_ref().filter(|_| !is_sent);
-        previous
-            .or_else(|| Some(self.permitted()?.set(url)?.version()))
-            .cloned()
+            .any(|state| state.delivered().base().is_some() && state.resource_type().url() == url);
+        if !has_sent_routes && let Some(version) = self.resume.permitted_routes() {
+            // This stream has not changed the client's routes, so the next one starts where the previous one ended.
+            return Some(version.clone());
+        }
+        let permitted = self.permitted.snapshot()?.set(url)?;
+        Some(permitted.version().clone())
     }
 
     /// Sets the [permitted routes](Self::permitted_routes) of the client's previous stream.
     pub(crate) fn restore_routes(&mut self, version: Option<Version>) {
-        self.resume.routes = version;
+        self.resume.set_permitted_routes(version);
     }
 
     /// The clocks of the running delays, including those of the previous stream that this one has not taken over yet.
     pub(crate) fn clocks(&self, client: &[impl ClientState], read: Option<Nonce>) -> Clocks {
-        let mut clocks = self.restored.as_deref().cloned().unwrap_or_default();
+        let mut clocks = self.previous_stream.clocks();
         clocks.has_stepped_aside =
-            self.has_stepped_aside() || self.updates.warming.is_still_assumed(client, read);
-        if !self.updates.waits.is_empty() {
-            clocks.waits = self.updates.waits.clone();
+            self.has_stepped_aside() || self.updates.warming().may_route_to_warming(client, read);
+        if !self.updates.is_empty() {
+            clocks.waits = self.updates.waits().clone();
         }
         let Some(config) = &self.config else {
             return clocks;
@@ -201,23 +191,15 @@ impl Planner {
         let names_listeners = client.iter().any(|state| {
             Some(state.resource_type().url()) == listeners && !state.subscription().is_wildcard()
         });
-        clocks.cluster_stream = match self.cluster_stream {
+        clocks.cluster_stream = match self.cluster_request.stream() {
             // A gRPC client requests listeners first, and no route waits for its clusters anyway.
             ClusterStream::Elsewhere if names_listeners => ClusterStream::Unknown,
             ClusterStream::Requested => ClusterStream::Expected,
             other => other,
         };
-        if let Some(clusters) = config
-            .types()
-            .iter()
-            .find(|candidate| is_cluster(candidate))
-        {
-            for (name, clock) in self.removals.clocks() {
-                clocks
-                    .removals
-                    .insert((clusters.url().clone(), name.clone()), clock);
-            }
-            clocks.removals.extend(self.drains.clocks());
+        if let Some(clusters) = cluster_type(config) {
+            self.removals
+                .export_clocks(clusters.url(), &mut clocks.removals);
         }
         clocks
     }
@@ -227,25 +209,20 @@ impl Planner {
         if let Some(clocks) = clocks
             && self.config.is_some()
         {
-            self.cluster_stream = clocks.cluster_stream;
-            self.restored = Some(clocks);
+            self.cluster_request.restore(clocks.cluster_stream);
+            self.previous_stream = PreviousStream::new(clocks);
         }
     }
 
     /// Forgets the transition of the previous stream. The stream of clusters remains, because it depends only on the bootstrap.
     pub(crate) fn forget_previous_stream(&mut self) {
-        self.restored = None;
-        self.resume.routes = None;
+        self.previous_stream.forget();
+        self.resume.set_permitted_routes(None);
     }
 
     /// The resources whose removal the previous stream delayed.
     pub(crate) fn restored_removals(&self, url: &TypeUrl) -> impl Iterator<Item = &Name> {
-        let keys = self
-            .restored
-            .iter()
-            .flat_map(|clocks| clocks.removals.keys());
-        keys.filter(move |(type_url, _)| type_url == url)
-            .map(|(_, name)| name)
+        self.previous_stream.removals(url)
     }
 }
 

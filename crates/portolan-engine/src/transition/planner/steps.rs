@@ -1,30 +1,41 @@
 //! The steps of one plan: find the changes, delay units, and then delay removals.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use portolan_core::{Draining, Name, ResourceSet, TypeUrl, View};
+use portolan_core::{Name, ResourceSet, Snapshot, View};
 use portolan_references::pieces::{Piece, Pieces};
 
 use super::{Permitted, Planner};
 use crate::RemovalDelayEnd;
 use crate::StepAsideReason::{self, Overridden, Oversized, Reconnect};
 use crate::transition::backends::{Affected, ReplacedBackends};
-use crate::transition::changes::TypeChange;
+use crate::transition::changes::{ChangedTypes, TypeChange, snapshot_before};
+use crate::transition::client_state::Status;
 use crate::transition::context::Context;
-use crate::transition::delayed_removals::Holders;
+use crate::transition::delayed_updates::Candidates;
+use crate::transition::new_clusters::NewClusters;
 use crate::transition::plan::Plan;
 use crate::transition::preconditions::Preconditions;
-use crate::transition::resume::Delayable;
+use crate::transition::removals::RemovalInputs;
+use crate::transition::resume::{Delayable, Resume};
+use crate::transition::resumed_resources::{keep_endpoints, referrers_of_new_clusters};
+use crate::transition::routes_first::RoutesFirst;
 use crate::transition::size::is_oversized;
-use crate::transition::units::{self, Knowledge, Obstacle};
-use crate::transition::warming::{Need, Warming};
-use crate::transition::{Clocks, Status, empty_clusters, resumed_resources};
+use crate::transition::units::{Knowledge, Obstacle, divide};
+
+/// Whether the units of a plan may wait.
+#[derive(Clone, Copy)]
+enum Waiting<'a> {
+    /// If they meet the preconditions, for a client whose old routes lead to these clusters.
+    Allowed { old_clusters: &'a ResourceSet },
+    /// The plan only finds the units that would have waited, to report them.
+    Forbidden(StepAsideReason),
+}
 
 impl Planner {
     /// Plans updates before removals, because each delayed update keeps the clusters of its previous version.
     pub(super) fn plan_transition(&mut self, cx: &Context<'_>, view: &dyn View, plan: &mut Plan) {
-        self.review_cluster_stream(cx);
+        self.review_cluster_request(cx);
         let has_new_type = self.has_new_type();
         let mut delayable = Delayable::All;
         if has_new_type {
@@ -38,33 +49,33 @@ impl Planner {
             }
             return self.step_aside(cx, Reconnect, plan);
         }
-        // Without the client's clusters, the planner knows neither which ones are new nor which ones to keep.
-        let Some(clusters) = self.cluster_change(cx).filter(|_| !self.resume.is_paused()) else {
-            self.updates.clear(cx, None, plan);
-            self.clear_removals(cx, RemovalDelayEnd::Unsubscribed, plan);
+        let Some(mut changes) = self.find_changes(cx, has_new_type) else {
+            // Without the client's clusters, the planner knows neither which ones are new nor which ones to keep.
+            self.updates.commit_all(cx, plan);
+            self.removals.clear(cx, RemovalDelayEnd::Unsubscribed, plan);
             self.permitted = Permitted::Unknown;
             return;
         };
-        let mut changes = self.referrer_changes(cx, has_new_type);
-        // The types of a reconnecting client arrive one by one, and each has to see all changes of clusters.
-        let had = self.resume.clusters();
-        let had = had.filter(|_| delayable == Delayable::IntactUnits);
-        let had = had.unwrap_or(&clusters.from).clone();
-        let veto = match delayable {
-            Delayable::Removals => Some(Reconnect),
-            _ => None,
-        };
-        self.plan_updates(cx, (&clusters, &changes), &had, veto, plan);
-        if veto.is_some() {
-            self.updates.clear(cx, veto, plan);
+
+        if delayable == Delayable::Removals {
+            self.plan_updates(cx, &changes, Waiting::Forbidden(Reconnect), plan);
+            self.updates.step_aside(cx, Reconnect, plan);
+        } else {
+            let old_clusters = match self.resume.clusters() {
+                // The types of a reconnecting client arrive one by one, and each has to see all changes of clusters.
+                Some(resumed) if delayable == Delayable::IntactUnits => &resumed.clone(),
+                _ => &changes.clusters.from,
+            };
+            self.plan_updates(cx, &changes, Waiting::Allowed { old_clusters }, plan);
         }
+
         // An unknown type has no previous versions to keep. `FormerUsers` counts it as a user of all clusters instead.
-        changes.retain(|change| {
-            !change
+        changes.referrers.retain(|change| {
+            change
                 .client
-                .is_some_and(|client| self.resume.is_unknown(client))
+                .is_none_or(|client| !self.resume.is_unknown(client))
         });
-        self.plan_removals(cx, &clusters, &changes, plan);
+        self.plan_removals(cx, &changes, plan);
         if is_oversized(cx, &plan.permitted) {
             // Old and new resources together exceed the limit of a response.
             self.step_aside(cx, Oversized, plan);
@@ -73,252 +84,253 @@ impl Planner {
 
     /// Permits the whole publication, and reports the units that would have waited.
     pub(super) fn plan_override(&mut self, cx: &Context<'_>, plan: &mut Plan) {
-        if let Some(clusters) = self.cluster_change(cx) {
-            let changes = self.referrer_changes(cx, false);
-            self.plan_updates(
-                cx,
-                (&clusters, &changes),
-                &clusters.from,
-                Some(Overridden),
-                plan,
-            );
+        self.resume = Resume::default();
+        self.routes_first = RoutesFirst::No;
+        // Before the request for clusters, the override continues: that request would otherwise start a transition.
+        if cx.clusters().is_some() {
+            self.overriding.end();
+        }
+        if let Some(changes) = self.find_changes(cx, false) {
+            self.plan_updates(cx, &changes, Waiting::Forbidden(Overridden), plan);
         }
         self.step_aside(cx, Overridden, plan);
     }
 
-    /// The change of the client's clusters, if they are known. It is empty before a reconnecting client requests them.
-    fn cluster_change<'a>(&self, cx: &Context<'a>) -> Option<TypeChange<'a>> {
-        if let Some(client) = cx.clusters() {
-            return TypeChange::of(cx, client, self.permitted());
-        }
-        let url = cx.cluster_type.url();
-        let is_expected = |to: &&ResourceSet| !to.is_empty() && self.resume.expects_clusters(cx);
-        TypeChange::new(cx, url, cx.target.set(url).filter(is_expected)?.clone())
+    /// Ends all delays, and permits the whole publication as ordered transitions do.
+    fn step_aside(&mut self, cx: &Context<'_>, reason: StepAsideReason, plan: &mut Plan) {
+        self.updates.step_aside(cx, reason, plan);
+        self.removals.clear(cx, RemovalDelayEnd::Overridden, plan);
+        plan.permitted = cx.target.clone();
+        self.permitted = match cx.clusters() {
+            Some(_) => Permitted::All(cx.target.clone()),
+            None => Permitted::Unknown,
+        };
     }
 
-    /// The changes of all types that may refer to clusters. Requested types come first, in rank order.
-    fn referrer_changes<'a>(&self, cx: &Context<'a>, has_new_type: bool) -> Vec<TypeChange<'a>> {
-        let of_requested = |client| {
+    /// Returns `None` if the client's clusters are unknown.
+    fn find_changes<'a>(&self, cx: &Context<'a>, has_new_type: bool) -> Option<ChangedTypes<'a>> {
+        if self.resume.is_paused() {
+            return None;
+        }
+        let clusters = self.cluster_change(cx)?;
+        let mut referrers = Vec::new();
+        for client in cx.referrers() {
             if self.resume.is_unknown(client) {
                 // The client may lack any of the published resources.
-                TypeChange::new(cx, client.url(), ResourceSet::empty())
+                referrers.extend(TypeChange::new(cx, client.url(), ResourceSet::empty()));
             } else {
-                TypeChange::of_referrers(cx, client, self.permitted())
+                referrers.extend(TypeChange::of_referrers(
+                    cx,
+                    client,
+                    self.permitted.snapshot(),
+                ));
             }
-        };
-        let mut changes: Vec<_> = cx.referrers().filter_map(of_requested).collect();
-        let is_unrequested = |url: &TypeUrl| cx.is_unrequested_referrer(url);
-        let is_first = has_new_type || self.permitted().is_none();
-        // A type that the client has not requested can still belong to a unit, such as the routes of a new listener. A
-        // reconnecting client has no earlier plan, so only the resources with clusters that it lacks count as changes.
-        if self.resume.clusters().is_some() || (cx.clusters().is_none() && is_first) {
-            for (url, to) in cx.target.sets().filter(|(url, _)| is_unrequested(url)) {
-                let mut from = to.edit();
-                for name in self.resume.with_new_clusters(cx, url) {
+        }
+        self.add_unrequested_referrers(cx, has_new_type, &mut referrers);
+        Some(ChangedTypes {
+            clusters,
+            referrers,
+        })
+    }
+
+    fn cluster_change<'a>(&self, cx: &Context<'a>) -> Option<TypeChange<'a>> {
+        if let Some(client) = cx.clusters() {
+            return TypeChange::of_requested(cx, client, self.permitted.snapshot());
+        }
+        let published = cx.published_clusters()?;
+        if published.is_empty() || !self.resume.expects_clusters(cx) {
+            return None;
+        }
+        // A reconnecting client will request clusters later. The stream cannot change them until then, so the change is empty.
+        TypeChange::new(cx, cx.cluster_type.url(), published.clone())
+    }
+
+    /// A type that the client has not requested can still belong to a unit, such as the routes of a new listener.
+    fn add_unrequested_referrers<'a>(
+        &self,
+        cx: &Context<'a>,
+        has_new_type: bool,
+        changes: &mut Vec<TypeChange<'a>>,
+    ) {
+        let permitted = self.permitted.snapshot();
+        let starts_without_clusters =
+            cx.clusters().is_none() && (has_new_type || permitted.is_none());
+        if self.resume.clusters().is_some() || starts_without_clusters {
+            // A reconnecting client has no earlier plan, so only the resources with clusters that it lacks count as changes.
+            for (url, published) in cx.target.sets() {
+                if !cx.is_unrequested_referrer(url) {
+                    continue;
+                }
+                let mut from = published.edit();
+                for name in referrers_of_new_clusters(cx, url, self.resume.clusters()) {
                     from.remove(name);
                 }
                 changes.extend(TypeChange::new(cx, url, from.finish()));
             }
-        } else if let Some(permitted) = self.permitted() {
+        } else if let Some(permitted) = permitted {
             cx.target.all_changed_sets(permitted, |url, from, _| {
-                if is_unrequested(url) {
+                if cx.is_unrequested_referrer(url) {
                     changes.extend(TypeChange::new(cx, url, from.clone()));
                 }
                 true
             });
         }
-        changes
     }
 
-    /// Decides which units wait for their clusters. The client `had` these clusters. With a `veto`, no unit waits.
+    /// Decides which units wait for their clusters.
     fn plan_updates(
         &mut self,
         cx: &Context<'_>,
-        (clusters, changes): (&TypeChange<'_>, &[TypeChange<'_>]),
-        had: &ResourceSet,
-        veto: Option<StepAsideReason>,
+        changes: &ChangedTypes<'_>,
+        waiting: Waiting<'_>,
         plan: &mut Plan,
     ) {
-        let resume = &self.resume;
-        let baseline = &self.baseline;
-        let awaited_request = self.awaited_request.as_deref();
-        let acked_sets = self.updates.acked_sets.clone();
-        let sent = self.permitted().cloned();
-        let resumes = resume.is_running(cx.now);
-        let reconnects = resumes || clusters.client.is_none();
-        let spans_reconnect = reconnects || self.updates.spans_reconnect;
-        let units = |needs: &mut BTreeMap<Name, Need>, warming: &Warming| {
-            // Endpoints on another stream follow the publications too.
-            let endpoints = TypeChange::of_endpoints(cx, sent.as_ref());
-            let old = units::previous(cx, changes.iter().chain([clusters]).chain(&endpoints));
-            let old = units::with_acked(&old, &acked_sets);
-            let pieces = Pieces::new(&old, cx.target, cx.config.references());
-            let knowledge = resume.knowledge(cx, changes);
-            let mut units = units::divide(cx, &pieces, changes, knowledge, spans_reconnect);
-            if let Some(reason) = veto {
-                for unit in &mut units {
+        let is_resuming = self.resume.is_running(cx.now);
+        let referrers = &changes.referrers;
+        match self
+            .updates
+            .find_new_clusters(cx, changes, is_resuming, &self.previous_stream)
+        {
+            Some(new_clusters) => {
+                let candidates = self.find_candidates(cx, changes, new_clusters, waiting);
+                self.updates.plan(
+                    cx,
+                    referrers,
+                    candidates,
+                    is_resuming,
+                    &self.previous_stream,
+                    plan,
+                );
+            }
+            // Most changes of routes end here, without the cost of finding their units.
+            None => self.updates.commit_all(cx, plan),
+        }
+
+        // A change that is sent before the client has requested all its types may belong to a unit with resources of those.
+        let sends_change = self.updates.is_empty()
+            && referrers
+                .iter()
+                .any(|change| change.client.is_some() && !change.diff.is_empty());
+        if sends_change && self.resume.knowledge(cx, referrers) == Knowledge::Arriving {
+            self.updates.note_stepped_aside();
+        }
+    }
+
+    /// Divides the changes into units, and marks those that must not wait or may only wait briefly.
+    fn find_candidates(
+        &self,
+        cx: &Context<'_>,
+        changes: &ChangedTypes<'_>,
+        new_clusters: NewClusters,
+        waiting: Waiting<'_>,
+    ) -> Candidates {
+        let ChangedTypes {
+            clusters,
+            referrers,
+        } = changes;
+        let permitted = self.permitted.snapshot();
+        let has_all_types = !self.resume.is_running(cx.now) && clusters.client.is_some();
+        let spans_reconnect = !has_all_types || self.updates.spans_reconnect();
+        // Endpoints on another stream follow the publications too.
+        let endpoints = TypeChange::of_endpoints(cx, permitted);
+        let old = self.old_snapshot(cx, changes, endpoints.as_ref());
+        let pieces = Pieces::new(&old, cx.target, cx.config.references());
+        let knowledge = self.resume.knowledge(cx, referrers);
+        let mut candidates = Candidates {
+            units: divide(cx, &pieces, referrers, knowledge, spans_reconnect),
+            new_clusters,
+            spans_reconnect,
+        };
+
+        let old_clusters = match waiting {
+            Waiting::Allowed { old_clusters } => old_clusters,
+            Waiting::Forbidden(reason) => {
+                for unit in &mut candidates.units {
                     unit.obstacle = Some(reason.into());
                 }
-                return units;
+                return candidates;
             }
-            let preconditions = Preconditions {
-                cx,
-                changes,
-                old: &old,
-                has_all_types: !reconnects,
-                spans_reconnect,
-            };
-            preconditions.mark(&mut units);
-            baseline.mark(cx, sent.as_ref(), &mut units);
-            let affected = match knowledge {
-                Knowledge::Complete => Affected::Differing,
-                _ => Affected::All,
-            };
-            let replaced = ReplacedBackends::of(cx, clusters, had, endpoints.as_ref());
-            replaced.mark(cx, &pieces, &old, affected, &mut units);
-            for (name, need) in needs
-                .iter_mut()
-                .filter(|(_, need)| need.status != Status::Acked)
-            {
-                if !reconnects {
-                    need.is_inherited = had_other_user(&pieces, clusters, name);
-                } else if let (Some(awaited), Some(cluster)) =
-                    (awaited_request, clusters.to.get(name))
-                {
-                    // The client may get its clusters elsewhere. Then it has an older cluster, unless it lacks the endpoints.
-                    let has_endpoints =
-                        warming.endpoints_status(cx, cluster, true) == Status::Acked;
-                    need.is_inherited = has_endpoints && awaited.is_older_than_change(cx, cluster);
-                }
-            }
-            units
         };
-        let nothing = Clocks::default();
-        let restored = self.restored.as_deref().unwrap_or(&nothing);
-        self.updates
-            .plan(cx, (clusters, changes), (resumes, restored), units, plan);
-        self.updates.spans_reconnect = spans_reconnect && !self.updates.waits.is_empty();
-        // A change that is sent before the client has requested all its types may belong to a unit with resources of those.
-        let is_sent = |change: &TypeChange<'_>| change.client.is_some() && !change.diff.is_empty();
-        self.updates.has_stepped_aside |= self.updates.waits.is_empty()
-            && changes.iter().any(is_sent)
-            && resume.knowledge(cx, changes) == Knowledge::Arriving;
+        let preconditions = Preconditions {
+            cx,
+            changes: referrers,
+            old: &old,
+            has_all_types,
+            spans_reconnect,
+        };
+        preconditions.mark(&mut candidates.units);
+        self.baseline.mark(cx, permitted, &mut candidates.units);
+        let affected = match knowledge {
+            Knowledge::Complete => Affected::Differing,
+            Knowledge::Arriving | Knowledge::UnknownType => Affected::All,
+        };
+        let replaced = ReplacedBackends::find(cx, clusters, old_clusters, endpoints.as_ref());
+        replaced.mark(cx, &pieces, &old, affected, &mut candidates.units);
+
+        for (name, cluster) in candidates.new_clusters.inactive_mut() {
+            cluster.is_of_earlier_change = if has_all_types {
+                had_other_user(&pieces, clusters, name)
+            } else {
+                self.may_have_from_elsewhere(cx, clusters, name)
+            };
+        }
+        candidates
+    }
+
+    /// The configuration that the client most likely has.
+    fn old_snapshot(
+        &self,
+        cx: &Context<'_>,
+        changes: &ChangedTypes<'_>,
+        endpoints: Option<&TypeChange<'_>>,
+    ) -> Snapshot {
+        let all = changes
+            .referrers
+            .iter()
+            .chain([&changes.clusters])
+            .chain(endpoints);
+        self.updates.acked_sets().fill_in(snapshot_before(cx, all))
+    }
+
+    /// Whether a client that has not requested clusters probably has this one from another stream or from its bootstrap.
+    fn may_have_from_elsewhere(
+        &self,
+        cx: &Context<'_>,
+        clusters: &TypeChange<'_>,
+        name: &Name,
+    ) -> bool {
+        let Some(cluster) = clusters.to.get(name) else {
+            return false;
+        };
+        // A cluster that lacks its endpoints is warming, wherever it comes from.
+        self.cluster_request.is_older_than_change(cx, cluster)
+            && self.updates.warming().endpoints_status(cx, cluster, true) == Status::Acked
     }
 
     /// Permits the referrers, and then plans the removals that depend on them.
-    fn plan_removals(
-        &mut self,
-        cx: &Context<'_>,
-        clusters: &TypeChange<'_>,
-        changes: &[TypeChange<'_>],
-        plan: &mut Plan,
-    ) {
-        let resumes = self.resume.is_running(cx.now);
-        let has_stepped_aside = self.has_stepped_aside();
-        let restored = self.restored.take();
-        let nothing = Clocks::default();
-        let clocks = restored.as_deref().unwrap_or(&nothing);
-        let mut holders = Holders {
-            resumes,
-            earlier: self.resume.clusters().cloned(),
-            is_changing: !self.updates.waits.is_empty(),
-            ..Holders::default()
+    fn plan_removals(&mut self, cx: &Context<'_>, changes: &ChangedTypes<'_>, plan: &mut Plan) {
+        let inputs = RemovalInputs {
+            waits: self.updates.waits(),
+            resume: &self.resume,
+            previous_stream: &self.previous_stream,
+            last_permitted: self.permitted.snapshot(),
         };
-        self.users.review(cx, false);
-        let mut is_keeping = false;
-        for change in changes {
-            let kept = self.plan_referrers(cx, clusters, change, clocks, plan);
-            is_keeping |= !kept.is_empty();
-            if clusters.diff.removals().is_empty() {
-                // Holders only matter for removed clusters.
-                continue;
-            }
-            for name in &kept {
-                holders.is_unknown |= change.from.is_pending(name);
-                holders
-                    .clusters
-                    .extend(change.previous_clusters(cx, clusters, name));
-            }
+        let keeps_referrer = self.removals.plan(cx, changes, &inputs, plan);
+        let has_requested_clusters = changes.clusters.client.is_some();
+        if !has_requested_clusters && !self.updates.is_empty() && !self.has_stepped_aside() {
+            keep_endpoints(cx, plan);
         }
-        if clusters.client.is_some() {
-            self.removals.plan_clusters(
-                cx,
-                clusters,
-                &holders,
-                &self.users,
-                &clocks.removals,
-                plan,
-            );
-            // A client that keeps a removed cluster may request its endpoints only later.
-            if (cx.endpoints().is_some() || !self.removals.is_empty())
-                && let Some(endpoints) = TypeChange::of_endpoints(cx, self.permitted())
-            {
-                self.removals
-                    .plan_endpoints(cx, clusters, &endpoints, resumes, plan);
-            }
-        } else if holders.is_changing && !has_stepped_aside {
-            resumed_resources::keep_endpoints(cx, plan);
-        }
-        self.restored = restored;
+
         // `All` lets later publications skip the plan, so it requires that nothing waits for a timer or an ACK.
-        let is_over = clusters.client.is_some()
-            && self.updates.waits.is_empty()
+        let is_over = has_requested_clusters
+            && self.updates.is_empty()
             && !self.is_delaying()
-            && !is_keeping;
+            && !keeps_referrer;
         if is_over {
             self.permitted = Permitted::All(plan.permitted.clone());
         } else {
             self.permitted = Permitted::Partial(plan.permitted.clone());
         }
-    }
-
-    /// Permits a set for one type of referrers. Returns the sorted names that keep their previous state.
-    fn plan_referrers(
-        &mut self,
-        cx: &Context<'_>,
-        clusters: &TypeChange<'_>,
-        change: &TypeChange<'_>,
-        restored: &Clocks,
-        plan: &mut Plan,
-    ) -> Vec<Name> {
-        let mut kept: Vec<_> = self.updates.waits.names(change.url()).cloned().collect();
-        let removed = change.diff.removals().iter();
-        let used = removed.filter(|name| self.users.is_used_after_nack(cx, change.key(name)));
-        let used: Vec<_> = used.cloned().collect();
-        match (change.client, change.resource_type.draining()) {
-            (Some(client), Draining::KeepsSubscription) => {
-                kept.extend(self.drains.plan_routes(
-                    cx,
-                    client,
-                    change,
-                    &used,
-                    &restored.removals,
-                    plan,
-                ));
-            }
-            _ => kept.extend(used),
-        }
-        kept.extend(self.drains.hosts(cx, change, &plan.permitted));
-        kept.sort_unstable();
-        kept.dedup();
-        let permitted = change.keeping(&kept);
-        // The references that this plan drops keep their clusters until the client has ACKed the change.
-        self.users.add(cx, change, &permitted);
-        plan.permit(change.url(), permitted);
-        let Some(client) = change.client else {
-            return kept;
-        };
-        plan.events
-            .extend(empty_clusters::referenced(cx, change, &kept));
-        // The rest of a NACKed response may be valid after one of its resources was removed or replaced. Without a new answer, it
-        // would delay the removal of clusters until the end of the stream. No other case needs this answer (C-111).
-        if !clusters.diff.removals().is_empty() {
-            let exists = |name: &Name| change.to.held(name).is_some() && change.is_subscribed(name);
-            for name in client.unreplaced().left_behind(exists) {
-                plan.resends.push((change.url().clone(), name));
-            }
-        }
-        kept
     }
 }
 
