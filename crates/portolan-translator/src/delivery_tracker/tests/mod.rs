@@ -1,3 +1,7 @@
+//! Tests of waits. `replies.rs` tests the status of a part.
+
+mod replies;
+
 use std::collections::BTreeSet;
 
 use portolan_core::well_known::{CLUSTER, LISTENER};
