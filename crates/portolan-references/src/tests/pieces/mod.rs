@@ -1,5 +1,6 @@
-//! Examples of each rule. `random.rs` tests the property behind them.
+//! Examples of each rule. `conditions.rs` has the rarer cases, and `random.rs` tests the property behind them.
 
+mod conditions;
 mod random;
 mod request;
 
@@ -145,7 +146,7 @@ fn a_left_out_host_answers_404_instead_of_the_wildcard() {
 }
 
 #[test]
-fn a_left_out_host_without_a_wildcard_needs_no_stand_in() {
+fn a_left_out_host_without_a_wildcard_needs_no_placeholder() {
     let (one, both) = (
         [routes("r", &[("1", "a", "a")])],
         [routes("r", &[("1", "a", "a"), ("2", "b", "b")])],

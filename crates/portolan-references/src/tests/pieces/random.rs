@@ -169,7 +169,7 @@ fn is_closed(way: &Way) -> bool {
 /// Whether a request ends early because the piece that would serve it waits, or because it did so before.
 fn may_end(got: &Way, before: &Way, after: &Way) -> bool {
     let ends = |way: &Way| way.host.is_none() || is_closed(way);
-    // Its new filter chain has no virtual host for it, and then needs no stand-in.
+    // Its new filter chain has no virtual host for it, and then needs no placeholder.
     let lacks_host = got.chain != before.chain && got.chain == after.chain;
     ends(got) && (ends(before) || is_closed(got) || lacks_host)
 }
@@ -209,7 +209,7 @@ fn in_any_mixture_each_request_meets_its_old_pieces_or_its_new_ones() {
             let mixed = pieces.mix(waiting.keys());
             let all = [&old, &new, &mixed].map(ways);
             let mut proxy = Proxy::new(&old);
-            proxy.has_stand_ins = false;
+            proxy.has_placeholders = false;
             let mut differs = [false; 2];
             for (((request, before), (_, after)), (_, got)) in
                 all[0].iter().zip(&all[1]).zip(&all[2])

@@ -61,7 +61,7 @@ pub(super) struct Proxy<'a> {
     snapshot: &'a Snapshot,
     listeners: Vec<Listener>,
     /// Without them, the proxy shows what the configuration did before they were added.
-    pub(super) has_stand_ins: bool,
+    pub(super) has_placeholders: bool,
 }
 
 impl<'a> Proxy<'a> {
@@ -73,7 +73,7 @@ impl<'a> Proxy<'a> {
         Self {
             snapshot,
             listeners,
-            has_stand_ins: true,
+            has_placeholders: true,
         }
     }
 
@@ -105,7 +105,7 @@ impl<'a> Proxy<'a> {
             "a listener without a chain"
         );
         way.listener = Some(listener);
-        let counts = |name: &str| self.has_stand_ins || !name.starts_with(STAND_IN);
+        let counts = |name: &str| self.has_placeholders || !name.starts_with(STAND_IN);
         let chains = chains.into_iter().filter(|it| counts(&it.name)).collect();
         way.chain = select_chain(chains, request).or(default);
         let filter = way.chain.as_ref().and_then(|chain| chain.filters.first());
