@@ -18,6 +18,7 @@ const MAX_NODES: usize = 10_000;
 pub(super) struct Departures<G> {
     /// By a rising number, so oldest first.
     all: BTreeMap<u64, Departure<G>>,
+    /// The number of the departure of each node.
     by_node: HashMap<Arc<str>, u64>,
     /// The last stream of each node, as it was at its end.
     by_group: HashMap<G, BTreeMap<u64, Arc<StreamState>>>,
@@ -43,8 +44,9 @@ impl<G: GroupKey> Departures<G> {
 
     /// The last stream of a node in this group has ended.
     pub(super) fn left(&mut self, group: &G, stream: StreamState, now: Instant) {
-        let node = Arc::clone(&stream.node);
-        self.returned(&node);
+        let node = Arc::clone(stream.node());
+        // The node may have left another group before. Only its last departure counts.
+        self.reconnected(&node);
         let number = self.next_number;
         self.next_number += 1;
         self.by_node.insert(Arc::clone(&node), number);
@@ -60,12 +62,13 @@ impl<G: GroupKey> Departures<G> {
     }
 
     /// A node has opened a stream, in any group.
-    pub(super) fn returned(&mut self, node: &str) {
+    pub(super) fn reconnected(&mut self, node: &str) {
         if let Some(&number) = self.by_node.get(node) {
             self.remove(number);
         }
     }
 
+    /// The last stream of each node that has left this group.
     pub(super) fn of_group(&mut self, group: &G, now: Instant) -> Vec<Arc<StreamState>> {
         self.expire(now);
         let Some(streams) = self.by_group.get(group) else {
@@ -107,14 +110,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_forgotten_when_it_returns_or_after_ten_minutes() {
+    fn a_node_is_forgotten_when_it_reconnects_or_after_ten_minutes() {
         let start = Instant::now();
         let mut departures = Departures::new();
         leave(&mut departures, 1, "a", start);
         leave(&mut departures, 1, "b", start);
         leave(&mut departures, 2, "b", start);
         assert_eq!(departures.of_group(&1, start).len(), 1);
-        departures.returned("a");
+        departures.reconnected("a");
         assert_eq!(departures.of_group(&1, start).len(), 0);
         assert_eq!(departures.of_group(&2, start + MEMORY / 2).len(), 1);
         assert_eq!(departures.of_group(&2, start + MEMORY).len(), 0);
@@ -129,6 +132,6 @@ mod tests {
             leave(&mut departures, 1, &number.to_string(), now);
         }
         let streams = departures.of_group(&1, now);
-        assert_eq!((streams.len(), &*streams[0].node), (MAX_NODES, "1"));
+        assert_eq!((streams.len(), &**streams[0].node()), (MAX_NODES, "1"));
     }
 }

@@ -1,12 +1,52 @@
-//! Tracks the publication that each stream has settled on, and the waits for it.
+//! Follows the ACKs and NACKs of each stream, and answers two questions from them.
+//!
+//! A stream has *settled* on a publication when it has no response left to send for it, and its client has ACKed or NACKed all of
+//! them. A *record* is the session's list of the differences between a client and a publication, at one moment.
+//!
+//! | question | caller | needs |
+//! |---|---|---|
+//! | Has each node applied this publication? | [`Publisher::wait`](crate::Publisher::wait) | settlements |
+//! | How many nodes have ACKed the result of this part? | [`Publisher::part_status`](crate::Publisher::part_status) | also records |
+//!
+//! # Example
+//!
+//! The only stream of node `a` has settled on publication 4. Publication 5 changes the cluster of the part `shop` and that of
+//! the part `blog`, and removes a third cluster.
+//!
+//! 1. A wait begins for the connected node `a`, and gets the target 5.
+//! 2. The client NACKs the clusters, with a message that names the one of `shop`. `delivered` stores the NACK.
+//! 3. `answered` passes a record in which the cluster of `shop` is invalid, and that of `blog` is applied.
+//! 4. `count` for `shop` finds its cluster among the rejected resources, so the node counts as NACKed. For `blog`, it counts as ACKed.
+//! 5. The wait is still pending if a transition delays the removal. When the stream settles on 5, the wait returns `Nacked` for `a`.
+//!
+//! # Files
+//!
+//! | file | job |
+//! |---|---|
+//! | `group_map.rs`, `group.rs`, `streams.rs` | lock a group, and pass each event to its stream and its waits |
+//! | `progress.rs` | the settlement of a stream, extended by the publications that do not affect it |
+//! | `wait.rs`, `group_waits.rs` | a wait across groups, and its state in one group |
+//! | `scope.rs`, `outcome.rs`, `latest_nacks.rs` | the input and the result of a wait |
+//! | `subject.rs`, `reply.rs` | the result of a part, and the reply of one stream to it |
+//! | `answers.rs`, `answered.rs`, `rejected.rs` | the history of a stream's records, from which a reply follows |
+//! | `nacks.rs` | the fallback for a source without records |
+//! | `departures.rs` | the nodes that have disconnected lately |
 
+mod answered;
 mod answers;
 mod departures;
 mod group;
+mod group_map;
+mod group_waits;
+mod latest_nacks;
 mod nacks;
 mod outcome;
+mod progress;
+mod rejected;
 mod reply;
 mod scope;
+mod streams;
+mod subject;
 #[cfg(test)]
 mod tests;
 mod wait;
@@ -18,7 +58,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dashmap::DashMap;
 use portolan_core::internal::lock;
 use portolan_core::{
     Delivery, DeliveryOutcome, DeliverySink, Generation, GroupKey, Node, Settlement, Standing,
@@ -27,14 +66,13 @@ use portolan_core::{
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::answers::{Culprit, Evidence, Place, Window};
 use self::departures::Departures;
-use self::group::Group;
-pub(crate) use self::nacks::Subject;
+use self::group::Recheck;
+use self::group_map::GroupMap;
 pub use self::outcome::{NodeOutcome, Rejection};
 use self::reply::Reply;
 pub use self::scope::WaitScope;
-use self::wait::PendingGroups;
+pub(crate) use self::subject::{Culprit, Evidence, Place, Subject, Window};
 pub(crate) use self::wait::Wait;
 use crate::tracked::PartStatus;
 
@@ -66,10 +104,10 @@ use crate::tracked::PartStatus;
 /// # }
 /// ```
 pub struct DeliveryTracker<G> {
-    groups: DashMap<G, Group>,
+    groups: GroupMap<G>,
     /// Boxed, so that the tracker is `Unpin` for each `G`.
     departures: Box<Mutex<Departures<G>>>,
-    waits: AtomicU64,
+    next_wait: AtomicU64,
     /// Notifies the watches of parts. The value counts the events that can change a status that all nodes had ACKed.
     changes: AssertUnwindSafe<watch::Sender<u64>>,
 }
@@ -79,9 +117,9 @@ impl<G: GroupKey> DeliveryTracker<G> {
     #[must_use]
     pub fn new() -> Self {
         Self {
-            groups: DashMap::new(),
+            groups: GroupMap::new(),
             departures: Box::new(Mutex::new(Departures::new())),
-            waits: AtomicU64::new(0),
+            next_wait: AtomicU64::new(0),
             changes: AssertUnwindSafe(watch::Sender::new(0)),
         }
     }
@@ -104,30 +142,8 @@ impl<G: GroupKey> DeliveryTracker<G> {
 
     /// Starts a wait for the connected nodes of a scope. The caller sets the publication of each group later.
     pub(crate) fn begin(&self, scope: &WaitScope<G>) -> Wait<'_, G> {
-        let number = self.waits.fetch_add(1, Ordering::Relaxed);
-        let pending = Arc::new(PendingGroups::default());
-        let mut groups = Vec::new();
-        let mut join = |name: &G, group: &mut Group| {
-            if group.begin_wait(number, scope.node_ids(), &pending) {
-                groups.push(name.clone());
-            }
-        };
-        match scope.group_names() {
-            Some(names) => {
-                for name in names {
-                    if let Some(mut group) = self.groups.get_mut(name) {
-                        join(name, &mut group);
-                    }
-                }
-            }
-            None => {
-                for mut group in self.groups.iter_mut() {
-                    let (name, group) = group.pair_mut();
-                    join(name, group);
-                }
-            }
-        }
-        Wait::new(self, number, groups, pending)
+        let number = self.next_wait.fetch_add(1, Ordering::Relaxed);
+        Wait::begin(&self.groups, number, scope)
     }
 
     /// Adds the nodes of a group to the status of a part. `subjects` is `None` if the group has not published all its results.
@@ -144,15 +160,17 @@ impl<G: GroupKey> DeliveryTracker<G> {
             connected.count(subjects, evidence, status);
         }
         for stream in departed {
-            // The end of a stream can be noted after the start of its successor.
-            if connected
-                .as_ref()
-                .is_some_and(|group| group.has_node(&stream.node))
+            if let Some(connected) = &connected
+                && connected.has_node(stream.node())
             {
+                // The node has reconnected. `closed` can store the end of a stream after `opened` has run for its successor.
                 continue;
             }
-            let reply = subjects.map(|subjects| stream.reply(subjects, evidence));
-            if !matches!(reply, Some(Reply::Acked)) {
+            let has_results = match subjects {
+                Some(subjects) => matches!(stream.reply(subjects, evidence), Reply::Acked),
+                None => false,
+            };
+            if !has_results {
                 status.disconnected += 1;
             }
         }
@@ -162,68 +180,65 @@ impl<G: GroupKey> DeliveryTracker<G> {
         self.changes.subscribe()
     }
 
-    fn notify_watches(&self, affects_all_parts: bool) {
-        if self.changes.receiver_count() > 0 {
-            (self.changes).send_modify(|count| *count += u64::from(affects_all_parts));
+    fn notify_watches(&self, recheck: Recheck) {
+        if self.changes.receiver_count() == 0 {
+            return;
         }
-    }
-
-    /// Changes the state of a group, deletes the group if it is empty, and notifies the waits that are complete.
-    fn edit<T: Default>(&self, name: &G, edit: impl FnOnce(&mut Group) -> T) -> T {
-        let Some(mut group) = self.groups.get_mut(name) else {
-            return T::default();
-        };
-        let result = edit(&mut group);
-        let complete = group.take_complete();
-        drop(group);
-        drop(self.groups.remove_if(name, |_, group| group.is_empty()));
-        complete
-            .into_iter()
-            .for_each(|pending| pending.complete_group());
-        result
+        self.changes.send_modify(|count| {
+            if recheck == Recheck::AllParts {
+                *count += 1;
+            }
+        });
     }
 }
 
 impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
     fn opened(&self, group: &G, view: ViewId, node: &Node) {
-        let mut group = self.groups.entry(group.clone()).or_default();
-        group.opened(view, node.id());
-        drop(group);
-        lock(&self.departures).returned(node.id());
-        self.notify_watches(true);
+        self.groups.get_or_insert(group).opened(view, node.id());
+        lock(&self.departures).reconnected(node.id());
+        self.notify_watches(Recheck::AllParts);
     }
 
     fn delivered(&self, group: &G, view: ViewId, delivery: &Delivery<'_>) {
         match delivery.outcome {
-            DeliveryOutcome::Acked => self.edit(group, |g| g.accepted(view, delivery.type_url)),
+            // The watches are notified by the record or the settlement that follows.
+            DeliveryOutcome::Acked => {
+                self.groups
+                    .edit(group, |group| group.acked(view, delivery.type_url));
+            }
             DeliveryOutcome::Nacked(message) => {
                 let rejection = Rejection::new(delivery.type_url.clone(), message);
-                self.edit(group, |g| g.rejected(view, rejection, delivery.generation));
-                self.notify_watches(true);
+                self.groups.edit(group, |group| {
+                    group.nacked(view, rejection, delivery.generation);
+                });
+                self.notify_watches(Recheck::AllParts);
             }
             _ => {}
         }
     }
 
     fn settled(&self, group: &G, view: ViewId, settlement: Settlement) {
-        self.notify_watches(self.edit(group, |g| g.settled(view, settlement)));
+        let recheck = self
+            .groups
+            .edit(group, |group| group.settled(view, settlement));
+        self.notify_watches(recheck);
     }
 
     fn answered(&self, group: &G, view: ViewId, generation: Generation, turn: &TurnEnd<'_>) {
         let Some(record) = turn.record else {
             return;
         };
-        let affects_all_parts = self.edit(group, |group| {
+        let recheck = self.groups.edit(group, |group| {
             group.answered(view, generation, turn, record)
         });
-        self.notify_watches(affects_all_parts);
+        self.notify_watches(recheck);
     }
 
     fn closed(&self, group: &G, view: ViewId) {
-        if let Some(last_stream) = self.edit(group, |group| group.closed(view)) {
+        if let Some(last_stream) = self.groups.edit(group, |group| group.closed(view)) {
             lock(&self.departures).left(group, last_stream, Instant::now());
         }
-        self.notify_watches(true);
+        self.notify_watches(Recheck::AllParts);
     }
 
     fn needs_every_settlement(&self) -> bool {
@@ -231,12 +246,14 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
     }
 
     fn woken_selectively(&self, group: &G, view: ViewId, standing: &Arc<dyn Standing>) {
-        self.edit(group, |g| g.set_standing(view, Arc::clone(standing)));
+        self.groups.edit(group, |group| {
+            group.set_cache_entry(view, Arc::clone(standing));
+        });
     }
 
     fn announced(&self, group: &G, through: Generation) {
-        self.edit(group, |g| g.announced(through));
-        self.notify_watches(false);
+        self.groups.edit(group, |group| group.announced(through));
+        self.notify_watches(Recheck::UnackedParts);
     }
 }
 

@@ -4,67 +4,38 @@
 //! has changed in 5 or 6. If the message lists resources, it concerns only the parts in these.
 
 use portolan_core::internal::nack_text::NackText;
-use portolan_core::{Generation, Resource, Settlement, TypeUrl};
+use portolan_core::{Generation, Settlement, TypeUrl};
 
-use super::answers::Concern;
-use super::{Place, Rejection};
+use super::outcome::Rejection;
+use super::subject::{Concern, Place, Subject};
 use crate::tracked::Types;
 
 /// The number of different NACKs that are kept for a stream.
 const MAX_KEPT: usize = 16;
 
-/// The published result of a part.
-#[derive(Debug)]
-pub(crate) struct Subject<'a> {
-    /// The first publication with the result.
-    pub(crate) since: Generation,
-    pub(crate) resources: &'a [Resource],
-    /// The types of the resources that its value can be in.
-    pub(crate) consumers: Types,
-    /// The pieces that its value can be in. `None` if there are too many, so that `consumers` counts.
-    pub(crate) places: Option<Vec<Place>>,
-}
-
 /// The NACKs of a stream since it last settled without a rejected resource.
 #[derive(Debug, Default)]
 pub(super) struct Nacks {
     /// Oldest first.
-    standing: Vec<Nack>,
+    kept: Vec<Nack>,
     acked_types: Types,
 }
 
-#[derive(Debug)]
-struct Nack {
-    rejection: Rejection,
-    generation: Generation,
-    /// The last publication of which the client has ACKed the whole type.
-    acked: Option<Generation>,
-    is_followed_by_ack: bool,
-    is_settled: bool,
-}
-
 impl Nacks {
-    /// `settled` is the last publication that the stream has settled on.
+    /// Adds the NACK of a response of publication `generation`. `settled` is the last publication that the stream has settled on.
     pub(super) fn nacked(
         &mut self,
         rejection: Rejection,
         generation: Generation,
         settled: Option<Generation>,
     ) {
-        let url = rejection.type_url();
-        // A client that has just started settles before it has requested all types.
-        let settled =
-            settled.filter(|settled| *settled < generation && self.acked_types.contains(url));
-        let earlier = self
-            .standing
-            .iter()
-            .find(|nack| nack.rejection.type_url() == url);
-        let acked = earlier.map_or(settled, |earlier| earlier.acked);
-        self.standing.retain(|nack| nack.rejection != rejection);
-        if self.standing.len() == MAX_KEPT {
-            self.standing.remove(0);
+        let acked = self.last_acked(rejection.type_url(), generation, settled);
+        // A client repeats its NACK for each response that still has the invalid resource.
+        self.kept.retain(|nack| nack.rejection != rejection);
+        if self.kept.len() == MAX_KEPT {
+            self.kept.remove(0);
         }
-        self.standing.push(Nack {
+        self.kept.push(Nack {
             rejection,
             generation,
             acked,
@@ -73,20 +44,45 @@ impl Nacks {
         });
     }
 
+    /// The last publication before `nacked` of which the client has ACKed the whole type.
+    fn last_acked(
+        &self,
+        url: &TypeUrl,
+        nacked: Generation,
+        settled: Option<Generation>,
+    ) -> Option<Generation> {
+        for earlier in &self.kept {
+            if earlier.rejection.type_url() == url {
+                // The stream has rejected a resource in each settlement since that NACK.
+                return earlier.acked;
+            }
+        }
+        // A client that has just started settles before it has requested all types.
+        let had_type = settled < Some(nacked) && self.acked_types.contains(url);
+        if had_type { settled } else { None }
+    }
+
     pub(super) fn acked(&mut self, type_url: &TypeUrl) {
         self.acked_types = self.acked_types | Types::of(type_url);
-        for nack in &mut self.standing {
-            nack.is_followed_by_ack |= nack.rejection.type_url() == type_url;
+        for nack in &mut self.kept {
+            if nack.rejection.type_url() == type_url {
+                nack.is_followed_by_ack = true;
+            }
         }
     }
 
-    /// In a rollout, a node gets a change before the publication with it exists. So its NACK belongs to its next settlement.
     pub(super) fn settled(&mut self, settlement: Settlement) {
         if !settlement.is_rejecting() {
-            self.standing = Vec::new();
+            self.clear();
+            return;
         }
-        for nack in self.standing.iter_mut().filter(|nack| !nack.is_settled) {
+        for nack in &mut self.kept {
+            if nack.is_settled {
+                continue;
+            }
             nack.is_settled = true;
+            // In a rollout, a node gets a change before the publication with it exists. So its NACK belongs to its next
+            // settlement, unless it has ACKed another version in between.
             if !nack.is_followed_by_ack {
                 nack.generation = nack.generation.max(settlement.generation());
             }
@@ -94,12 +90,12 @@ impl Nacks {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.standing.is_empty()
+        self.kept.is_empty()
     }
 
-    /// The client rejects nothing, although it has not settled.
+    /// The client rejects no resource.
     pub(super) fn clear(&mut self) {
-        self.standing = Vec::new();
+        self.kept = Vec::new();
     }
 
     /// The types of which the client has ACKed any response.
@@ -109,50 +105,89 @@ impl Nacks {
 
     /// The newest NACK that concerns the subject, apart from its named pieces.
     pub(super) fn concern(&self, subject: &Subject<'_>) -> Option<Concern<'_>> {
-        let has_unanswered = self.standing.iter().any(|nack| !nack.is_followed_by_ack);
-        self.standing.iter().rev().find_map(|nack| {
-            // A later ACK has probably replaced a rejected resource, unless no other NACK explains why the stream still rejects one.
-            let is_replaced = nack.is_followed_by_ack && has_unanswered;
-            nack.concern(subject, is_replaced)
-        })
+        let has_nack_without_ack = self.kept.iter().any(|nack| !nack.is_followed_by_ack);
+        for nack in self.kept.iter().rev() {
+            // A later ACK of the type has probably replaced the rejected resource. But if each NACK had one, and the stream still
+            // rejects a resource, then an ACK was for other resources, as in delta.
+            let is_replaced = nack.is_followed_by_ack && has_nack_without_ack;
+            if let Some(concern) = nack.concern(subject, is_replaced) {
+                return Some(concern);
+            }
+        }
+        None
     }
+}
+
+#[derive(Debug)]
+struct Nack {
+    rejection: Rejection,
+    /// The newest publication that the NACK applies to.
+    generation: Generation,
+    /// The last publication of which the client has ACKed the whole type.
+    acked: Option<Generation>,
+    /// Whether the client has ACKed a later response of the type.
+    is_followed_by_ack: bool,
+    /// Whether the stream has settled since the NACK.
+    is_settled: bool,
 }
 
 impl Nack {
     fn concern(&self, subject: &Subject<'_>, is_replaced: bool) -> Option<Concern<'_>> {
         let url = self.rejection.type_url();
         let text = NackText::read(self.rejection.message());
-        let is_new = |since| Some(since) > self.acked && since <= self.generation;
+        // A message with a complete list of the invalid resources clears all others.
+        let may_concern_unlisted = !text.is_complete();
         let mut is_suspected = false;
-        for own in subject.resources.iter().filter(|own| own.type_url() == url) {
-            if text.lists(own.name()) && subject.since <= self.generation {
+
+        // A result that is newer than the NACK is not concerned, so a replaced NACK needs no special case here.
+        for resource in subject.resources {
+            if resource.type_url() != url {
+                continue;
+            }
+            if text.lists(resource.name()) && subject.since <= self.generation {
                 return Some(Concern::Caused(&self.rejection));
             }
-            is_suspected |= is_new(subject.since) && !text.is_complete();
+            is_suspected |= may_concern_unlisted && self.has_change_of(subject.since);
         }
+
+        // Another part can correct the resource that has the value, while the value itself stays as old as the NACK.
         if !is_replaced {
-            for Place { piece, since } in subject.places.iter().flatten() {
-                if piece.member.is_some() || piece.type_url != *url || !is_new(*since) {
-                    continue;
+            match &subject.places {
+                Some(places) => {
+                    for Place { piece, since } in places {
+                        let is_whole_resource = piece.member.is_none() && piece.type_url == *url;
+                        if !is_whole_resource || !self.has_change_of(*since) {
+                            continue;
+                        }
+                        if text.lists(&piece.name) {
+                            return Some(Concern::Caused(&self.rejection));
+                        }
+                        is_suspected |= may_concern_unlisted;
+                    }
                 }
-                if text.lists(&piece.name) {
-                    return Some(Concern::Caused(&self.rejection));
+                // The value can be in each resource of its consumers, and so also in a listed one.
+                None => {
+                    is_suspected |=
+                        subject.consumers.contains(url) && self.has_change_of(subject.since);
                 }
-                is_suspected |= !text.is_complete();
             }
-            is_suspected |= subject.places.is_none()
-                && is_new(subject.since)
-                && subject.consumers.contains(url);
         }
+
         if !is_suspected {
             return None;
         }
         Some(Concern::Suspected(Some(&self.rejection)))
     }
+
+    /// Whether a change of this publication is in the NACKed response, and not in the last ACKed one.
+    fn has_change_of(&self, publication: Generation) -> bool {
+        self.acked < Some(publication) && publication <= self.generation
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use portolan_core::Resource;
     use portolan_core::well_known::{CLUSTER, ROUTE};
 
     use super::*;

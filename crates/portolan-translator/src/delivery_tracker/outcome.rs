@@ -46,25 +46,25 @@ impl NodeOutcome {
         }
     }
 
-    /// Combines the outcomes of two streams of one node.
+    /// Combines the outcomes of two settled streams of one node. `Nacked` outweighs `Superseded`, which outweighs `Acked`.
     pub(super) fn and(self, other: Self) -> Self {
         match (self, other) {
-            (Self::Nacked { rejections: a }, Self::Nacked { rejections: b }) => Self::Nacked {
-                rejections: union(a, b),
+            (Self::Nacked { rejections }, Self::Nacked { rejections: more }) => Self::Nacked {
+                rejections: union(rejections, more),
             },
             (nacked @ Self::Nacked { .. }, _) | (_, nacked @ Self::Nacked { .. }) => nacked,
             (
-                Self::Superseded { by: a, rejections },
+                Self::Superseded { by, rejections },
                 Self::Superseded {
-                    by: b,
+                    by: other_by,
                     rejections: more,
                 },
             ) => Self::Superseded {
-                by: a.max(b),
+                by: by.max(other_by),
                 rejections: union(rejections, more),
             },
             (Self::Acked, other) => other,
-            (one, _) => one,
+            (own, _) => own,
         }
     }
 }

@@ -6,11 +6,14 @@
 
 use std::sync::Arc;
 
-use portolan_core::{Generation, Settlement, Standing};
+use portolan_core::{DeliveryRecord, Generation, Settlement, Standing, TurnEnd, TypeUrl};
 
-use super::Rejection;
-use super::answers::{Answers, Concern, Evidence};
-use super::nacks::{Nacks, Subject};
+use super::answers::Answers;
+use super::nacks::Nacks;
+use super::outcome::Rejection;
+use super::progress::Progress;
+use super::rejected::Report;
+use super::subject::{Concern, Evidence, Subject};
 
 /// The message of that NACK may concern another tenant.
 const BLOCKED: &str =
@@ -22,14 +25,168 @@ const NACKED_WITH_OTHERS: &str = "a node NACKed a response with the resources of
 /// The ACKs and NACKs of one stream's client.
 #[derive(Debug)]
 pub(super) struct StreamState {
-    pub(super) node: Arc<str>,
-    pub(super) settled: Option<Settlement>,
-    /// Covers the publications for which the cache did not wake the stream.
-    pub(super) standing: Option<Arc<dyn Standing>>,
+    node: Arc<str>,
+    progress: Progress,
     /// From the records of the session. `None` while the settlement contains everything, and if the source passes no records on.
-    pub(super) answers: Option<Box<Answers>>,
+    answers: Option<Box<Answers>>,
     /// The fallback without records.
-    pub(super) nacks: Nacks,
+    nacks: Nacks,
+}
+
+impl StreamState {
+    pub(super) fn new(node: Arc<str>) -> Self {
+        Self {
+            node,
+            progress: Progress::default(),
+            answers: None,
+            nacks: Nacks::default(),
+        }
+    }
+
+    pub(super) fn node(&self) -> &Arc<str> {
+        &self.node
+    }
+
+    pub(super) fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    pub(super) fn set_cache_entry(&mut self, entry: Arc<dyn Standing>) {
+        self.progress.set_cache_entry(entry);
+    }
+
+    pub(super) fn acked(&mut self, type_url: &TypeUrl) {
+        self.nacks.acked(type_url);
+    }
+
+    pub(super) fn nacked(&mut self, rejection: Rejection, generation: Generation) {
+        let settled = self.progress.last_generation();
+        self.nacks.nacked(rejection, generation, settled);
+    }
+
+    /// Applies a record. Returns whether the client may have lost a result that it had.
+    pub(super) fn answered(
+        &mut self,
+        generation: Generation,
+        turn: &TurnEnd<'_>,
+        record: &DeliveryRecord,
+    ) -> bool {
+        let settled = self.progress.last_generation();
+        let answers = self
+            .answers
+            .get_or_insert_with(|| Box::new(Answers::new(settled)));
+        let may_have_lost_result = answers.update(&Report {
+            generation,
+            turn,
+            record,
+            acked_types: self.nacks.acked_types(),
+        });
+
+        // The settlement would end the NACKs too, but a delayed removal can postpone it for minutes.
+        let has_acked_everything = matches!(turn.nacked, Some([]));
+        if has_acked_everything && !turn.lacks_model {
+            self.nacks.clear();
+        }
+        may_have_lost_result
+    }
+
+    pub(super) fn settled(&mut self, settlement: Settlement) {
+        self.progress.settled(settlement);
+        if !settlement.is_rejecting() {
+            // The client has all of the publication, so the records add nothing. This is the usual state of a stream.
+            self.answers = None;
+        } else if let Some(answers) = &mut self.answers {
+            answers.settled(settlement.generation());
+        }
+        self.nacks.settled(settlement);
+    }
+
+    /// Fixes the state at the end of the stream, and frees its references to the cache.
+    pub(super) fn close(&mut self) {
+        self.progress.close();
+        if let Some(answers) = &mut self.answers {
+            answers.close();
+        }
+    }
+
+    /// The reply to all of these results together. A single NACK decides, but `Acked` needs the ACK of each result.
+    pub(super) fn reply(&self, subjects: &[Subject<'_>], evidence: &dyn Evidence) -> Reply<'_> {
+        if let Some(answers) = &self.answers
+            && let Some(snapshot) = answers.acked_instead_of_model()
+            && evidence.is_in(snapshot)
+        {
+            // Steering withholds the change of another part. The client has ACKed these results, whatever it NACKed before.
+            return Reply::Acked;
+        }
+
+        // First the NACKs that concern whole resources.
+        let mut is_suspect = false;
+        for subject in subjects {
+            match self.concern(subject) {
+                Some(Concern::Caused(rejection)) => return Reply::Nacked(rejection),
+                // Without named pieces, the user does not separate tenants, and each message may appear in each status.
+                Some(Concern::Suspected(Some(rejection))) if !evidence.has_names() => {
+                    return Reply::Nacked(rejection);
+                }
+                Some(Concern::Suspected(_)) => is_suspect = true,
+                None => {}
+            }
+        }
+
+        // Then those of named virtual hosts and filter chains. Only records show when the client began to reject their resource.
+        let mut is_member_blocked = false;
+        if let Some(answers) = &self.answers {
+            for subject in subjects {
+                for place in subject.places.iter().flatten() {
+                    if place.piece.member.is_none() {
+                        continue;
+                    }
+                    match answers.rejected().concern_of_member(place, evidence) {
+                        Some(Concern::Caused(rejection)) => return Reply::Nacked(rejection),
+                        Some(Concern::Suspected(_)) => is_member_blocked = true,
+                        None => {}
+                    }
+                }
+            }
+        }
+
+        if is_member_blocked {
+            Reply::Blocked(BLOCKED)
+        } else if is_suspect {
+            Reply::Blocked(NACKED_WITH_OTHERS)
+        } else if subjects.iter().all(|subject| self.has_answered(subject)) {
+            Reply::Acked
+        } else {
+            Reply::Pending
+        }
+    }
+
+    /// The NACK that concerns a subject, apart from its named pieces.
+    fn concern(&self, subject: &Subject<'_>) -> Option<Concern<'_>> {
+        let Some(answers) = &self.answers else {
+            return self.nacks.concern(subject);
+        };
+        let has_settled = self.progress.settled_on(subject.since).is_some();
+        answers.rejected().concern(subject, has_settled)
+    }
+
+    fn has_answered(&self, subject: &Subject<'_>) -> bool {
+        let is_rejecting = match &self.answers {
+            Some(answers) => !answers.rejected().is_empty(),
+            None => self.progress.is_rejecting(),
+        };
+        if is_rejecting && self.nacks.is_empty() {
+            // After a reconnect, a stream can reject a resource without a known NACK. It could be any one.
+            return false;
+        }
+        if self.progress.settled_on(subject.since).is_some() {
+            return true;
+        }
+        let Some(answers) = &self.answers else {
+            return false;
+        };
+        answers.answered().covers(subject, self.nacks.acked_types())
+    }
 }
 
 /// The answer of a stream to the results of a status.
@@ -49,124 +206,6 @@ impl Reply<'_> {
             Self::Pending => 1,
             Self::Blocked(_) => 2,
             Self::Nacked(_) => 3,
-        }
-    }
-}
-
-impl StreamState {
-    pub(super) fn new(node: Arc<str>) -> Self {
-        Self {
-            node,
-            settled: None,
-            standing: None,
-            answers: None,
-            nacks: Nacks::default(),
-        }
-    }
-
-    pub(super) fn reply(&self, subjects: &[Subject<'_>], evidence: &dyn Evidence) -> Reply<'_> {
-        let answers = self.answers.as_deref();
-        if let Some(steered) = answers.and_then(|answers| answers.steered.as_ref())
-            && evidence.is_in(steered)
-        {
-            return Reply::Acked;
-        }
-
-        let mut is_suspect = false;
-        for subject in subjects {
-            let concern = match answers {
-                Some(answers) => {
-                    let has_settled = self.settled_on(subject.since).is_some();
-                    answers.concern(subject, has_settled)
-                }
-                None => self.nacks.concern(subject),
-            };
-            match concern {
-                Some(Concern::Caused(rejection)) => return Reply::Nacked(rejection),
-                // Without named pieces, the user does not separate tenants, and each message may appear in each status.
-                Some(Concern::Suspected(Some(rejection))) if !evidence.has_names() => {
-                    return Reply::Nacked(rejection);
-                }
-                Some(Concern::Suspected(_)) => is_suspect = true,
-                None => {}
-            }
-        }
-
-        let mut is_blocked = false;
-        let places = subjects.iter().flat_map(|subject| subject.places.iter());
-        for place in places.flatten() {
-            let Some(answers) = answers.filter(|_| place.piece.member.is_some()) else {
-                continue;
-            };
-            match answers.concern_of_member(place, evidence) {
-                Some(Concern::Caused(rejection)) => return Reply::Nacked(rejection),
-                Some(Concern::Suspected(_)) => is_blocked = true,
-                None => {}
-            }
-        }
-
-        if is_blocked {
-            Reply::Blocked(BLOCKED)
-        } else if is_suspect {
-            Reply::Blocked(NACKED_WITH_OTHERS)
-        } else if subjects.iter().all(|subject| self.has_answered(subject)) {
-            Reply::Acked
-        } else {
-            Reply::Pending
-        }
-    }
-
-    fn has_answered(&self, subject: &Subject<'_>) -> bool {
-        let is_rejecting = match &self.answers {
-            Some(answers) => answers.is_rejecting(),
-            None => self.settled.is_some_and(Settlement::is_rejecting),
-        };
-        if is_rejecting && self.nacks.is_empty() {
-            // After a reconnect, a stream can reject a resource without a known NACK. It could be any one.
-            return false;
-        }
-        if self.settled_on(subject.since).is_some() {
-            return true;
-        }
-        let Some(answers) = &self.answers else {
-            return false;
-        };
-        answers.cover(subject, self.nacks.acked_types())
-    }
-
-    /// The settlement on `target` or a newer publication. An older one counts if nothing has affected the stream since.
-    pub(super) fn settled_on(&self, target: Generation) -> Option<Settlement> {
-        let own = self.settled?;
-        if own.generation() >= target {
-            return Some(own);
-        }
-        if self.reach()? < target {
-            return None;
-        }
-        Some(Settlement::new(target, own.is_rejecting()))
-    }
-
-    /// The newest publication up to which nothing has affected the stream since its settlement.
-    fn reach(&self) -> Option<Generation> {
-        let (since, reaching) = self.standing.as_ref()?.settled()?;
-        // Steering withholds a settlement while the stream lacks the model, so the tracker must have seen this one.
-        if since != self.settled?.generation() {
-            return None;
-        }
-        Some(reaching.generation())
-    }
-
-    /// Fixes the state at the end of the stream, and frees its references to the cache.
-    pub(super) fn close(&mut self) {
-        if let Some(own) = self.settled
-            && let Some(reach) = self.reach()
-        {
-            let generation = reach.max(own.generation());
-            self.settled = Some(Settlement::new(generation, own.is_rejecting()));
-        }
-        self.standing = None;
-        if let Some(answers) = &mut self.answers {
-            answers.steered = None;
         }
     }
 }

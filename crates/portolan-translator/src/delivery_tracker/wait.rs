@@ -1,49 +1,38 @@
+//! A wait across groups. Its state is in the groups, see `group_waits.rs`.
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use portolan_core::{Generation, GroupKey};
-use tokio::sync::Notify;
 
-use super::{DeliveryTracker, NodeOutcome};
-
-/// The number of groups that a wait is not complete for.
-#[derive(Debug, Default)]
-pub(super) struct PendingGroups {
-    groups: AtomicUsize,
-    all_complete: Notify,
-}
-
-impl PendingGroups {
-    pub(super) fn add_group(&self) {
-        self.groups.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn complete_group(&self) {
-        if self.groups.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.all_complete.notify_one();
-        }
-    }
-}
+use super::group_map::GroupMap;
+use super::group_waits::PendingGroups;
+use super::outcome::NodeOutcome;
+use super::scope::WaitScope;
 
 /// A wait for the nodes of some groups. Ends when it is dropped.
 pub(crate) struct Wait<'a, G: GroupKey> {
-    tracker: &'a DeliveryTracker<G>,
+    all_groups: &'a GroupMap<G>,
+    /// Identifies the wait in each of its groups.
     number: u64,
     groups: Vec<G>,
     pending: Arc<PendingGroups>,
 }
 
 impl<'a, G: GroupKey> Wait<'a, G> {
-    pub(super) fn new(
-        tracker: &'a DeliveryTracker<G>,
-        number: u64,
-        groups: Vec<G>,
-        pending: Arc<PendingGroups>,
-    ) -> Self {
+    /// Starts a wait for the connected nodes of a scope.
+    pub(super) fn begin(all_groups: &'a GroupMap<G>, number: u64, scope: &WaitScope<G>) -> Self {
+        let pending = Arc::new(PendingGroups::default());
+        let mut groups = Vec::new();
+        all_groups.for_each_of(scope.group_names(), |name, group| {
+            let has_nodes_in_scope = group.begin_wait(number, scope.node_ids(), &pending);
+            if has_nodes_in_scope {
+                groups.push(name.clone());
+            }
+        });
         Self {
-            tracker,
+            all_groups,
             number,
             groups,
             pending,
@@ -56,36 +45,34 @@ impl<'a, G: GroupKey> Wait<'a, G> {
     }
 
     /// Sets the publication that the nodes of a group must settle on.
-    pub(crate) fn set_target(&self, group: &G, generation: Generation) {
-        self.tracker
-            .edit(group, |tracked| tracked.set_target(self.number, generation));
+    pub(crate) fn set_target(&self, name: &G, generation: Generation) {
+        self.all_groups
+            .edit(name, |group| group.set_target(self.number, generation));
     }
 
     /// Ends the wait for the nodes of a group.
-    pub(crate) fn skip(&self, group: &G) {
-        self.end_of(group);
+    pub(crate) fn skip(&self, name: &G) {
+        self.end_of(name);
     }
 
     /// Waits until every node of the remaining groups has settled.
     pub(crate) async fn settled(&self) {
-        while self.pending.groups.load(Ordering::Acquire) > 0 {
-            self.pending.all_complete.notified().await;
-        }
+        self.pending.all_complete().await;
     }
 
     /// Ends the wait, and returns the outcome for each node by group.
     pub(crate) fn end(mut self) -> BTreeMap<G, BTreeMap<Arc<str>, NodeOutcome>> {
-        let groups = std::mem::take(&mut self.groups).into_iter();
-        let outcomes = groups.map(|group| {
-            let nodes = self.end_of(&group);
-            (group, nodes)
-        });
-        outcomes.collect()
+        let mut outcomes = BTreeMap::new();
+        for name in std::mem::take(&mut self.groups) {
+            let nodes = self.end_of(&name);
+            outcomes.insert(name, nodes);
+        }
+        outcomes
     }
 
-    fn end_of(&self, group: &G) -> BTreeMap<Arc<str>, NodeOutcome> {
-        self.tracker
-            .edit(group, |tracked| tracked.end_wait(self.number))
+    fn end_of(&self, name: &G) -> BTreeMap<Arc<str>, NodeOutcome> {
+        self.all_groups
+            .edit(name, |group| group.end_wait(self.number))
     }
 }
 

@@ -173,7 +173,7 @@ fn a_node_that_does_not_reconnect_is_reported_as_gone() {
         NodeOutcome::Acked,
         "the node ACKed the publication before it disconnected"
     );
-    assert!(tracker.groups.is_empty());
+    assert_eq!(tracker.groups.len(), 0);
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn dropping_a_wait_removes_it() {
     open(&tracker, 1, "a");
     drop(begin(&tracker, 1));
     close(&tracker, 1);
-    assert!(tracker.groups.is_empty());
+    assert_eq!(tracker.groups.len(), 0);
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn concurrent_streams_and_waits_leave_no_state() {
             });
         }
     });
-    assert!(tracker.groups.is_empty());
+    assert_eq!(tracker.groups.len(), 0);
 }
 
 #[derive(Clone, Debug)]
@@ -500,6 +500,6 @@ proptest! {
         for at in (0..histories.len()).filter(|at| histories[*at].is_open(now)) {
             close(&tracker, at as u64);
         }
-        prop_assert!(tracker.groups.is_empty(), "the tracker has streams or waits left");
+        prop_assert_eq!(tracker.groups.len(), 0, "the tracker has streams or waits left");
     }
 }

@@ -1,0 +1,70 @@
+//! The newest publication that a stream has settled on.
+//!
+//! Say a stream settles on publication 4, and 5 and 6 change only clusters to which it does not subscribe. The cache does not wake
+//! the stream for these, so no further settlement arrives. The tracker reads from the cache that 4 is as good as 6 for this stream.
+
+use std::sync::Arc;
+
+use portolan_core::{Generation, Settlement, Standing};
+
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// The last settlement that the stream has reported.
+    last: Option<Settlement>,
+    /// The cache's entry of the stream. `None` if the cache wakes the stream for each publication.
+    cache_entry: Option<Arc<dyn Standing>>,
+}
+
+impl Progress {
+    pub(super) fn set_cache_entry(&mut self, entry: Arc<dyn Standing>) {
+        self.cache_entry = Some(entry);
+    }
+
+    pub(super) fn settled(&mut self, settlement: Settlement) {
+        self.last = Some(settlement);
+    }
+
+    /// The publication of the last reported settlement.
+    pub(super) fn last_generation(&self) -> Option<Generation> {
+        self.last.map(Settlement::generation)
+    }
+
+    /// Whether the client rejected a resource at its last settlement.
+    pub(super) fn is_rejecting(&self) -> bool {
+        self.last.is_some_and(Settlement::is_rejecting)
+    }
+
+    /// The settlement on `target` or a newer publication. An older one counts if nothing has affected the stream since.
+    pub(super) fn settled_on(&self, target: Generation) -> Option<Settlement> {
+        let last = self.last?;
+        if last.generation() >= target {
+            return Some(last);
+        }
+        if self.unaffected_through()? < target {
+            return None;
+        }
+        Some(Settlement::new(target, last.is_rejecting()))
+    }
+
+    /// The newest publication up to which nothing has affected the stream since its settlement.
+    fn unaffected_through(&self) -> Option<Generation> {
+        let (settled_in_cache, extended) = self.cache_entry.as_ref()?.settled()?;
+        if settled_in_cache != self.last_generation()? {
+            // Steering withholds a settlement from the tracker while the stream lacks the model. The publications
+            // after such a settlement do not count either.
+            return None;
+        }
+        Some(extended.generation())
+    }
+
+    /// Stores the cache's last answer at the end of the stream, and frees the reference to the cache.
+    pub(super) fn close(&mut self) {
+        if let Some(last) = self.last
+            && let Some(unaffected_through) = self.unaffected_through()
+        {
+            let generation = unaffected_through.max(last.generation());
+            self.last = Some(Settlement::new(generation, last.is_rejecting()));
+        }
+        self.cache_entry = None;
+    }
+}
