@@ -145,6 +145,33 @@ async fn a_route_does_not_move_to_a_cluster_that_failed_or_was_denied() {
 }
 
 #[tokio::test]
+async fn an_added_route_waits_for_the_cluster_of_a_failed_part() {
+    let bed = Bed::start(|builder| builder).await;
+    let changes = bed.changes(|model| {
+        model.insert(SLICES, "next/0", FAILS);
+        model.insert(ROUTES, "added", "next".into());
+        model.insert(ATTACHED, "shop/added", false);
+    });
+    assert_eq!(changes.await, NOTHING);
+    let withheld = bed.plane.part_status(ROUTE, "added").withheld;
+    assert_eq!(withheld.as_deref(), Some("service \"next\": bad port"));
+}
+
+#[tokio::test]
+async fn a_held_route_stays_withheld_while_its_neighbour_is_published() {
+    let bed = Bed::start(|builder| builder).await;
+    bed.edit(|model| {
+        model.insert(SLICES, "next/0", FAILS);
+        model.insert(ROUTES, "cart", "next".into());
+    })
+    .await;
+    let changes = bed.changes(|model| model.insert(ROUTES, "search", "inbox".into()));
+    assert!(changes.await.contains(&"routes shop".to_owned()));
+    assert!(bed.plane.part_status(ROUTE, "cart").withheld.is_some());
+    assert_eq!(bed.plane.part_status(ROUTE, "search").withheld, None);
+}
+
+#[tokio::test]
 async fn a_listener_that_a_check_denies_does_not_stop_other_changes() {
     // The finding is at the second of both names, which is the changed listener in one case only.
     for (site, port) in [("shop", 8001), ("mail", 8000)] {

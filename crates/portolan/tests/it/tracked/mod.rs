@@ -8,6 +8,8 @@
 mod bed;
 mod database;
 mod failures;
+mod includes;
+mod named;
 mod random;
 mod runs;
 mod status;
