@@ -1,65 +1,47 @@
-//! The parts of one group. The job of the group owns the assembly, so it needs no lock.
+//! The state of one group between two models. The job of the group owns the assembly, so the assembly needs no lock.
+//!
+//! A job calls [`Assembly::update`] with the new model. It then calls [`Assembly::snapshot`] and runs the checks, and repeats both
+//! after each [`Assembly::deny`]. The loop passes the outcome to [`Assembly::conclude`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::internal::lock;
-use portolan_core::well_known::ROUTE;
-use portolan_core::{Generation, Resource, Snapshot};
-use portolan_references::pieces::Piece;
+use portolan_core::well_known::{LISTENER, ROUTE};
+use portolan_core::{Generation, References, Resource, Snapshot};
+use portolan_references::pieces::{Piece, PieceChange, Pieces};
 
-use super::contents::Contents;
-use super::denials::Denial;
+use super::denials::Objection;
 use super::evaluation::Evaluation;
 use super::graph::{Graph, Instance, InstanceId};
-use super::holds::Holds;
-use super::members::{Member, Members, Share};
+use super::group_parts::GroupParts;
+use super::inherited::Keep;
+use super::isolation::Isolation;
+use super::members::{Member, Members, Membership};
+use super::part_state::{PartState, Stage};
 use super::piece_log::PieceLog;
 use super::run::Run;
-use super::standing::{Held, Stage, Standing};
-use super::{Key, Map, PartError, Tables};
+use super::type_set::Types;
+use super::{PartError, Tables, key_of};
+use crate::Names;
 
 /// The status of a part with more readers counts whole types, so that its cost has a limit.
 const MAX_READERS: usize = 64;
 
-pub(crate) struct Assembly {
-    pub(super) number: u64,
-    graph: Arc<Graph>,
-    pub(super) root: Arc<Instance>,
-    pub(super) members: Members,
-    /// The members that failed, or that repeat the last good run of a failed one.
-    pub(super) troubled: BTreeSet<InstanceId>,
-    pub(super) contents: Contents,
-    /// The parts whose present result the group has not published.
-    pub(super) unpublished: Map<InstanceId, Unpublished>,
-    /// The parts whose standing has changed since the last conclusion.
-    pub(super) touched: Vec<Arc<Instance>>,
-    /// The pieces that the checks denied.
-    pub(super) denied: BTreeMap<Piece, Denial>,
-    /// The pieces of failed parts that keep their stored version, each with the error of its part.
-    pub(super) kept: BTreeMap<Piece, PartError>,
-    /// The pieces that each publication of this assembly has `kept`. `None` before the first publication.
-    pub(super) inherited: Option<BTreeSet<Piece>>,
-    /// The resources of a snapshot from before this assembly that may belong to a failed part. `None` before the first publication.
-    pub(super) orphans: Option<BTreeSet<Key>>,
-    /// `None` if they must be determined again.
-    pub(super) holds: Option<Holds>,
-    /// The route configurations that have changed beside `holds` since the last snapshot.
-    pub(super) edited_routes: Vec<Piece>,
-    /// The result of all parts at the last publication, and the pieces that were held then. `None` if there were none.
-    pub(super) last_held: Option<(Snapshot, BTreeSet<Piece>)>,
-    pub(super) log: Arc<PieceLog>,
-    /// The pieces that the last snapshot changes, for the log. `None` if they are unknown.
-    pub(super) changed: Option<Vec<Piece>>,
-}
+/// The number of failures in a report.
+const MAX_REPORTED: usize = 100;
 
-pub(super) struct Unpublished {
-    pub(super) part: Arc<Instance>,
-    /// The run whose resources the group has published.
-    pub(super) before: Option<Arc<Run>>,
-    /// Whether a publication has gone out without the result.
-    pub(super) was_held: bool,
+pub(crate) struct Assembly {
+    /// Identifies the assembly in the states of its parts.
+    number: u64,
+    graph: Arc<Graph>,
+    parts: GroupParts,
+    isolation: Isolation,
+    /// The parts whose state has changed since the watches were last notified.
+    touched: Vec<Arc<Instance>>,
+    /// The pieces that the last snapshot changes, for the log. `None` if they are unknown.
+    changed_pieces: Option<Vec<Piece>>,
 }
 
 impl Assembly {
@@ -67,220 +49,281 @@ impl Assembly {
         Self {
             number,
             graph: Arc::clone(graph),
-            root,
-            members: Members::default(),
-            troubled: BTreeSet::new(),
-            contents: Contents::new(&graph.pool),
-            unpublished: Map::default(),
+            parts: GroupParts::new(root, &graph.pool),
+            isolation: Isolation::default(),
             touched: Vec::new(),
-            denied: BTreeMap::new(),
-            kept: BTreeMap::new(),
-            inherited: None,
-            orphans: None,
-            holds: None,
-            edited_routes: Vec::new(),
-            last_held: None,
-            log: Arc::default(),
-            changed: None,
+            changed_pieces: None,
         }
     }
 
     /// Brings the parts up to date with a model. After an error the assembly is unusable.
     pub(super) fn update(&mut self, tables: &Tables, revision: u64) -> Result<(), PartError> {
-        let evaluation = Evaluation::new(&self.graph, tables, revision, &self.root);
-        let updated = (self.members).update(&evaluation, &self.root, &self.unpublished);
-        for (part, old) in updated? {
-            self.replace(part, old.as_ref());
+        let parts = &mut self.parts;
+        let evaluation = Evaluation::new(&self.graph, tables, revision, &parts.root);
+        let members = &mut parts.members;
+        let former = members.update(&evaluation, &parts.root, &parts.unpublished)?;
+        for (id, old) in former {
+            self.apply_change(id, old.as_ref());
         }
-        if self.contents.finish() {
-            self.reconsider();
+        let conflicts_changed = self.parts.contents.finish();
+        if conflicts_changed {
+            self.isolation.reconsider();
         }
         Ok(())
     }
 
-    /// Forgets the holds and the findings, because their conditions may have changed.
-    pub(crate) fn reconsider(&mut self) {
-        self.holds = None;
-        self.denied.clear();
-        self.kept.clear();
+    /// The snapshot to publish after `previous`.
+    ///
+    /// # Errors
+    /// The group has no good result to keep.
+    pub(crate) fn snapshot(
+        &mut self,
+        previous: Option<&Snapshot>,
+        references: &dyn References,
+    ) -> Result<Snapshot, PartError> {
+        self.changed_pieces = None;
+        let parts = &mut self.parts;
+        let next = self.isolation.snapshot(parts, previous, references)?;
+        // The log serves only to blame a named piece for a NACK, so a group without names skips the comparison.
+        if let Some(previous) = previous
+            && self.parts.log.has_names()
+        {
+            self.changed_pieces = Some(added_or_changed_pieces(previous, &next, references));
+        }
+        Ok(next)
     }
 
-    pub(super) fn root_run(&self) -> Option<&Arc<Run>> {
-        Some(&self.members.get(self.root.id())?.run)
+    /// Holds the pieces of the snapshot `checked` that the checks denied. Returns whether one of them is new.
+    pub(crate) fn deny(
+        &mut self,
+        objections: Vec<Objection>,
+        previous: Option<&Snapshot>,
+        checked: &Snapshot,
+        references: &dyn References,
+    ) -> bool {
+        self.isolation
+            .deny(objections, previous, checked, references)
+    }
+
+    /// Holds the pieces that `next` removes or replaces, if a failed part names them and they are older than this assembly. Returns
+    /// whether one of them is new.
+    pub(crate) fn keep_inherited(
+        &mut self,
+        keep: Keep,
+        previous: &Snapshot,
+        next: &Snapshot,
+        references: &dyn References,
+    ) -> bool {
+        let members = &self.parts.members;
+        self.isolation
+            .keep_inherited(keep, members, previous, next, references)
+    }
+
+    /// Forgets the holds and the findings, because their conditions may have changed.
+    pub(crate) fn reconsider(&mut self) {
+        self.isolation.reconsider();
+    }
+
+    /// Records the publication of the last snapshot, or the reason why there is none.
+    pub(super) fn conclude(&mut self, result: &Result<Generation, Arc<str>>) {
+        // The log comes first, because a status that sees the new generation must find it in the log.
+        if let Ok(generation) = result {
+            self.parts.log.add(*generation, self.changed_pieces.take());
+        }
+        let holds = self.isolation.holds();
+        let unpublished = &mut self.parts.unpublished;
+        unpublished.conclude(self.number, result, holds, &mut self.touched);
+        match result {
+            Ok(_) => self.isolation.note_publication(self.parts.built()),
+            // The findings concern a snapshot that was not published.
+            Err(_) => self.isolation.reconsider(),
+        }
+    }
+
+    /// The first failures behind the last snapshot.
+    pub(crate) fn failures(&self) -> Vec<PartError> {
+        let Some(holds) = self.isolation.holds() else {
+            return Vec::new();
+        };
+        holds.failures.iter().take(MAX_REPORTED).cloned().collect()
+    }
+
+    /// The first failures that a function has handled.
+    pub(crate) fn omissions(&self) -> Vec<PartError> {
+        let Some(holds) = self.isolation.holds() else {
+            return Vec::new();
+        };
+        let mut handled = BTreeSet::new();
+        for member in self.parts.members.with_errors() {
+            // A part whose caller passes the error on is not included either, but the report has that error among the failures.
+            if let Some(error) = member.run.error()
+                && !member.reach.is_included
+                && !holds.failures.contains(error)
+            {
+                handled.insert(error);
+            }
+        }
+        handled.into_iter().take(MAX_REPORTED).cloned().collect()
+    }
+
+    /// The assignments and secrets that do not follow the model.
+    pub(crate) fn frozen(&self, limit: usize) -> Names {
+        let mut keys = Vec::new();
+        if let Some(holds) = self.isolation.holds() {
+            keys.extend(holds.pieces.keys().map(Piece::key));
+            keys.extend(holds.reverted.keys().cloned());
+            keys.extend(holds.borrowed.keys().cloned());
+        }
+        for (fallback, _) in self.parts.members.fallbacks() {
+            keys.extend(fallback.run.resources.iter().map(key_of));
+        }
+        keys.retain(|(url, _)| Types::ENDPOINTS_AND_SECRETS.contains(url));
+        let names: BTreeSet<_> = keys.iter().map(|(_, name)| name).collect();
+        Names::of(names.len(), names.into_iter().take(limit))
+    }
+
+    /// Whether the last snapshot has a published listener or route that the group could not build again.
+    pub(crate) fn keeps_unit(&self) -> bool {
+        self.isolation.holds().is_some_and(|holds| holds.keeps_unit)
     }
 
     /// The error of the group's own function.
     pub(crate) fn function_error(&self) -> Option<&PartError> {
-        self.root_run()?.error()
+        self.parts.function_error()
+    }
+
+    /// The labels and the coverage, if the group's own function has set any.
+    pub(super) fn settings(&self) -> Option<&Snapshot> {
+        self.parts.root_run()?.settings.as_ref()
     }
 
     pub(crate) fn has_published(&self) -> bool {
-        self.inherited.is_some()
+        self.isolation.has_published()
     }
 
-    /// Records the publication of the last snapshot, or the reason why there is none.
-    pub(super) fn conclude(&mut self, result: Result<Generation, Arc<str>>) {
-        // A status that has the new generation must find it in the log.
-        if let Ok(generation) = result {
-            self.log.add(generation, self.changed.take());
-        }
-        let (holds, number) = (self.holds.as_ref(), self.number);
-        self.unpublished.retain(|id, unpublished| {
-            let held = holds.and_then(|holds| holds.parts.get(id));
-            let stage = match (held, &result) {
-                (Some(held), _) => Stage::Held(Arc::clone(held)),
-                (None, Ok(generation)) => Stage::Published(*generation),
-                (None, Err(reason)) => Stage::Held(Held::because(reason, &unpublished.before)),
-            };
-            self.touched.push(Arc::clone(&unpublished.part));
-            let run = unpublished.set_stage(number, stage);
-            if let Some(run) = run.filter(|_| held.is_some() && result.is_ok()) {
-                let is_divided = holds.is_some_and(|holds| holds.divided.contains(id));
-                unpublished.note_held(run, is_divided);
-            }
-            held.is_some() || result.is_err()
-        });
-        self.unpublished.shrink_to_fit();
-        if result.is_err() {
-            return self.reconsider();
-        }
-        self.inherited = Some(self.kept.keys().cloned().collect());
-        self.orphans = holds.map(|holds| holds.orphans.clone());
-        let held = holds.filter(|holds| !holds.pieces.is_empty());
-        let held = held.map(|holds| holds.pieces.keys().cloned().collect());
-        self.last_held = held.map(|pieces| (self.contents.snapshot.clone(), pieces));
+    pub(super) fn number(&self) -> u64 {
+        self.number
     }
 
-    /// Replaces the resources and the standing of one part.
-    fn replace(&mut self, id: InstanceId, old: Option<&Share>) {
-        let new = self.members.get(id).map(Member::share);
-        let Some(part) = new.as_ref().or(old).map(|share| &share.run.part) else {
+    pub(super) fn log(&self) -> &Arc<PieceLog> {
+        &self.parts.log
+    }
+
+    pub(super) fn members(&self) -> &Members {
+        &self.parts.members
+    }
+
+    /// The parts whose state has changed since the last call.
+    pub(super) fn take_touched(&mut self) -> Vec<Arc<Instance>> {
+        std::mem::take(&mut self.touched)
+    }
+
+    /// Replaces the resources and the state of a part that an update has visited. `old` is `None` if the part is new in the group.
+    fn apply_change(&mut self, id: InstanceId, old: Option<&Membership>) {
+        let new = self.parts.members.get(id).map(Member::membership);
+        let new = new.as_ref();
+        let Some(either) = new.or(old) else {
+            // The part joined and left the group within one update.
             return;
         };
-        let both = old.zip(new.as_ref());
-        let both = both.filter(|(a, b)| a.is_included == b.is_included);
-        let keeps_value = both.is_some_and(|(a, b)| a.run.outcome.equals(&b.run.outcome));
-        let keeps_names = both.is_some_and(|(a, b)| {
-            a.run.names == b.run.names && a.run.stands_in_for == b.run.stands_in_for
-        });
-        if !(keeps_value && keeps_names || self.is_unrelated_value(id, old)) {
-            self.reconsider();
+        let part = &either.run.part;
+        let unchanged = Unchanged::between(old, new);
+        if !unchanged.value || !unchanged.names {
+            self.isolation.note_new_value(&self.parts.members, id, old);
         }
-        let [before, after] = [old, new.as_ref()].map(|it| it.and_then(Share::contribution));
-        let is_changed = both.is_none_or(|(a, b)| !a.run.has_result_of(&b.run));
-        if is_changed {
+
+        let before = old.and_then(Membership::included_run);
+        let after = new.and_then(Membership::included_run);
+        if !unchanged.result {
             self.replace_resources(before, after);
-            let first_change = || Unpublished::new(part, before);
-            self.unpublished.entry(id).or_insert_with(first_change);
+            self.parts.unpublished.add(part, before);
         }
-        if let Some(after) = after.filter(|_| Arc::ptr_eq(part, &self.root))
-            && (after.settings.is_some() || before.is_none_or(|run| run.settings.is_some()))
+        // A failed function of the group has no `after`, so the group keeps its labels and its coverage.
+        if let Some(after) = after
+            && Arc::ptr_eq(part, &self.parts.root)
         {
-            self.contents.set_settings(after.settings.as_ref());
+            let may_have_settings = before.is_none_or(|run| run.settings.is_some());
+            if may_have_settings || after.settings.is_some() {
+                self.parts.contents.set_settings(after.settings.as_ref());
+            }
         }
-        let run = new.as_ref().map(|share| &share.run);
-        match run.is_some_and(|run| run.error().is_some() || run.stands_in_for.is_some()) {
-            true => self.troubled.insert(id),
-            false => self.troubled.remove(&id),
-        };
-        if run.is_some_and(|run| !run.names.is_empty()) {
-            self.log.note_names();
+
+        if new.is_some_and(|new| !new.run.names.is_empty()) {
+            self.parts.log.note_names();
         }
         self.touched.push(Arc::clone(part));
-        self.replace_standing(part, is_changed, keeps_value);
-    }
-
-    fn replace_standing(&self, part: &Instance, is_changed: bool, keeps_value: bool) {
-        let new = self.members.get(part.id()).map(|member| {
-            let readers = member.readers().filter_map(|id| self.members.get(id));
-            let readers = readers.map(|reader| Arc::clone(&reader.run.part));
-            let readers = Vec::from_iter(readers.take(MAX_READERS + 1));
-            Standing {
-                run: Arc::clone(&member.run),
-                consumers: member.reach.consumers,
-                readers: (readers.len() <= MAX_READERS).then(|| readers.into()),
-                stage: match member.reach.is_included {
-                    true => Stage::Waiting,
-                    false => Stage::Unused,
-                },
-                value_since: None,
-            }
-        });
-        let mut groups = lock(&part.groups);
-        let replaced = groups.remove(&self.number);
-        if let Some(mut new) = new {
-            if let Some(old) = &replaced {
-                new.value_since = old.value_since.filter(|_| keeps_value);
-                if !is_changed {
-                    new.stage = old.stage.clone();
-                }
-            }
-            groups.insert(self.number, new);
-        }
-        drop(groups);
+        self.replace_state(part, unchanged);
     }
 
     fn replace_resources(&mut self, before: Option<&Arc<Run>>, after: Option<&Arc<Run>>) {
-        let (removed, added) = (only_in(before, after), only_in(after, before));
-        if self.is_unrelated_change(&removed, &added) {
-            let routes = added.iter().filter(|it| *it.type_url() == ROUTE);
-            self.edited_routes.extend(routes.map(|it| Piece::of(it)));
+        let removed = resources_only_in(before, after);
+        let added = resources_only_in(after, before);
+        self.isolation.note_new_resources(&removed, &added);
+        for resource in removed {
+            self.parts.contents.remove(resource);
+        }
+        for resource in added {
+            self.parts.contents.add(resource);
+        }
+    }
+
+    fn replace_state(&self, part: &Instance, unchanged: Unchanged) {
+        let member = self.parts.members.get(part.id());
+        let new = member.map(|member| self.state_of(member));
+        let mut states = lock(&part.states);
+        let old = states.remove(&self.number);
+        if let Some(mut new) = new {
+            // A function that ran again with an equal result needs no new ACK.
+            if let Some(old) = &old {
+                if unchanged.value {
+                    new.value_since = old.value_since;
+                }
+                if unchanged.result {
+                    new.stage = old.stage.clone();
+                }
+            }
+            states.insert(self.number, new);
+        }
+        // Dropping a run can drop a value of the user, which must not happen under the lock.
+        drop(states);
+        drop(old);
+    }
+
+    /// The state of a member whose result is new.
+    fn state_of(&self, member: &Member) -> PartState {
+        let stage = if member.reach.is_included {
+            Stage::Waiting
         } else {
-            self.reconsider();
-        }
-        removed.into_iter().for_each(|r| self.contents.remove(r));
-        added.into_iter().for_each(|r| self.contents.add(r));
-    }
-}
-
-impl Unpublished {
-    pub(super) fn new(part: &Arc<Instance>, before: Option<&Arc<Run>>) -> Self {
-        Self {
-            part: Arc::clone(part),
-            before: before.cloned(),
-            was_held: false,
+            Stage::Unused
+        };
+        PartState {
+            run: Arc::clone(&member.run),
+            consumers: member.reach.consumers,
+            readers: self.readers_of(member),
+            stage,
+            value_since: None,
         }
     }
 
-    /// Returns the run of the part, unless the group does not include it.
-    fn set_stage(&self, number: u64, stage: Stage) -> Option<Arc<Run>> {
-        let mut groups = lock(&self.part.groups);
-        let standing = groups.get_mut(&number);
-        let standing = standing.filter(|standing| !matches!(standing.stage, Stage::Unused))?;
-        if let Stage::Published(generation) = stage {
-            standing.value_since.get_or_insert(generation);
+    /// The parts that read the value of a member. `None` if there are more than [`MAX_READERS`].
+    fn readers_of(&self, member: &Member) -> Option<Arc<[Arc<Instance>]>> {
+        let mut readers = Vec::new();
+        for reader in self.parts.members.get_all(member.readers()) {
+            if readers.len() == MAX_READERS {
+                return None;
+            }
+            readers.push(Arc::clone(&reader.run.part));
         }
-        let run = Arc::clone(&standing.run);
-        let replaced = std::mem::replace(&mut standing.stage, stage);
-        drop(groups);
-        drop(replaced);
-        Some(run)
+        Some(readers.into())
     }
-
-    /// `is_divided` is set if the group has published all resources of the run, except for some of their pieces.
-    fn note_held(&mut self, run: Arc<Run>, is_divided: bool) {
-        self.was_held = true;
-        if is_divided {
-            self.before = Some(run);
-        } else if (self.before.as_ref()).is_none_or(|before| before.made_at < run.made_at) {
-            // A run that referred to itself would never be freed.
-            run.instead.get_or_init(|| self.before.clone());
-        }
-    }
-}
-
-fn only_in<'a>(run: Option<&'a Arc<Run>>, other: Option<&Arc<Run>>) -> Vec<&'a Resource> {
-    let all = run.into_iter().flat_map(|run| run.resources.iter());
-    all.filter(|resource| other.is_none_or(|other| !other.has(resource)))
-        .collect()
 }
 
 impl Drop for Assembly {
-    /// A standing has a run, which has its part. So the parts are freed only after this.
+    /// A part owns its states, a state owns a run, and a run owns its part. Removing the states ends this cycle.
     fn drop(&mut self) {
-        for member in self.members.iter() {
-            let standing = lock(&member.run.part.groups).remove(&self.number);
-            drop(standing);
+        for member in self.parts.members.iter() {
+            let state = lock(&member.run.part.states).remove(&self.number);
+            drop(state);
         }
     }
 }
@@ -288,7 +331,66 @@ impl Drop for Assembly {
 impl fmt::Debug for Assembly {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Assembly")
-            .field("parts", &self.members.iter().len())
+            .field("parts", &self.parts.members.iter().len())
             .finish_non_exhaustive()
     }
+}
+
+/// The aspects of a part that an update has left as they were.
+#[derive(Clone, Copy, Default)]
+struct Unchanged {
+    /// The value or the error.
+    value: bool,
+    /// The names of its pieces, and the error because of which it repeats a last good run.
+    names: bool,
+    /// The value or the error, and the resources.
+    result: bool,
+}
+
+impl Unchanged {
+    fn between(old: Option<&Membership>, new: Option<&Membership>) -> Self {
+        let (Some(old), Some(new)) = (old, new) else {
+            return Self::default();
+        };
+        if old.is_included != new.is_included {
+            // The group gains or loses the resources, even if the run is the same.
+            return Self::default();
+        }
+        Self {
+            value: old.run.outcome.equals(&new.run.outcome),
+            names: old.run.names == new.run.names
+                && old.run.fallback_cause == new.run.fallback_cause,
+            result: old.run.has_result_of(&new.run),
+        }
+    }
+}
+
+/// The resources of `run` that `other` lacks, or has with another content.
+fn resources_only_in<'a>(run: Option<&'a Arc<Run>>, other: Option<&Arc<Run>>) -> Vec<&'a Resource> {
+    let Some(run) = run else {
+        return Vec::new();
+    };
+    let all = run.resources.iter();
+    match other {
+        Some(other) => all.filter(|resource| !other.has(resource)).collect(),
+        None => all.collect(),
+    }
+}
+
+/// The pieces of route configurations and listeners that a node can NACK in `next`.
+fn added_or_changed_pieces(
+    previous: &Snapshot,
+    next: &Snapshot,
+    references: &dyn References,
+) -> Vec<Piece> {
+    let change = Pieces::new(previous, next, references);
+    let mut pieces = Vec::new();
+    for url in [ROUTE, LISTENER] {
+        for (piece, how) in change.changed(&url) {
+            if how != PieceChange::Removed {
+                pieces.push(piece);
+            }
+        }
+    }
+    pieces
 }

@@ -1,32 +1,269 @@
-//! Finds the parts that yield a piece, and gives each part that waits a reason that it may read.
+//! Finds the parts that wait because of the held pieces, and gives each a reason that its tenant may read.
+//!
+//! For example, the part `routes` adds a route configuration from the values of the parts `host a` and `host b`, which name their
+//! virtual hosts. One edit changes a rule of each host, and the group holds the virtual host `a`:
+//!
+//! 1. The search starts at `routes`, which adds the resource of the held piece. So `routes` waits.
+//! 2. Both hosts have a new value. `host a` names the held piece and waits. `host b` names another piece and is published.
+//! 3. The changed rule below `host a` waits too. An unchanged rule does not, because the published host has its value.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::{Name, References, TypeUrl};
+use portolan_core::{Name, References, Resource, Snapshot, TypeUrl};
 use portolan_references::pieces::{Piece, Pieces};
 
-use super::assembly::{Assembly, Unpublished};
 use super::contents::entry;
 use super::graph::InstanceId;
+use super::group_parts::GroupParts;
 use super::holds::Holds;
 use super::members::Member;
-use super::run::Types;
-use super::standing::Held;
-use super::{Key, PartError, key_of};
+use super::part_state::Held;
+use super::unpublished::Unpublished;
+use super::{Key, PartError};
 
 /// The reason for a part of a named piece, if the cause may belong to another tenant.
 const FOREIGN_CAUSE: &str = "it must wait for the correction of another part";
+
+/// Adds to `holds.parts` the parts whose resources are held, and the changed parts whose values are in held pieces.
+pub(super) fn mark_held_parts(
+    parts: &GroupParts,
+    last_held: Option<&LastHeld>,
+    references: &dyn References,
+    holds: &mut Holds,
+) {
+    let built = parts.built();
+    let resources = held_resources(&holds.pieces, &holds.reverted, built, last_held, references);
+    let mut search = WaiterSearch {
+        parts,
+        waiters: Vec::new(),
+    };
+    holds.partly_published = search.add_adders(&resources);
+    search.add_failed_parts();
+    for waiter in search.waiters {
+        let id = waiter.member.id();
+        // A part keeps its own error, or else the first reason that the search has found.
+        if !waiter.member.reach.is_included || holds.parts.contains_key(&id) {
+            continue;
+        }
+        let held = Held::waiting(waiter.reason(parts), parts.unpublished.published_run(id));
+        holds.parts.insert(id, held);
+    }
+}
+
+/// The pieces that the last publication held.
+pub(super) struct LastHeld {
+    /// The result of the parts at that time, which has the versions that were held back.
+    built: Snapshot,
+    pieces: BTreeSet<Piece>,
+}
+
+impl LastHeld {
+    pub(super) fn new(built: &Snapshot, holds: &Holds) -> Self {
+        Self {
+            built: built.clone(),
+            pieces: holds.pieces.keys().cloned().collect(),
+        }
+    }
+}
 
 /// The held pieces of one resource.
 struct HeldResource<'a> {
     url: &'a TypeUrl,
     /// The cause, if all of the resource is held.
     whole: Option<&'a PartError>,
-    /// The held members, which are all of both versions if the whole resource is held.
-    members: BTreeMap<Name, &'a PartError>,
-    /// Whether a held member has changed since the last publication. Otherwise the newer values are all in other members.
+    /// The held virtual hosts or filter chains. If the whole resource is held, these are all of both versions.
+    inner: BTreeMap<Name, &'a PartError>,
+    /// Whether a held piece has changed since the last publication. Otherwise the newer values are all in other pieces.
     has_new_content: bool,
+}
+
+/// Groups the held pieces by their resources.
+fn held_resources<'a>(
+    pieces: &'a BTreeMap<Piece, PartError>,
+    reverted: &BTreeMap<Key, Option<Resource>>,
+    built: &Snapshot,
+    last_held: Option<&LastHeld>,
+    references: &dyn References,
+) -> BTreeMap<Key, HeldResource<'a>> {
+    let since_last = last_held.map(|last| (last, Pieces::new(&last.built, built, references)));
+    let mut resources = BTreeMap::new();
+    for (piece, cause) in pieces {
+        let held = resources.entry(piece.key()).or_insert(HeldResource {
+            url: &piece.type_url,
+            whole: None,
+            inner: BTreeMap::new(),
+            has_new_content: false,
+        });
+        if let Some(name) = &piece.member {
+            held.inner.insert(name.clone(), cause);
+            held.has_new_content |= match &since_last {
+                Some((last, change)) => !last.pieces.contains(piece) || change.is_changed(piece),
+                None => true,
+            };
+            continue;
+        }
+        held.whole = Some(cause);
+        held.has_new_content = true;
+        // Only the hosts with a piece in this resource wait with it. A host without TLS does not wait with the HTTPS listener.
+        let key = piece.key();
+        let published = reverted.get(&key).and_then(Option::as_ref);
+        for version in [published, entry(built, &key)].into_iter().flatten() {
+            for inner in Piece::members(version) {
+                if let Some(name) = inner.member {
+                    held.inner.insert(name, cause);
+                }
+            }
+        }
+    }
+    resources
+}
+
+/// Walks from the parts with held resources down to the parts whose values they have read.
+struct WaiterSearch<'a> {
+    parts: &'a GroupParts,
+    /// A part can occur several times.
+    waiters: Vec<Waiter<'a>>,
+}
+
+impl<'a> WaiterSearch<'a> {
+    /// Starts at the parts that add the held resources. Returns those of them that have no resource which is held as a whole.
+    fn add_adders(&mut self, resources: &BTreeMap<Key, HeldResource<'a>>) -> BTreeSet<InstanceId> {
+        let mut partly_held = BTreeSet::new();
+        let mut wholly_held = BTreeSet::new();
+        for (key, adder) in self.parts.adders(resources.keys()) {
+            let held = &resources[&key];
+            let cause = if let Some(cause) = held.whole {
+                wholly_held.insert(adder.id());
+                cause
+            } else if let Some(cause) = held.inner.values().next() {
+                partly_held.insert(adder.id());
+                cause
+            } else {
+                continue;
+            };
+            // A resource without virtual hosts or filter chains, such as a cluster, holds all values below its part.
+            let divided = if held.inner.is_empty() {
+                None
+            } else {
+                Some(held)
+            };
+            self.add_with_values(Waiter::new(adder, cause, None), divided);
+        }
+        partly_held.retain(|part| !wholly_held.contains(part));
+        partly_held
+    }
+
+    /// Starts at the failed parts. The group publishes none of the new values that they have read.
+    fn add_failed_parts(&mut self) {
+        let members = &self.parts.members;
+        for (cause, failed) in members.failed() {
+            self.add_with_values(Waiter::new(failed, cause, None), None);
+        }
+        // A failed part behind `include_last_good` is not included, so the loop above has missed it.
+        for (fallback, cause) in members.fallbacks() {
+            // The first call of a fallback is that of the failed part.
+            if let Some((part, _)) = fallback.run.values().next()
+                && let Some(failed) = members.get(part.id())
+            {
+                // The part may have failed before it named its pieces. The fallback has the names of the last good run.
+                let owner = owner_if_named(fallback);
+                self.add_with_values(Waiter::new(failed, cause, owner), None);
+            }
+        }
+    }
+
+    /// Adds a part, and the parts below it whose new values are held.
+    ///
+    /// With `divided`, only the values in the held virtual hosts or filter chains of that resource count. Otherwise all do.
+    fn add_with_values(&mut self, top: Waiter<'a>, divided: Option<&HeldResource<'a>>) {
+        let mut ahead = vec![(top, divided)];
+        let mut visited = BTreeSet::from([top.member.id()]);
+        while let Some((waiter, divided)) = ahead.pop() {
+            self.waiters.push(waiter);
+            for part in self.values_of(waiter.member) {
+                let Some((member, unpublished)) = self.with_new_value(part) else {
+                    continue;
+                };
+                let mut cause = waiter.cause;
+                let mut divided_below = None;
+                if let Some(held) = divided {
+                    match self.cause_in_resource(held, member, unpublished, waiter.cause) {
+                        Some(own_cause) => cause = own_cause,
+                        None => continue,
+                    }
+                    // All values below a part that names a piece belong to that piece. A part without a name can combine several.
+                    if member.run.names_in(held.url).next().is_none() {
+                        divided_below = Some(held);
+                    }
+                }
+                if visited.insert(member.id()) {
+                    ahead.push((Waiter::new(member, cause, waiter.owner), divided_below));
+                }
+            }
+        }
+    }
+
+    /// The cause for which the new value of a member waits in a resource. `None` if the value is only in published pieces.
+    fn cause_in_resource(
+        &self,
+        held: &HeldResource<'a>,
+        member: &Member,
+        unpublished: &Unpublished,
+        cause_above: &'a PartError,
+    ) -> Option<&'a PartError> {
+        let owners = self.parts.owners(member, held.url);
+        if !owners.is_empty() {
+            return owners.keys().find_map(|name| held.inner.get(name).copied());
+        }
+        // Without a name, the value can be in any piece. But a value that is newer than each held piece is in none of them, so a route
+        // that changes after the failure of its neighbour is published. The neighbour itself was held before, and still waits.
+        if held.has_new_content || unpublished.was_held() {
+            Some(cause_above)
+        } else {
+            None
+        }
+    }
+
+    /// The parts whose values a member has read: in its published run, in its present run, and in its last good run.
+    fn values_of(&self, member: &'a Member) -> impl Iterator<Item = InstanceId> + use<'a> {
+        let published_run = self.parts.unpublished.published_run(member.id());
+        let runs = published_run.into_iter().chain([&member.run]);
+        let values = runs.flat_map(|run| run.values()).map(|(part, _)| part.id());
+        values.chain(self.unpublished_values_of_last_good(member))
+    }
+
+    /// The parts that the last good run of a failed part has read, and whose present values the group lacks.
+    ///
+    /// The failed run ends at its error. If the first rule of a host fails, only the last good run leads to a change of the second rule.
+    fn unpublished_values_of_last_good(&self, failed: &Member) -> Vec<InstanceId> {
+        let mut parts = Vec::new();
+        let Some(last_good) = &failed.run.last_good else {
+            return parts;
+        };
+        for (part, seen) in last_good.values() {
+            let Some((member, unpublished)) = self.with_new_value(part.id()) else {
+                continue;
+            };
+            // The group has an equal value through the last good run, unless a hold has kept it out, for example after a denial.
+            if unpublished.was_held() || !member.run.outcome.equals(seen) {
+                parts.push(part.id());
+            }
+        }
+        parts
+    }
+
+    /// `None` unless the part is a member whose value differs from the published one.
+    fn with_new_value(&self, part: InstanceId) -> Option<(&'a Member, &'a Unpublished)> {
+        let unpublished = self.parts.unpublished.get(part)?;
+        let member = self.parts.members.get(part)?;
+        if let Some(published) = unpublished.published_run()
+            && published.outcome.equals(&member.run.outcome)
+        {
+            return None;
+        }
+        Some((member, unpublished))
+    }
 }
 
 /// A part whose result may be in a held piece.
@@ -38,212 +275,33 @@ struct Waiter<'a> {
     owner: Option<&'a Member>,
 }
 
-impl Assembly {
-    /// The parts that add these resources, sorted by resource. Costs a comparison for each member.
-    pub(super) fn adders<'k>(
-        &self,
-        keys: impl IntoIterator<Item = &'k Key>,
-    ) -> Vec<(Key, &Member)> {
-        let keys = HashSet::<_, foldhash::fast::RandomState>::from_iter(keys);
-        let Some(types) = keys
-            .iter()
-            .map(|key| Types::of(&key.0))
-            .reduce(|a, b| a | b)
-        else {
-            return Vec::new();
-        };
-        let mut adders = Vec::new();
-        for member in self.members.iter() {
-            let run = member
-                .contribution()
-                .filter(|run| run.types.intersects(types));
-            let own = run
-                .into_iter()
-                .flat_map(|run| run.resources.iter().map(key_of));
-            adders.extend(
-                own.filter(|key| keys.contains(key))
-                    .map(|key| (key, member)),
-            );
-        }
-        adders.sort_by(|(a, of_a), (b, of_b)| (a, of_a.order).cmp(&(b, of_b.order)));
-        adders
-    }
-
-    /// The parts that name the virtual hosts or filter chains in the result of `top`, by these names.
-    pub(super) fn owners<'a>(
-        &'a self,
-        top: &'a Member,
-        url: &TypeUrl,
-    ) -> BTreeMap<Name, Vec<&'a Member>> {
-        let mut owners = BTreeMap::<_, Vec<_>>::new();
-        let values = |member: &Member| {
-            let values = member.run.values().filter(|(_, seen)| seen.0.is_ok());
-            // The last good run of a part has its own names.
-            let goes_on = self.log.has_names() && member.run.stands_in_for.is_none();
-            Vec::from_iter(values.filter(|_| goes_on).map(|(part, _)| part.id()))
-        };
-        for member in self.members.closure([top.id()], values) {
-            for name in member.run.names_in(url) {
-                owners.entry(name.clone()).or_default().push(member);
-            }
-        }
-        owners
-    }
-
-    /// The first error among the included parts that a part uses, directly or not.
-    pub(super) fn failure_below<'a>(&'a self, top: &Member) -> Option<&'a PartError> {
-        let below = self.members.closure([top.id()], Member::used).into_iter();
-        let included = below.filter(|member| member.reach.is_included);
-        included.filter_map(|member| member.run.error()).min()
-    }
-
-    /// Marks the parts whose resources are held, and the changed parts whose values are in held pieces.
-    pub(super) fn hold_parts(&mut self, holds: &mut Holds, references: &dyn References) {
-        let last = self.last_held.as_ref();
-        let since = last.map(|(built, _)| Pieces::new(built, &self.contents.snapshot, references));
-        let mut resources = BTreeMap::new();
-        for (piece, cause) in &holds.pieces {
-            let held = resources.entry(piece.key()).or_insert(HeldResource {
-                url: &piece.type_url,
-                whole: None,
-                members: BTreeMap::new(),
-                has_new_content: false,
-            });
-            match &piece.member {
-                Some(name) => _ = held.members.insert(name.clone(), cause),
-                None => {
-                    let key = piece.key();
-                    let kept = holds.reverted.get(&key).and_then(Option::as_ref);
-                    let versions = kept.into_iter().chain(entry(&self.contents.snapshot, &key));
-                    let names = versions.flat_map(Piece::members).filter_map(|it| it.member);
-                    held.members.extend(names.map(|name| (name, cause)));
-                    (held.whole, held.has_new_content) = (Some(cause), true);
-                }
-            }
-            let is_known = |it: &Piece| last.is_some_and(|(_, pieces)| pieces.contains(it));
-            held.has_new_content |=
-                !is_known(piece) || since.as_ref().is_some_and(|it| it.is_changed(piece));
-        }
-        let (mut waiters, mut whole) = (Vec::new(), BTreeSet::new());
-        for (key, adder) in self.adders(resources.keys()) {
-            let held = &resources[&key];
-            let Some(cause) = held.whole.or_else(|| held.members.values().next().copied()) else {
-                continue;
-            };
-            match held.whole {
-                Some(_) => whole.insert(adder.id()),
-                None => holds.divided.insert(adder.id()),
-            };
-            self.find_waiters(Waiter::new(adder, cause, None), Some(held), &mut waiters);
-        }
-        holds.divided.retain(|part| !whole.contains(part));
-        for (cause, member) in self.failed() {
-            self.find_waiters(Waiter::new(member, cause, None), None, &mut waiters);
-        }
-        for repeated in self.troubled().filter(|it| it.contribution().is_some()) {
-            // Its first call is that of the failed part.
-            let failed = repeated.run.values().next();
-            let failed = failed.and_then(|(part, _)| self.members.get(part.id()));
-            if let Some((member, cause)) = failed.zip(repeated.run.stands_in_for.as_deref()) {
-                let owner = (!repeated.run.names.is_empty()).then_some(repeated);
-                self.find_waiters(Waiter::new(member, cause, owner), None, &mut waiters);
-            }
-        }
-        for waiter in waiters.iter().filter(|it| it.member.reach.is_included) {
-            let kept = self.published(waiter.member.id()).cloned();
-            let held = || Held::because(&self.reason(waiter), &kept);
-            holds.parts.entry(waiter.member.id()).or_insert_with(held);
-        }
-        for member in holds
-            .parts
-            .keys()
-            .filter_map(|part| self.members.get(*part))
-        {
-            let unchanged = || Unpublished::new(&member.run.part, member.contribution());
-            self.unpublished
-                .entry(member.id())
-                .or_insert_with(unchanged);
-        }
-    }
-
-    /// Adds a part, and those below it whose new values are in the held pieces. Without `held`, nothing of the part is published.
-    fn find_waiters<'a>(
-        &'a self,
-        top: Waiter<'a>,
-        held: Option<&HeldResource<'a>>,
-        waiters: &mut Vec<Waiter<'a>>,
-    ) {
-        let divided = held.filter(|held| !held.members.is_empty());
-        // The flag is set while the part can still be in several members.
-        let mut ahead = vec![(top, divided.is_some())];
-        let mut visited = BTreeSet::from([top.member.id()]);
-        while let Some((waiter, is_above_members)) = ahead.pop() {
-            waiters.push(waiter);
-            let runs = self
-                .published(waiter.member.id())
-                .into_iter()
-                .chain([&waiter.member.run]);
-            let values = runs.flat_map(|run| run.values()).map(|(part, _)| part.id());
-            for part in values.chain(self.changed_since_last_good(waiter.member)) {
-                let Some((member, unpublished)) = self.with_new_value(part) else {
-                    continue;
-                };
-                let (mut cause, mut is_above) = (Some(waiter.cause), false);
-                if let Some(held) = divided.filter(|_| is_above_members) {
-                    let owners = self.owners(member, held.url);
-                    is_above = member.run.names_in(held.url).next().is_none();
-                    cause = match owners.is_empty() {
-                        true => cause.filter(|_| held.has_new_content || unpublished.was_held),
-                        false => owners
-                            .keys()
-                            .find_map(|name| held.members.get(name).copied()),
-                    };
-                }
-                if let Some(cause) = cause.filter(|_| visited.insert(member.id())) {
-                    ahead.push((Waiter::new(member, cause, waiter.owner), is_above));
-                }
-            }
-        }
-    }
-
-    /// The values that the last good run of a failed part has read, unless the group has them through that run. The failed run
-    /// ends at its error, so it may not read them.
-    fn changed_since_last_good(&self, failed: &Member) -> Vec<InstanceId> {
-        let values = failed.run.last_good.iter().flat_map(|run| run.values());
-        let changed = values.filter(|(part, seen)| {
-            let new = self.with_new_value(part.id());
-            new.is_some_and(|(now, it)| it.was_held || !now.run.outcome.equals(seen))
-        });
-        changed.map(|(part, _)| part.id()).collect()
-    }
-
-    fn with_new_value(&self, part: InstanceId) -> Option<(&Member, &Unpublished)> {
-        let (unpublished, member) = (self.unpublished.get(&part)?, self.members.get(part)?);
-        let before = unpublished.before.as_ref();
-        let is_new = before.is_none_or(|before| !before.outcome.equals(&member.run.outcome));
-        is_new.then_some((member, unpublished))
-    }
-
-    fn reason(&self, waiter: &Waiter<'_>) -> Arc<str> {
-        let is_own = |owner: &Member| {
-            let below = self.members.closure([owner.id()], Member::used);
-            below.iter().any(|it| it.run.part.has_caused(waiter.cause))
-        };
-        match waiter.owner.is_none_or(is_own) {
-            true => waiter.cause.to_string().into(),
-            false => FOREIGN_CAUSE.into(),
-        }
-    }
-}
-
 impl<'a> Waiter<'a> {
-    /// The nearest part with a name is the owner. One further up can name a piece of its own, and read those of all tenants.
-    fn new(member: &'a Member, cause: &'a PartError, above: Option<&'a Member>) -> Self {
-        let owner = (!member.run.names.is_empty()).then_some(member).or(above);
+    /// The nearest part with a name is the owner. A part further up can name a piece of its own, and read those of all tenants.
+    fn new(member: &'a Member, cause: &'a PartError, owner_above: Option<&'a Member>) -> Self {
         Self {
             member,
             cause,
-            owner,
+            owner: owner_if_named(member).or(owner_above),
         }
+    }
+
+    /// The text for the status of the part. A tenant reads the status of a named piece, so it has only errors of that tenant's parts.
+    fn reason(&self, parts: &GroupParts) -> Arc<str> {
+        if let Some(owner) = self.owner {
+            let used = parts.members.reachable([owner.id()], Member::used);
+            let is_own_error = used.iter().any(|own| own.run.part.has_caused(self.cause));
+            if !is_own_error {
+                return FOREIGN_CAUSE.into();
+            }
+        }
+        self.cause.to_string().into()
+    }
+}
+
+fn owner_if_named(member: &Member) -> Option<&Member> {
+    if member.run.names.is_empty() {
+        None
+    } else {
+        Some(member)
     }
 }

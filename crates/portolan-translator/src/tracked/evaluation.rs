@@ -1,4 +1,8 @@
 //! Finds or makes the run of a part for one model.
+//!
+//! For example, `routes` has read the values of `host a` and `host b`, and an edit changes a key that `host b` has read. The own reads of
+//! `routes` are unchanged, so its values are verified. The run of `host a` is still valid, and `host b` runs again. If its value is
+//! equal, the old run of `routes` is valid too. Otherwise `routes` runs again.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -9,10 +13,10 @@ use portolan_core::internal::catch_panic;
 use portolan_core::{Resource, Snapshot};
 
 use super::graph::{Graph, Instance, InstanceId};
-use super::reader::Record;
 use super::reads::Expiry;
 use super::rows::Value;
-use super::run::{Outcome, Run, Types};
+use super::run::{Outcome, Run};
+use super::type_set::Types;
 use super::{Map, PartError, Reader, Tables};
 use crate::model_source::with_causes;
 use crate::{BoxError, NoSuchGroup};
@@ -39,8 +43,12 @@ struct Frame {
     fault: Option<PartError>,
 }
 
-/// The value, the resources and the settings of a call.
-type Output = (Box<dyn Value>, Vec<Resource>, Option<Snapshot>);
+/// The result of a call that has succeeded.
+struct Output {
+    value: Box<dyn Value>,
+    resources: Vec<Resource>,
+    settings: Option<Snapshot>,
+}
 
 impl Evaluation {
     pub(super) fn new(
@@ -71,9 +79,12 @@ impl Evaluation {
         let run = loop {
             let seen = part.latest();
             let latest = seen.upgrade();
-            if let Some(valid) = latest.as_ref().filter(|run| self.is_valid(run)) {
-                break Arc::clone(valid);
+            if let Some(latest) = &latest
+                && self.is_valid(latest)
+            {
+                break Arc::clone(latest);
             }
+            // If another job has finished a run in the meantime, the next round examines that run.
             if let Some(running) = part.begin(&seen) {
                 let run = Arc::new(self.call(part, latest.as_ref()));
                 running.finish(&run);
@@ -89,21 +100,22 @@ impl Evaluation {
     /// its result would otherwise depend on the part at which the job entered the cycle.
     pub(super) fn value_of(self: &Rc<Self>, part: &Arc<Instance>) -> Result<Arc<Run>, PartError> {
         let mut stack = self.stack.borrow_mut();
-        let (from, fault) = match stack.iter().position(|frame| frame.part == part.id()) {
-            Some(start) => (start, part.error("it needs its own value")),
-            None if stack.len() > MAX_DEPTH => {
-                let message = format!("values are nested more than {MAX_DEPTH} deep");
-                (stack.len() - 1, part.error(message))
+        if let Some(start) = stack.iter().position(|frame| frame.part == part.id()) {
+            let fault = part.error("it needs its own value");
+            for frame in &mut stack[start..] {
+                frame.fault = Some(fault.clone());
             }
-            None => {
-                drop(stack);
-                return Ok(self.run_of(part));
-            }
-        };
-        for frame in &mut stack[from..] {
-            frame.fault = Some(fault.clone());
+            return Err(fault);
         }
-        Err(fault)
+        if stack.len() > MAX_DEPTH {
+            let fault = part.error(format!("values are nested more than {MAX_DEPTH} deep"));
+            if let Some(caller) = stack.last_mut() {
+                caller.fault = Some(fault.clone());
+            }
+            return Err(fault);
+        }
+        drop(stack);
+        Ok(self.run_of(part))
     }
 
     /// The values are verified in the order of the calls, so that no part runs which the function would no longer use.
@@ -114,91 +126,104 @@ impl Evaluation {
         if run.verified_at.load(Ordering::Relaxed) == self.revision {
             return true;
         }
-        let mut values = run.values();
-        let is_valid = values.all(|(part, seen)| {
-            self.value_of(part)
-                .is_ok_and(|now| now.outcome.equals(seen))
-        });
-        if is_valid {
-            run.verified_at.store(self.revision, Ordering::Relaxed);
+        for (part, seen) in run.values() {
+            let Ok(present) = self.value_of(part) else {
+                return false;
+            };
+            if !present.outcome.equals(seen) {
+                return false;
+            }
         }
-        is_valid
+        run.verified_at.store(self.revision, Ordering::Relaxed);
+        true
     }
 
+    /// Runs the function of the part on top of the stack. `before` is its latest run.
     fn call(self: &Rc<Self>, part: &Arc<Instance>, before: Option<&Arc<Run>>) -> Run {
         let reader = Reader::new(Rc::clone(self));
-        let output = catch_panic(|| {
-            self.output(part, &reader)
-                .map_err(|error| self.error_of(part, error))
-        });
-        let output = output.unwrap_or_else(|panic| Err(part.error(format!("panicked: {panic}"))));
+        let mut output = match catch_panic(|| self.call_function(part, &reader)) {
+            Ok(output) => output,
+            Err(panic) => Err(part.error(format!("panicked: {panic}"))),
+        };
         let fault = self.stack.borrow().last().and_then(|top| top.fault.clone());
-        let failed_after = before.filter(|_| output.is_err() || fault.is_some());
-        let last_good = failed_after.and_then(last_good_of);
-        let last_good = last_good.filter(|good| reader.has_objects_of(good));
-        let Record {
-            mut reads,
-            mut uses,
-            names,
-            stands_in_for,
-            lacks_last_good,
-        } = reader.into_record();
-        // The other members of a cycle are not among the reads.
-        reads.is_volatile = fault.is_some();
-        let (outcome, resources, settings) = match fault.map_or(output, Err) {
-            Ok((value, resources, settings)) => (Outcome(Ok(value)), resources, settings),
+        if let Some(fault) = &fault {
+            output = Err(fault.clone());
+        }
+
+        let mut last_good = None;
+        let mut for_new_groups = None;
+        if output.is_err()
+            && let Some(before) = before
+        {
+            // The reader records these lookups, so the removal of an object outdates the failed run and ends its last good run.
+            last_good = last_good_of(before).filter(|good| reader.has_objects_of(good));
+            for_new_groups = run_for_new_groups(before);
+        }
+
+        let mut record = reader.into_record();
+        // The other parts of a cycle are not among the reads, so any new model may end the fault.
+        record.reads.is_volatile = fault.is_some();
+        let (outcome, resources, settings) = match output {
+            Ok(output) => (Outcome(Ok(output.value)), output.resources, output.settings),
             Err(error) => {
-                uses.retain(|used| used.seen.is_some());
+                // A failed run includes nothing. It depends on the values that it has read, because a new value may end the failure.
+                record.uses.retain(|used| used.seen.is_some());
                 (Outcome(Err(error)), Vec::new(), None)
             }
         };
-        let types = resources.iter().map(|r| Types::of(r.type_url()));
-        let types = types.fold(Types::default(), |all, one| all | one);
         let expiry = Expiry::new(part);
+        let graph = Arc::clone(&self.graph);
+        let watched_from = graph.watch(&record.reads, &expiry, &self.tables, self.revision);
+        let outcome = match before {
+            // Later comparisons with an equal value need only the pointer.
+            Some(before) if before.outcome.equals(&outcome) => Arc::clone(&before.outcome),
+            _ => Arc::new(outcome),
+        };
         let run = Run {
             part: Arc::clone(part),
-            graph: Arc::clone(&self.graph),
+            graph,
             made_at: self.revision,
-            watched_from: (self.graph).watch(&reads, &expiry, &self.tables, self.revision),
+            watched_from,
             expiry,
             verified_at: AtomicU64::new(self.revision),
-            reads,
-            uses: uses.into(),
-            names: names.into(),
-            stands_in_for: stands_in_for.map(Box::new),
-            lacks_last_good,
-            last_good,
-            spare: failed_after.and_then(spare_of),
-            // Later comparisons with an equal value need only the pointer.
-            outcome: match before.filter(|before| before.outcome.equals(&outcome)) {
-                Some(before) => Arc::clone(&before.outcome),
-                None => Arc::new(outcome),
-            },
-            instead: OnceLock::new(),
+            reads: record.reads,
+            uses: record.uses.into(),
+            outcome,
+            types: Types::of_all(resources.iter().map(Resource::type_url)),
             resources: resources.into(),
-            types,
             settings,
+            names: record.names.into(),
+            fallback_cause: record.fallback_cause.map(Box::new),
+            lacks_last_good: record.lacks_last_good,
+            last_good,
+            for_new_groups,
+            published_instead: OnceLock::new(),
         };
-        if types.intersects(Types::ENDPOINTS) || part.affects_endpoints() {
-            part.set_affects_endpoints();
-            run.values()
-                .for_each(|(part, _)| part.set_affects_endpoints());
-        }
+        mark_endpoint_functions(&run);
         run
     }
 
-    fn output(&self, part: &Instance, reader: &Reader) -> Result<Output, BoxError> {
+    fn call_function(&self, part: &Instance, reader: &Reader) -> Result<Output, PartError> {
         let mut out = Snapshot::builder().with_pool(&self.graph.pool);
-        let value = (part.function.call)(&part.key, reader, &mut out)?;
+        let value = match (part.function.call)(&part.key, reader, &mut out) {
+            Ok(value) => value,
+            Err(error) => return Err(self.error_of(part, error)),
+        };
         let (resources, settings) = out.into_entries();
         if settings.is_some() && part.id() != self.root {
-            return Err("only the function of the group can set labels and the coverage".into());
+            let message = "only the function of the group can set labels and the coverage";
+            return Err(part.error(message));
         }
-        Ok((value, resources, settings))
+        Ok(Output {
+            value,
+            resources,
+            settings,
+        })
     }
 
     fn error_of(&self, part: &Instance, error: BoxError) -> PartError {
         let error = match error.downcast::<PartError>() {
+            // An error that is passed on with `?` still names the part in which it began.
             Ok(passed_on) => return *passed_on,
             Err(error) => error,
         };
@@ -218,11 +243,26 @@ fn last_good_of(before: &Arc<Run>) -> Option<Arc<Run>> {
     }
 }
 
-/// An old listener or route could lack a rule that the newer resources beside it rely on, so it is no spare.
-fn spare_of(before: &Arc<Run>) -> Option<Arc<Run>> {
+/// The last good run of a failed part, if a group that never had the part can take its resources.
+fn run_for_new_groups(before: &Arc<Run>) -> Option<Arc<Run>> {
     if before.error().is_some() {
-        return before.spare.clone();
+        return before.for_new_groups.clone();
     }
-    let includes_nothing = before.uses.iter().all(|used| used.seen.is_some());
-    (includes_nothing && !before.types.decides()).then(|| Arc::clone(before))
+    // The new group would lack the parts that the run has included.
+    let includes_parts = before.uses.iter().any(|used| used.seen.is_none());
+    // An old listener or route could lack a rule that the newer resources beside it rely on.
+    if includes_parts || before.types.decides() {
+        return None;
+    }
+    Some(Arc::clone(before))
+}
+
+/// Gives the short debounce to a function that adds endpoints, and to the functions whose values it reads.
+fn mark_endpoint_functions(run: &Run) {
+    if run.types.intersects(Types::ENDPOINTS) || run.part.affects_endpoints() {
+        run.part.set_affects_endpoints();
+        for (part, _) in run.values() {
+            part.set_affects_endpoints();
+        }
+    }
 }

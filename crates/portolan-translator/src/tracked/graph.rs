@@ -12,10 +12,10 @@ use portolan_core::internal::{lock, unpoisoned};
 use portolan_core::{Pool, SnapshotBuilder};
 
 use super::part::FunctionId;
+use super::part_state::PartState;
 use super::reads::{Expiry, Index, Reads};
 use super::rows::Value;
 use super::run::Run;
-use super::standing::Standing;
 use super::{Map, Part, PartError, Reader, Tables};
 use crate::BoxError;
 
@@ -46,8 +46,9 @@ struct Newest {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Role {
+    /// The user's function.
     Own,
-    /// The function that stands between the user's function and the callers of `include_last_good`.
+    /// The function between the user's function and the callers of `include_last_good`.
     Fallback,
 }
 
@@ -58,7 +59,8 @@ impl Newest {
         {
             self.forgotten = revision;
         }
-        (self.outdated).push_back((self.revision, expiry.part.as_ptr().addr()));
+        let part = expiry.part.as_ptr().addr();
+        self.outdated.push_back((self.revision, part));
     }
 }
 
@@ -69,15 +71,21 @@ impl Graph {
             let newest = lock(&self.newest);
             (newest.tables.clone(), newest.revision == 0)
         };
-        let edits = match is_first {
-            true => Vec::new(),
-            false => tables.edits_since(&old),
+        // The comparison of values is code of the user, so it runs without the lock. Before the first model, no run has read a key.
+        let edits = if is_first {
+            Vec::new()
+        } else {
+            tables.edits_since(&old)
         };
         let mut newest = lock(&self.newest);
-        (newest.revision, newest.tables) = (revision, tables.clone());
+        newest.revision = revision;
+        newest.tables = tables.clone();
         let mut outdated = newest.index.take(&edits);
+        // A run that has read several changed keys counts once.
         outdated.retain(|expiry| expiry.set(revision));
-        outdated.iter().for_each(|it| newest.note_outdated(it));
+        for expiry in &outdated {
+            newest.note_outdated(expiry);
+        }
         drop(newest);
         let parts = outdated.iter().filter_map(|expiry| expiry.part.upgrade());
         parts.collect()
@@ -92,7 +100,8 @@ impl Graph {
         made_at: u64,
     ) -> u64 {
         let mut newest = lock(&self.newest);
-        // The index did not have the reads when the newer model arrived.
+        // A newer model has arrived during the call, when the index did not have these reads. If it changes one of them, the run is
+        // valid only for its own model.
         if newest.revision != made_at && !reads.are_equal_in(tables, &newest.tables) {
             expiry.set(made_at + 1);
             newest.note_outdated(expiry);
@@ -107,7 +116,11 @@ impl Graph {
         let newest = lock(&self.newest);
         let start = newest.outdated.partition_point(|(at, _)| *at <= revision);
         let parts = newest.outdated.range(start..).map(|(_, part)| *part);
-        (newest.forgotten <= revision && parts.len() <= most).then(|| parts.collect())
+        let is_complete = newest.forgotten <= revision;
+        if !is_complete || parts.len() > most {
+            return None;
+        }
+        Some(parts.collect())
     }
 
     pub(super) fn unwatch(&self, reads: &Reads, expiry: &Arc<Expiry>) {
@@ -120,12 +133,10 @@ impl Graph {
         part: Part<T>,
         key: &str,
     ) -> Arc<Instance> {
-        let new = || {
-            Function::new(part.name, move |key, reader, out| {
-                Ok(Box::new((part.function)(key, reader, out)?))
-            })
-        };
-        self.function((part.id(), Role::Own), new).instance(key)
+        let function = self.function(part.id(), Role::Own, move |key, reader, out| {
+            Ok(Box::new((part.function)(key, reader, out)?))
+        });
+        function.instance(key)
     }
 
     /// The part that has the result of this one, or its last good result.
@@ -134,21 +145,26 @@ impl Graph {
         part: Part<T>,
         key: &str,
     ) -> Arc<Instance> {
-        let new = || {
-            Function::new(part.name, move |key, reader, out| {
-                Ok(Box::new(reader.fall_back(part, key, out)?))
-            })
-        };
-        self.function((part.id(), Role::Fallback), new)
-            .instance(key)
+        let function = self.function(part.id(), Role::Fallback, move |key, reader, out| {
+            Ok(Box::new(reader.fall_back(part, key, out)?))
+        });
+        function.instance(key)
     }
 
+    /// The function with this identity. `call` is used only if the function is new.
     fn function(
         &self,
-        id: (FunctionId, Role),
-        new: impl FnOnce() -> Arc<Function>,
+        id: FunctionId,
+        role: Role,
+        call: impl Fn(&str, &Reader, &mut SnapshotBuilder) -> Result<Box<dyn Value>, BoxError>
+        + Send
+        + Sync
+        + 'static,
     ) -> Arc<Function> {
-        Arc::clone(lock(&self.functions).entry(id).or_insert_with(new))
+        let (name, ..) = id;
+        let mut functions = lock(&self.functions);
+        let known = functions.entry((id, role));
+        Arc::clone(known.or_insert_with(|| Function::new(name, call)))
     }
 
     /// `None` if no group has included a part with this function.
@@ -169,7 +185,9 @@ impl Graph {
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         let functions = lock(&self.functions);
-        functions.values().all(|of| lock(&of.parts).is_empty())
+        functions
+            .values()
+            .all(|function| lock(&function.parts).is_empty())
             && lock(&self.newest).index.is_empty()
     }
 }
@@ -220,7 +238,7 @@ impl Function {
             key: key.into(),
             latest: Mutex::default(),
             finished: Condvar::new(),
-            groups: Mutex::default(),
+            states: Mutex::default(),
         });
         parts.insert(Arc::clone(&part.key), Arc::downgrade(&part));
         part
@@ -233,8 +251,8 @@ pub(super) struct Instance {
     pub(super) key: Arc<str>,
     latest: Mutex<Latest>,
     finished: Condvar,
-    /// The groups that have the part, by the number of their assembly. An assembly removes its entries when it is dropped.
-    pub(super) groups: Mutex<Map<u64, Standing>>,
+    /// The state in each group that has the part, by the number of the group's assembly. An assembly removes its entries when it is dropped.
+    pub(super) states: Mutex<Map<u64, PartState>>,
 }
 
 #[derive(Default)]
@@ -261,6 +279,11 @@ impl Instance {
         (self.function.name, &*self.key) == (error.part(), error.key())
     }
 
+    /// The state in the group with this assembly. `None` if the group does not have the part.
+    pub(super) fn state_in(&self, assembly: u64) -> Option<PartState> {
+        lock(&self.states).get(&assembly).cloned()
+    }
+
     /// The run with the newest model.
     pub(super) fn latest(&self) -> Weak<Run> {
         Weak::clone(&lock(&self.latest).run)
@@ -268,13 +291,16 @@ impl Instance {
 
     /// Waits for a running call. Returns `None` if there is a newer run than `seen` now, which may be sufficient.
     pub(super) fn begin(&self, seen: &Weak<Run>) -> Option<Running<'_>> {
-        let is_running = |latest: &mut Latest| latest.is_running;
-        let waited = (self.finished).wait_timeout_while(lock(&self.latest), MAX_WAIT, is_running);
+        let latest = lock(&self.latest);
+        let waited = self
+            .finished
+            .wait_timeout_while(latest, MAX_WAIT, |latest| latest.is_running);
         let (mut latest, _) = unpoisoned(waited);
-        latest.run.ptr_eq(seen).then(|| {
-            latest.is_running = true;
-            Running(self)
-        })
+        if !latest.run.ptr_eq(seen) {
+            return None;
+        }
+        latest.is_running = true;
+        Some(Running(self))
     }
 
     pub(super) fn affects_endpoints(&self) -> bool {
@@ -283,10 +309,14 @@ impl Instance {
 
     /// Marks the function, and those whose values it reads.
     pub(super) fn set_affects_endpoints(&self) {
-        let was_set = (self.function.affects_endpoints).swap(true, Ordering::Relaxed);
+        let was_set = self
+            .function
+            .affects_endpoints
+            .swap(true, Ordering::Relaxed);
         if !was_set && let Some(run) = self.latest().upgrade() {
-            run.values()
-                .for_each(|(part, _)| part.set_affects_endpoints());
+            for (part, _) in run.values() {
+                part.set_affects_endpoints();
+            }
         }
     }
 }
@@ -307,8 +337,10 @@ pub(super) struct Running<'a>(&'a Instance);
 impl Running<'_> {
     pub(super) fn finish(self, run: &Arc<Run>) {
         let mut latest = lock(&self.0.latest);
+        // A slow job for an older model must not replace the run for a newer one.
         if latest.made_at <= run.made_at {
-            (latest.run, latest.made_at) = (Arc::downgrade(run), run.made_at);
+            latest.run = Arc::downgrade(run);
+            latest.made_at = run.made_at;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The tracked state of a publish loop: the graph, and the assembly of each group between its jobs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 
@@ -8,10 +8,13 @@ use portolan_core::internal::{catch_panic, lock};
 use portolan_core::{GroupKey, LogLimit, SnapshotBuilder};
 use tokio::sync::watch;
 
+use super::assembly::Assembly;
 use super::graph::{Function, Graph};
+use super::members::Member;
+use super::part_state::Stage;
 use super::piece_log::PieceLog;
-use super::watch::Interest;
-use super::{Assembly, Map, PartError, Reader, Tables};
+use super::touched_keys::{Cover, TouchedKeys};
+use super::{Key, Map, PartError, Reader, Tables, key_of};
 use crate::debounce::Lane;
 use crate::{BoxError, EndpointLoss, GateError, MassDeletion, Outcome, Revision};
 
@@ -24,9 +27,9 @@ pub(crate) struct Groups<G> {
     root: Root<G>,
     settings: Tables,
     slots: Mutex<Slots<G>>,
-    pub(super) interests: Mutex<Vec<Weak<Interest>>>,
+    watches: Mutex<Vec<Weak<TouchedKeys>>>,
     /// Notifies the watches of parts. The value counts the events that can change any status.
-    pub(super) changes: watch::Sender<u64>,
+    changes: watch::Sender<u64>,
 }
 
 struct Slots<G> {
@@ -53,7 +56,7 @@ impl<G: GroupKey> Groups<G> {
                 by_number: Map::default(),
                 last_number: 0,
             }),
-            interests: Mutex::default(),
+            watches: Mutex::default(),
             changes: watch::Sender::new(0),
         }
     }
@@ -61,18 +64,19 @@ impl<G: GroupKey> Groups<G> {
     /// Takes a newer model. Returns the groups with a part that has read a changed key, and the lane of the change. Groups with a
     /// running job can be missing, because the job may not have recorded its parts yet.
     pub(super) fn advance(&self, tables: &Tables, revision: Revision) -> (Vec<G>, Lane) {
-        let (mut numbers, mut lane) = (BTreeSet::new(), Lane::Config);
-        for part in self
-            .graph
-            .advance(&tables.below(&self.settings), revision.get())
-        {
-            numbers.extend(lock(&part.groups).keys().copied());
+        let tables = tables.below(&self.settings);
+        let mut numbers = BTreeSet::new();
+        let mut lane = Lane::Config;
+        for part in self.graph.advance(&tables, revision.get()) {
+            numbers.extend(lock(&part.states).keys().copied());
             if part.affects_endpoints() {
                 lane = Lane::Endpoints;
             }
         }
         let slots = lock(&self.slots);
-        let groups = numbers.iter().filter_map(|n| slots.by_number.get(n));
+        let groups = numbers
+            .iter()
+            .filter_map(|number| slots.by_number.get(number));
         (groups.map(|(group, _)| group.clone()).collect(), lane)
     }
 
@@ -84,20 +88,31 @@ impl<G: GroupKey> Groups<G> {
         group: &G,
         name: impl FnOnce() -> String,
     ) -> Result<Box<Assembly>, PartError> {
-        let taken = (lock(&self.slots).by_group.get_mut(group)).and_then(|s| s.assembly.take());
-        let mut assembly = taken.unwrap_or_else(|| self.start(group, name()));
+        let taken = match lock(&self.slots).by_group.get_mut(group) {
+            Some(slot) => slot.assembly.take(),
+            None => None,
+        };
+        let mut assembly = match taken {
+            Some(assembly) => assembly,
+            None => self.start(group, name()),
+        };
         assembly.update(&tables.below(&self.settings), revision.get())?;
         Ok(assembly)
     }
 
+    /// Records the outcome of a job in the states of its parts, and keeps the assembly for the next job.
     pub(crate) fn conclude(&self, group: &G, mut assembly: Box<Assembly>, outcome: &Outcome) {
-        let has_names = assembly.log.has_names();
-        let reason = || reason(outcome, has_names);
-        assembly.conclude(outcome.generation().ok_or_else(reason));
+        let result = match outcome.generation() {
+            Some(generation) => Ok(generation),
+            None => Err(reason(outcome, assembly.log().has_names())),
+        };
+        assembly.conclude(&result);
         self.notify_watches(&mut assembly);
         let mut slots = lock(&self.slots);
-        let slot = slots.by_group.get_mut(group);
-        if let Some(slot) = slot.filter(|slot| slot.number == assembly.number) {
+        // The group can have ended or got a new assembly while the job ran.
+        if let Some(slot) = slots.by_group.get_mut(group)
+            && slot.number == assembly.number()
+        {
             slot.assembly = Some(assembly);
         }
     }
@@ -108,24 +123,90 @@ impl<G: GroupKey> Groups<G> {
         if let Some(slot) = &slot {
             slots.by_number.remove(&slot.number);
         }
+        // The assembly has values of the user, so it is dropped after the lock.
         drop(slots);
         self.changes
             .send_modify(|count| *count += u64::from(slot.is_some()));
     }
 
+    /// The function and the key of the part that adds each resource of a group. Costs O(parts of all groups).
+    pub(crate) fn origins(&self, group: &str) -> BTreeMap<Key, (&'static str, Arc<str>)> {
+        let mut origins = BTreeMap::new();
+        let Some(number) = self.number(group) else {
+            return origins;
+        };
+        for part in self.graph.parts() {
+            let Some(state) = part.state_in(number) else {
+                continue;
+            };
+            let served_run = match &state.stage {
+                Stage::Unused => continue,
+                Stage::Held(held) => held.served_run.as_ref(),
+                Stage::Waiting | Stage::Published(_) => None,
+            };
+            let origin = (part.function.name, Arc::clone(&part.key));
+            for run in served_run.into_iter().chain([&state.run]) {
+                for key in run.resources.iter().map(key_of) {
+                    // Of several parts with an equal resource, the page always shows the same one.
+                    let first = origins.entry(key).or_insert_with(|| origin.clone());
+                    if origin < *first {
+                        *first = origin.clone();
+                    }
+                }
+            }
+        }
+        origins
+    }
+
+    /// The group with this assembly, and its log.
     pub(super) fn group(&self, number: u64) -> Option<(G, Arc<PieceLog>)> {
         lock(&self.slots).by_number.get(&number).cloned()
     }
 
-    pub(super) fn number(&self, name: &str) -> Option<u64> {
+    /// Passes the keys of touched parts to `watch` until it is dropped.
+    pub(super) fn add_watch(&self, watch: &Arc<TouchedKeys>) {
+        let mut watches = lock(&self.watches);
+        watches.retain(|known| known.strong_count() > 0);
+        watches.push(Arc::downgrade(watch));
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
         let slots = lock(&self.slots);
         let mut all = slots.by_group.values();
         all.find(|slot| slot.name == name).map(|slot| slot.number)
     }
 
+    /// Passes the parts that a job has touched to the watches.
+    fn notify_watches(&self, assembly: &mut Assembly) {
+        let touched = assembly.take_touched();
+        let watches = Vec::from_iter(lock(&self.watches).iter().filter_map(Weak::upgrade));
+        for watch in watches {
+            let Some(function) = self.graph.find(watch.function()) else {
+                continue;
+            };
+            let mut parts = Vec::from_iter(&touched);
+            if watch.cover() == Cover::Includes {
+                // The status of a host covers its backends, so it changes with theirs.
+                let ids = touched.iter().map(|part| part.id());
+                for above in assembly.members().reachable(ids, Member::users) {
+                    parts.push(&above.run.part);
+                }
+            }
+            parts.retain(|part| Arc::ptr_eq(&part.function, &function));
+            watch.add(parts.into_iter().map(|part| &part.key));
+        }
+        // The counter stays, so the watches examine only the touched parts.
+        self.changes.send_modify(|_| {});
+    }
+
     /// The new assembly has a new number, because a job that has passed its deadline can still have the old one.
     fn start(&self, group: &G, name: String) -> Box<Assembly> {
-        let (root, key) = (Arc::clone(&self.root), group.clone());
+        let root = Arc::clone(&self.root);
+        let key = group.clone();
         let function = Function::new("group", move |_, reader, out| {
             root(&key, reader, out)?;
             Ok(Box::new(()))
@@ -142,7 +223,7 @@ impl<G: GroupKey> Groups<G> {
         };
         slots.by_group.insert(group.clone(), slot);
         let assembly = Box::new(Assembly::new(number, &self.graph, root));
-        let log = Arc::clone(&assembly.log);
+        let log = Arc::clone(assembly.log());
         slots.by_number.insert(number, (group.clone(), log));
         assembly
     }
@@ -151,9 +232,6 @@ impl<G: GroupKey> Groups<G> {
 /// The text for each changed part if the group publishes nothing. If parts name their pieces, tenants read it, and the message of
 /// the error can name the objects of any of them.
 fn reason(outcome: &Outcome, has_names: bool) -> Arc<str> {
-    let is_deletion = |error: &GateError| {
-        error.reason().is::<MassDeletion>() || error.reason().is::<EndpointLoss>()
-    };
     match outcome {
         Outcome::Denied(error) if has_names && is_deletion(error) => {
             "the mass deletion guard has denied the whole model".into()
@@ -168,6 +246,10 @@ fn reason(outcome: &Outcome, has_names: bool) -> Arc<str> {
             text.unwrap_or_else(|panic| panic).into()
         }
     }
+}
+
+fn is_deletion(error: &GateError) -> bool {
+    error.reason().is::<MassDeletion>() || error.reason().is::<EndpointLoss>()
 }
 
 impl<G> fmt::Debug for Groups<G> {
@@ -197,11 +279,9 @@ mod tests {
             model.include(LINK, "a");
             Ok(())
         });
-        let (groups, mut tables, mut revision) = (
-            Groups::new(&root, &Tables::new()),
-            Tables::new(),
-            Revision::NONE,
-        );
+        let groups = Groups::new(&root, &Tables::new());
+        let mut tables = Tables::new();
+        let mut revision = Revision::NONE;
         let generation = Generation::default();
         for (links, parts) in [
             (&[("a", "b"), ("b", "c"), ("c", "a")][..], 3),

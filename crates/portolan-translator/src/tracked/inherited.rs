@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{References, Snapshot};
-use portolan_references::pieces::{PieceChange, Pieces};
+use portolan_references::pieces::{Piece, PieceChange, Pieces};
 
-use super::assembly::Assembly;
 use super::contents::entry;
+use super::members::Members;
 use super::{Key, PartError};
 
 /// The reason to keep stored pieces.
@@ -24,74 +24,116 @@ pub(crate) enum Keep {
     DeniedDeletion,
 }
 
-impl Assembly {
-    /// Holds the pieces that `next` removes or replaces, if a failed part names them and they are older than this assembly. Returns
-    /// whether one of them is new.
-    pub(crate) fn keep_inherited(
+/// The pieces that are older than the assembly of their group.
+#[derive(Default)]
+pub(super) struct InheritedPieces {
+    /// The pieces that keep their stored version in the next snapshot, each with the error of its part.
+    kept: BTreeMap<Piece, PartError>,
+    /// The pieces that each publication of the assembly has kept. `None` before the first publication.
+    always_kept: Option<BTreeSet<Piece>>,
+}
+
+impl InheritedPieces {
+    pub(super) fn kept(&self) -> &BTreeMap<Piece, PartError> {
+        &self.kept
+    }
+
+    pub(super) fn clear_kept(&mut self) {
+        self.kept.clear();
+    }
+
+    pub(super) fn note_publication(&mut self) {
+        self.always_kept = Some(self.kept.keys().cloned().collect());
+    }
+
+    pub(super) fn has_published(&self) -> bool {
+        self.always_kept.is_some()
+    }
+
+    /// Keeps the inherited pieces that `next` removes or replaces, if a failed part names them. Returns whether one of them is new.
+    pub(super) fn keep(
         &mut self,
         keep: Keep,
+        members: &Members,
         previous: &Snapshot,
         next: &Snapshot,
         references: &dyn References,
     ) -> bool {
-        if self.inherited.as_ref().is_some_and(BTreeSet::is_empty) {
+        // The usual case: no piece from before the restart is left.
+        if self.always_kept.as_ref().is_some_and(BTreeSet::is_empty) {
             return false;
         }
-        let errors = self.errors_by_name(keep);
+        let errors = errors_by_name(members, keep);
         if errors.is_empty() {
             return false;
         }
         let change = Pieces::new(previous, next, references);
-        let changed = [ROUTE, LISTENER].map(|url| change.changed(&url)).concat();
-        let mut kept = BTreeMap::new();
-        let mut leaving = BTreeSet::new();
+        let mut changed = change.changed(&ROUTE);
+        changed.extend(change.changed(&LISTENER));
+
+        let mut newly_kept = BTreeMap::new();
+        let mut must_be_removed = BTreeSet::new();
         for (piece, how) in changed {
             let Some(name) = &piece.member else {
                 continue;
             };
-            let is_replaced = how == PieceChange::Changed && keep == Keep::LastGood;
-            if how != PieceChange::Removed && !is_replaced {
+            let loses_stored_version = match how {
+                PieceChange::Removed => true,
+                // A caller of `include_last_good` prefers the good version to its own replacement. The guard denies only removals.
+                PieceChange::Changed => keep == Keep::LastGood,
+                PieceChange::Added => false,
+            };
+            if !loses_stored_version {
                 continue;
             }
-            let is_inherited = match &self.inherited {
-                Some(inherited) => inherited.contains(&piece),
-                None => true,
-            };
-            let error = errors.get(&(piece.type_url.clone(), name.clone()));
-            if is_inherited && let Some(error) = error {
-                kept.insert(piece, error.clone());
+            if self.is_inherited(&piece)
+                && let Some(error) = errors.get(&(piece.type_url.clone(), name.clone()))
+            {
+                newly_kept.insert(piece, error.clone());
             } else if entry(next, &piece.key()).is_none() {
-                // A removed resource can only be kept whole, which would also keep this member.
-                leaving.insert(piece.key());
+                // A removed resource can only be kept whole. That would also keep this piece, for example of a deleted host.
+                must_be_removed.insert(piece.key());
             }
         }
-        kept.retain(|piece, _| !leaving.contains(&piece.key()) && !self.kept.contains_key(piece));
-        if kept.is_empty() {
-            return false;
-        }
-        self.kept.append(&mut kept);
-        self.holds = None;
-        true
+        newly_kept.retain(|piece, _| {
+            !must_be_removed.contains(&piece.key()) && !self.kept.contains_key(piece)
+        });
+        let keeps_more = !newly_kept.is_empty();
+        self.kept.append(&mut newly_kept);
+        keeps_more
     }
 
-    /// The errors of the failed parts whose pieces may be kept, by the names of these pieces.
-    fn errors_by_name(&self, keep: Keep) -> BTreeMap<Key, PartError> {
-        // An error that is passed on stays equal, so this also finds the host above a certificate that has no last good result.
-        let fallbacks = self.troubled().filter(|member| member.run.lacks_last_good);
-        let without_last_good =
-            BTreeSet::from_iter(fallbacks.filter_map(|member| member.run.error()));
-        let mut errors = BTreeMap::new();
-        for member in self.troubled() {
-            let Some(error) = member.run.error() else {
-                continue;
-            };
-            if keep == Keep::LastGood && !without_last_good.contains(error) {
-                continue;
-            }
-            for name in &member.run.names {
-                errors.insert(name.clone(), error.clone());
-            }
+    /// Whether the published version of a piece is older than the assembly. If a newer one loses its last good result, the model intends that.
+    fn is_inherited(&self, piece: &Piece) -> bool {
+        match &self.always_kept {
+            Some(always_kept) => always_kept.contains(piece),
+            None => true,
         }
-        errors
     }
+}
+
+/// The errors of the failed parts whose pieces may be kept, by the names of these pieces.
+fn errors_by_name(members: &Members, keep: Keep) -> BTreeMap<Key, PartError> {
+    // An error that is passed on stays equal, so this also finds the host above a certificate that has no last good result.
+    let mut without_last_good = BTreeSet::new();
+    for member in members.with_errors() {
+        if member.run.lacks_last_good
+            && let Some(error) = member.run.error()
+        {
+            without_last_good.insert(error);
+        }
+    }
+    let mut errors = BTreeMap::new();
+    for member in members.with_errors() {
+        let Some(error) = member.run.error() else {
+            continue;
+        };
+        if keep == Keep::LastGood && !without_last_good.contains(error) {
+            continue;
+        }
+        for name in &member.run.names {
+            errors.insert(name.clone(), error.clone());
+        }
+    }
+    errors
 }

@@ -6,17 +6,47 @@
 //!
 //! The module `tracked` of the crate `portolan` has the rules and complete programs.
 
-// How the files work together:
+// # An example
 //
-// - `graph` knows the parts, and which `Run` of a part read which keys. A new model marks those runs as outdated, and names the
-//   groups that have them. No function of the user runs for that.
-// - The job of such a group runs the outdated parts (`evaluation`). A run is immutable and belongs to a range of revisions, so
-//   jobs for different models work at the same time, and no lock is held while a function runs.
-// - Apart from the last good run behind a failed one, the runs depend only on the model. The rest of the history belongs to the
-//   group: its `assembly` puts the runs of its `members` together, `holds` keeps published pieces in place of failed and denied
-//   ones, with their `siblings`, and `blame` finds the parts of these pieces. An edit that is `unrelated` to the holds leaves them as
-//   they are.
-// - Each part has a `standing` in each of its groups. `status` combines it with the answers of the nodes, and `watch` follows it.
+// The function of the group `edge` includes the part `routes`. That part reads the values of the parts `host shop` and `host mail`,
+// and adds one route configuration. Each host names its virtual host, and includes the part of its cluster. One edit moves `shop` to a
+// new cluster whose part fails, and adds a route to `mail`.
+//
+// 1. `graph` compares the models, and marks the runs of both hosts as outdated, because they have read the changed keys. `groups`
+//    reports that `edge` has these parts. No function of the user has run so far.
+// 2. The job of `edge` takes the group's `assembly`, and updates its `members`. Both hosts run, then `routes`, because their values have
+//    changed, and the new cluster, which fails. The old cluster of `shop` leaves the group. The function of the group does not run.
+// 3. `contents` replaces the resources of these parts. Its snapshot has a host `shop` that refers to a missing cluster.
+// 4. `isolation` starts a `hold_search`, which holds the virtual host `shop`. The snapshot to publish has the published version of
+//    `shop` with its old cluster, and the new version of `mail`. If the checks deny a piece of it, this step repeats.
+// 5. After the publication, each changed part gets a `part_state`: the new cluster has failed, `host shop` and `routes` wait, and
+//    `host mail` is published. `status` adds the answers of the nodes.
+//
+// # Words
+//
+// - A *run* is the immutable result of one call of a part's function. It is valid for a range of revisions, so jobs for different
+//   models work at the same time, and no lock is held while a function runs.
+// - A *member* is a part in one group. (In `Piece::member`, the word means a virtual host or a filter chain.)
+// - A *piece* is a resource, a virtual host or a filter chain. A *held* piece keeps its published version, or is left out.
+// - An *adder* is a part that adds a resource. An *owner* is a part that names a virtual host or a filter chain.
+// - A *fallback* is the hidden part behind a call of `include_last_good`.
+//
+// # Files
+//
+// The public API: `translator`, `tables`, `part`, `reader`, `edit`, `error`, `status` and `watch`.
+//
+// Shared by all groups. Apart from the last good run behind a failed one, the runs depend only on the model:
+//
+// - `rows` stores a table, and finds the changed keys. `reads` maps keys back to the runs that have read them.
+// - `graph` has the parts and the newest model. `evaluation` finds or makes a `run`. `type_set` summarizes resource types.
+// - `groups` keeps the assemblies between jobs, and passes `touched_keys` to the watches.
+//
+// For each group, with the rest of the history:
+//
+// - `assembly` is the interface for the publish loop. It consists of `group_parts` and `isolation`.
+// - `group_parts` has the `members`, their resources (`contents`), the `unpublished` ones among them, and the `piece_log` for NACKs.
+// - `isolation` has the `denials` of the checks, the pieces `inherited` from a store, and the `holds`, which outlast `unrelated` edits.
+// - `hold_search` finds the holds, with `siblings` and `private_keys`. `blame` finds the parts of the held pieces.
 
 mod assembly;
 mod blame;
@@ -26,11 +56,15 @@ mod edit;
 mod error;
 mod evaluation;
 mod graph;
+mod group_parts;
 mod groups;
+mod hold_search;
 mod holds;
 mod inherited;
+mod isolation;
 mod members;
 mod part;
+mod part_state;
 mod piece_log;
 mod private_keys;
 mod reader;
@@ -38,10 +72,12 @@ mod reads;
 mod rows;
 mod run;
 mod siblings;
-mod standing;
 mod status;
 mod tables;
+mod touched_keys;
 mod translator;
+mod type_set;
+mod unpublished;
 mod unrelated;
 mod watch;
 
@@ -54,12 +90,12 @@ pub(crate) use self::groups::Groups;
 pub(crate) use self::inherited::Keep;
 pub use self::part::Part;
 pub use self::reader::Reader;
-pub(crate) use self::run::Types;
 pub use self::status::PartStatus;
 pub use self::tables::{Table, Tables};
 pub use self::translator::Tracked;
 #[doc(hidden)]
 pub use self::translator::Tracking;
+pub(crate) use self::type_set::Types;
 pub use self::watch::PartWatch;
 
 type Map<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;

@@ -33,7 +33,7 @@ pub struct Part<T = ()> {
     declared_at: &'static Location<'static>,
 }
 
-/// The addresses of functions are not unique, so the place of the declaration stands in for them.
+/// The addresses of functions are not unique, so the place of the declaration identifies a function.
 pub(super) type FunctionId = (&'static str, &'static Location<'static>, TypeId);
 
 impl<T: PartialEq + Send + Sync + 'static> Part<T> {

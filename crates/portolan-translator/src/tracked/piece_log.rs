@@ -1,4 +1,7 @@
 //! The recent changes of a group's virtual hosts and filter chains. A NACK names neither, so the culprit is the one that changed.
+//!
+//! For example, a node ACKs a route configuration of publication 4, and NACKs that of publication 6. If the log has only the host `shop`
+//! for this resource in the publications 5 and 6, `shop` is the culprit. If it also has `mail`, the culprit is unknown.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use portolan_core::internal::lock;
 use portolan_core::well_known::{LISTENER, ROUTE};
-use portolan_core::{Generation, NoReferences, Snapshot, ValueId};
+use portolan_core::{Generation, Name, NoReferences, Snapshot, ValueId};
 use portolan_references::pieces::{Piece, Pieces};
 
 use super::Key;
@@ -30,6 +33,7 @@ struct Entries {
     /// The log has all changes after this publication.
     complete_after: Generation,
     newest: Generation,
+    /// The last results of [`PieceLog::differing`] by the ids of both snapshots, the newest first.
     comparisons: VecDeque<([ValueId; 2], Arc<BTreeSet<Piece>>)>,
 }
 
@@ -47,10 +51,16 @@ impl PieceLog {
     pub(super) fn add(&self, generation: Generation, changed: Option<Vec<Piece>>) {
         let mut log = lock(&self.entries);
         log.newest = generation;
-        let Some(changed) = changed.filter(|changed| changed.len() <= MAX_CHANGES) else {
-            return log.complete_after = generation;
+        let changed = match changed {
+            Some(changed) if changed.len() <= MAX_CHANGES => changed,
+            _ => {
+                log.complete_after = generation;
+                return;
+            }
         };
-        (log.changes).extend(changed.into_iter().map(|piece| (generation, piece)));
+        for piece in changed {
+            log.changes.push_back((generation, piece));
+        }
         while log.changes.len() > MAX_CHANGES
             && let Some((lost, _)) = log.changes.pop_front()
         {
@@ -58,34 +68,38 @@ impl PieceLog {
         }
     }
 
-    /// The member of a resource because of which a node began to reject it in this window.
+    /// The virtual host or filter chain because of which a node began to NACK a resource in this window.
     pub(super) fn culprit(&self, resource: &Key, window: Window, model: &Snapshot) -> Culprit {
         let log = lock(&self.entries);
-        let is_final = window.through <= log.newest;
-        let is_known = window
-            .after
-            .is_some_and(|after| log.complete_after <= after);
-        let is_inside = |at: &Generation| Some(*at) > window.after && *at <= window.through;
-        let changes = log.changes.iter().filter(|(at, piece)| {
-            is_known
-                && is_inside(at)
-                && (&piece.type_url, &piece.name) == (&resource.0, &resource.1)
-        });
-        let mut suspects = BTreeSet::from_iter(changes.map(|(_, piece)| piece.member.clone()));
+        // A node can answer a publication before the loop has logged it.
+        let has_last_publication = window.through <= log.newest;
+        let changed = log.changed_in(resource, window);
         drop(log);
-        // Without a change, the node has subscribed to the resource only now.
-        let after = window.after.filter(|_| !is_known || !suspects.is_empty());
+
+        let after = match &changed {
+            // Without a change, the node has subscribed to the resource only now.
+            Some(changed) if changed.is_empty() => None,
+            _ => window.after,
+        };
+        let mut suspects = changed.unwrap_or_default();
         if suspects.len() != 1 {
-            let members = entry(model, resource)
-                .map(Piece::members)
-                .unwrap_or_default();
-            suspects = members.into_iter().map(|piece| piece.member).collect();
+            // The log names no single piece, but the resource may have only one.
+            suspects.clear();
+            if let Some(resource) = entry(model, resource) {
+                suspects.extend(
+                    Piece::members(resource)
+                        .into_iter()
+                        .map(|piece| piece.member),
+                );
+            }
         }
-        let member = suspects
-            .pop_first()
-            .flatten()
-            .filter(|_| suspects.is_empty());
-        let is_final = is_final || (member.is_some() && after.is_some());
+        // A guess among several pieces would show the values of one tenant to another.
+        let member = if suspects.len() == 1 {
+            suspects.pop_first().flatten()
+        } else {
+            None
+        };
+        let is_final = has_last_publication || (member.is_some() && after.is_some());
         Culprit {
             member,
             after,
@@ -96,12 +110,10 @@ impl PieceLog {
     /// The virtual hosts and filter chains that differ between two snapshots. The status of each part needs the same comparison.
     pub(super) fn differing(&self, served: &Snapshot, model: &Snapshot) -> Arc<BTreeSet<Piece>> {
         let ids = [served.id(), model.id()];
-        if let Some((_, known)) = lock(&self.entries)
-            .comparisons
-            .iter()
-            .find(|it| it.0 == ids)
-        {
-            return Arc::clone(known);
+        for (compared, differing) in &lock(&self.entries).comparisons {
+            if *compared == ids {
+                return Arc::clone(differing);
+            }
         }
         let references = NoReferences::default();
         let change = Pieces::new(served, model, &references);
@@ -111,5 +123,24 @@ impl PieceLog {
         comparisons.truncate(MAX_COMPARISONS - 1);
         comparisons.push_front((ids, Arc::clone(&differing)));
         differing
+    }
+}
+
+impl Entries {
+    /// The names of the pieces of a resource that changed in a window, with `None` for a change outside of its virtual hosts and filter
+    /// chains. Returns `None` if the log does not reach back to the start of the window.
+    fn changed_in(&self, (url, name): &Key, window: Window) -> Option<BTreeSet<Option<Name>>> {
+        let after = window.after?;
+        if after < self.complete_after {
+            return None;
+        }
+        let mut changed = BTreeSet::new();
+        for (generation, piece) in &self.changes {
+            let is_in_window = after < *generation && *generation <= window.through;
+            if is_in_window && piece.type_url == *url && piece.name == *name {
+                changed.insert(piece.member.clone());
+            }
+        }
+        Some(changed)
     }
 }

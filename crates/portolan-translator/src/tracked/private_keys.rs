@@ -9,36 +9,40 @@ use portolan_core::well_known::SECRET;
 use portolan_core::{Resource, Snapshot, without_secrets};
 use portolan_references::pieces::Piece;
 
-use super::assembly::Assembly;
 use super::contents::entry;
+use super::group_parts::GroupParts;
 use super::holds::Holds;
 use super::key_of;
-use super::run::Types;
+use super::type_set::Types;
 
 /// The field `validation_context` of Envoy's `Secret`. Its other kinds are certificates, ticket keys and generic secrets.
 const VALIDATION_CONTEXT: u32 = 4;
 
-impl Assembly {
-    /// Holds each new or changed resource with a private key, if the function of the group has failed.
-    pub(super) fn hold_private_keys(&self, previous: Option<&Snapshot>, holds: &mut Holds) {
-        let (Some(error), Some(previous)) = (self.function_error(), previous) else {
-            return;
-        };
-        for (type_url, set) in self.contents.snapshot.sets() {
-            if Types::ENDPOINTS.contains(type_url) {
-                continue;
-            }
-            for resource in set.iter() {
-                let published = entry(previous, &key_of(resource));
-                let is_new = published.is_none_or(|published| !published.same_content(resource));
-                if is_new && has_private_key(resource) {
-                    let held = holds.pieces.entry(Piece::of(resource));
-                    held.or_insert_with(|| error.clone());
-                }
+/// Holds each new or changed resource with a private key, if the function of the group has failed.
+pub(super) fn hold_private_keys(
+    parts: &GroupParts,
+    previous: Option<&Snapshot>,
+    holds: &mut Holds,
+) {
+    let (Some(error), Some(previous)) = (parts.function_error(), previous) else {
+        return;
+    };
+    for (type_url, set) in parts.built().sets() {
+        if Types::ENDPOINTS.contains(type_url) {
+            continue;
+        }
+        for resource in set.iter() {
+            let published = entry(previous, &key_of(resource));
+            let is_new = published.is_none_or(|published| !published.same_content(resource));
+            if is_new && has_private_key(resource) {
+                holds.hold(Piece::of(resource), error);
             }
         }
-        holds.spares.retain(|_, spare| !has_private_key(spare));
     }
+    // The group never had a borrowed resource, so its key is new too.
+    holds
+        .borrowed
+        .retain(|_, resource| !has_private_key(resource));
 }
 
 fn has_private_key(resource: &Resource) -> bool {

@@ -27,7 +27,7 @@ pub(super) struct Record {
     pub(super) reads: Reads,
     pub(super) uses: Vec<Use>,
     pub(super) names: Vec<Key>,
-    pub(super) stands_in_for: Option<PartError>,
+    pub(super) fallback_cause: Option<PartError>,
     pub(super) lacks_last_good: bool,
 }
 
@@ -184,20 +184,27 @@ impl Reader {
         T: Clone + PartialEq + Send + Sync + 'static,
     {
         let run = self.read_value(self.evaluation.graph.instance(part, key))?;
-        let last_good = run.last_good.as_ref();
-        let Some(good) = last_good.filter(|good| self.has_objects_of(good)) else {
-            self.record.borrow_mut().lacks_last_good = run.error().is_some();
-            return run.value();
+        let good = match &run.last_good {
+            Some(good) if self.has_objects_of(good) => good,
+            // The part has succeeded, or it has failed and has no last good run.
+            _ => {
+                self.record.borrow_mut().lacks_last_good = run.error().is_some();
+                return run.value();
+            }
         };
-        good.resources.iter().for_each(|r| out.put_entry(r.clone()));
+        for resource in &good.resources {
+            out.put_entry(resource.clone());
+        }
         let mut record = self.record.borrow_mut();
-        let included = good.uses.iter().filter(|used| used.includes());
-        record.uses.extend(included.map(|used| Use {
-            part: Arc::clone(&used.part),
-            seen: None,
-        }));
+        // The repeated resources need the parts that the good run included. Their values are not read, because the result is fixed.
+        for used in &good.uses {
+            if used.includes() {
+                let part = Arc::clone(&used.part);
+                record.uses.push(Use { part, seen: None });
+            }
+        }
         record.names = good.names.to_vec();
-        record.stands_in_for = run.error().cloned();
+        record.fallback_cause = run.error().cloned();
         good.value()
     }
 
@@ -224,6 +231,7 @@ impl Reader {
         let row = self.evaluation.tables.rows(table).get(key);
         match row {
             Some(row) => self.record(table, scope, Arc::clone(&row.key)),
+            // A missing key has no value, so only its addition changes the result.
             None => self.record(table, Scope::Presence, key.into()),
         }
         row

@@ -1,10 +1,13 @@
 //! The keys that a run has read, and the index from keys back to runs.
+//!
+//! For example, one run has called `get` for `shop/cart`, and another one `keys` for the prefix `shop/`. A new value of `shop/cart`
+//! outdates the first run. The removal of `shop/cart` outdates both.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use super::graph::Instance;
-use super::rows::{Edit, Row};
+use super::rows::{Edit, Row, Rows};
 use super::tables::TableId;
 use super::{Map, Tables};
 
@@ -21,6 +24,7 @@ pub(super) enum Scope {
     Keys,
 }
 
+/// A table, and the way in which it is read.
 type Column = (TableId, Scope);
 
 #[derive(Default)]
@@ -52,20 +56,11 @@ impl Reads {
 
     /// Whether each read has the same result in both models. It compares pointers, because it runs under a lock.
     pub(super) fn are_equal_in(&self, a: &Tables, b: &Tables) -> bool {
-        fn identity(row: &Row) -> (&str, *const ()) {
-            (&row.key, Arc::as_ptr(&row.value).cast())
+        if self.is_volatile {
+            return false;
         }
-        let is_equal = |((table, scope), key): (Column, &Arc<str>)| {
-            let (a, b) = (a.rows(table), b.rows(table));
-            a.is(b)
-                || match scope {
-                    Scope::Value => a.get(key).map(identity) == b.get(key).map(identity),
-                    Scope::Presence => a.get(key).is_some() == b.get(key).is_some(),
-                    Scope::Entries => a.range(key).map(identity).eq(b.range(key).map(identity)),
-                    Scope::Keys => (a.range(key).map(|r| &r.key)).eq(b.range(key).map(|r| &r.key)),
-                }
-        };
-        !self.is_volatile && self.all().all(is_equal)
+        self.all()
+            .all(|((table, scope), key)| is_read_equal(scope, key, a.rows(table), b.rows(table)))
     }
 
     /// The keys whose values the function has read one by one.
@@ -77,6 +72,24 @@ impl Reads {
     fn all(&self) -> impl Iterator<Item = (Column, &Arc<str>)> {
         let columns = self.columns.iter();
         columns.flat_map(|(column, keys)| keys.iter().map(|key| (*column, key)))
+    }
+}
+
+fn is_read_equal(scope: Scope, key: &str, a: &Rows, b: &Rows) -> bool {
+    fn identity(row: &Row) -> (&str, *const ()) {
+        (&row.key, Arc::as_ptr(&row.value).cast())
+    }
+    fn row_key(row: &Row) -> &Arc<str> {
+        &row.key
+    }
+    if a.is(b) {
+        return true;
+    }
+    match scope {
+        Scope::Value => a.get(key).map(identity) == b.get(key).map(identity),
+        Scope::Presence => a.get(key).is_some() == b.get(key).is_some(),
+        Scope::Entries => a.range(key).map(identity).eq(b.range(key).map(identity)),
+        Scope::Keys => a.range(key).map(row_key).eq(b.range(key).map(row_key)),
     }
 }
 
@@ -122,12 +135,9 @@ impl Index {
             self.volatile.insert(id, Arc::clone(expiry));
         }
         for (column, key) in reads.all() {
-            let runs = self
-                .columns
-                .entry(column)
-                .or_default()
-                .entry(Arc::clone(key));
-            runs.or_default().insert(id, Arc::clone(expiry));
+            let keys = self.columns.entry(column).or_default();
+            let runs = keys.entry(Arc::clone(key)).or_default();
+            runs.insert(id, Arc::clone(expiry));
         }
     }
 
@@ -159,12 +169,15 @@ impl Index {
                 let Some(keys) = self.columns.get_mut(&(*table, *scope)) else {
                     continue;
                 };
+                // A range was read by its prefix, so each prefix of the key is looked up, down to the empty one.
                 let shortest = match scope {
                     Scope::Value | Scope::Presence => key.len(),
                     Scope::Entries | Scope::Keys => 0,
                 };
                 for read in (shortest..=key.len()).filter_map(|len| key.get(..len)) {
-                    taken.extend(keys.remove(read).into_iter().flat_map(Runs::into_values));
+                    if let Some(runs) = keys.remove(read) {
+                        taken.extend(runs.into_values());
+                    }
                 }
             }
         }

@@ -1,7 +1,6 @@
 //! The entries of one table: a sorted map whose copies share their unchanged chunks.
 
 use std::any::Any;
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use portolan_core::internal::catch_panic;
@@ -72,6 +71,7 @@ impl Rows {
     pub(super) fn insert(&mut self, key: &str, value: impl Value) {
         let present = self.get(key);
         if present.is_some_and(|row| value.equals(&*row.value)) {
+            // The chunk stays shared, so `edits_since` skips it.
             return;
         }
         let is_new = present.is_none();
@@ -79,17 +79,22 @@ impl Rows {
             key: present.map_or_else(|| key.into(), |row| Arc::clone(&row.key)),
             value: Arc::new(value),
         };
-        let (number, at) = self.first_not(|other| other < key);
+        let (mut number, mut at) = self.first_not(|other| other < key);
         let chunks = Arc::make_mut(&mut self.0);
-        let (number, at) = match chunks.last() {
-            None => return chunks.push(Arc::new(vec![row])),
-            Some(last) if number == chunks.len() => (number - 1, last.len()),
-            Some(_) => (number, at),
+        let Some(last) = chunks.last() else {
+            chunks.push(Arc::new(vec![row]));
+            return;
         };
+        if number == chunks.len() {
+            // The key is greater than all others, so it extends the last chunk.
+            number -= 1;
+            at = last.len();
+        }
         let chunk = Arc::make_mut(&mut chunks[number]);
-        match is_new {
-            true => chunk.insert(at, row),
-            false => chunk[at] = row,
+        if is_new {
+            chunk.insert(at, row);
+        } else {
+            chunk[at] = row;
         }
         if chunk.len() > MAX_CHUNK {
             let upper = chunk.split_off(MAX_CHUNK / 2);
@@ -104,9 +109,10 @@ impl Rows {
         }
         let (number, at) = self.first_not(|other| other < key);
         let chunks = Arc::make_mut(&mut self.0);
-        match chunks[number].len() {
-            1 => drop(chunks.remove(number)),
-            _ => drop(Arc::make_mut(&mut chunks[number]).remove(at)),
+        if chunks[number].len() == 1 {
+            chunks.remove(number);
+        } else {
+            Arc::make_mut(&mut chunks[number]).remove(at);
         }
     }
 
@@ -118,61 +124,89 @@ impl Rows {
     /// The keys that differ. Shared chunks cost one comparison of pointers each.
     pub(super) fn edits_since(&self, old: &Self) -> Vec<(Arc<str>, Edit)> {
         let mut edits = Vec::new();
-        let (mut old, mut new) = (Cursor(&old.0, 0), Cursor(&self.0, 0));
+        let mut old = Cursor::new(&old.0);
+        let mut new = Cursor::new(&self.0);
         loop {
-            while let (Cursor([a, after_a @ ..], 0), Cursor([b, after_b @ ..], 0)) = (old, new)
+            while let (Some(a), Some(b)) = (old.unread_chunk(), new.unread_chunk())
                 && Arc::ptr_eq(a, b)
             {
-                (old, new) = (Cursor(after_a, 0), Cursor(after_b, 0));
+                old.next_chunk();
+                new.next_chunk();
             }
-            let (order, row) = match (old.row(), new.row()) {
+            match (old.row(), new.row()) {
                 (None, None) => return edits,
-                (Some(removed), None) => (Ordering::Less, removed),
-                (None, Some(added)) => (Ordering::Greater, added),
-                (Some(a), Some(b)) => {
-                    let order = a.key.cmp(&b.key);
-                    let is_same = || Arc::ptr_eq(&a.value, &b.value) || a.value.equals(&*b.value);
-                    if order.is_eq() && !is_same() {
+                (Some(a), Some(b)) if a.key == b.key => {
+                    let is_same = Arc::ptr_eq(&a.value, &b.value) || a.value.equals(&*b.value);
+                    if !is_same {
                         edits.push((Arc::clone(&a.key), Edit::Changed));
                     }
-                    (order, if order.is_lt() { a } else { b })
+                    old.next_row();
+                    new.next_row();
                 }
-            };
-            if order.is_ne() {
-                edits.push((Arc::clone(&row.key), Edit::AddedOrRemoved));
-            }
-            if order.is_le() {
-                old.advance();
-            }
-            if order.is_ge() {
-                new.advance();
+                // Both sides are sorted, so the other side lacks the smaller key.
+                (Some(removed), Some(next)) if removed.key < next.key => {
+                    edits.push((Arc::clone(&removed.key), Edit::AddedOrRemoved));
+                    old.next_row();
+                }
+                (Some(removed), None) => {
+                    edits.push((Arc::clone(&removed.key), Edit::AddedOrRemoved));
+                    old.next_row();
+                }
+                (_, Some(added)) => {
+                    edits.push((Arc::clone(&added.key), Edit::AddedOrRemoved));
+                    new.next_row();
+                }
             }
         }
     }
 
     /// The chunk and the position of the first row for which `is_before` is false, or the number of chunks and 0.
     fn first_not(&self, is_before: impl Fn(&str) -> bool) -> (usize, usize) {
-        let ends_before = |chunk: &Chunk| chunk.last().is_some_and(|row| is_before(&row.key));
-        let number = self.0.partition_point(ends_before);
-        let within = |chunk: &Chunk| chunk.partition_point(|row| is_before(&row.key));
-        (number, self.0.get(number).map_or(0, within))
+        let chunks = &self.0;
+        let number =
+            chunks.partition_point(|chunk| chunk.last().is_some_and(|row| is_before(&row.key)));
+        match chunks.get(number) {
+            Some(chunk) => (number, chunk.partition_point(|row| is_before(&row.key))),
+            None => (number, 0),
+        }
     }
 }
 
-/// The remaining chunks, and a position in the first one.
-#[derive(Clone, Copy)]
-struct Cursor<'a>(&'a [Chunk], usize);
+/// A position in the rows of a table.
+struct Cursor<'a> {
+    /// The remaining chunks.
+    chunks: &'a [Chunk],
+    /// The position in the first chunk.
+    at: usize,
+}
 
 impl<'a> Cursor<'a> {
-    fn row(self) -> Option<&'a Row> {
-        Some(&self.0.first()?[self.1])
+    fn new(chunks: &'a [Chunk]) -> Self {
+        Self { chunks, at: 0 }
     }
 
-    fn advance(&mut self) {
-        self.1 += 1;
-        if self.1 == self.0[0].len() {
-            *self = Self(&self.0[1..], 0);
+    fn row(&self) -> Option<&'a Row> {
+        Some(&self.chunks.first()?[self.at])
+    }
+
+    /// The present chunk, if the cursor is at its start.
+    fn unread_chunk(&self) -> Option<&'a Chunk> {
+        if self.at == 0 {
+            self.chunks.first()
+        } else {
+            None
         }
+    }
+
+    fn next_row(&mut self) {
+        self.at += 1;
+        if self.at == self.chunks[0].len() {
+            self.next_chunk();
+        }
+    }
+
+    fn next_chunk(&mut self) {
+        *self = Self::new(&self.chunks[1..]);
     }
 }
 

@@ -1,27 +1,22 @@
 //! The result of one call of a function.
 
-use std::ops::BitOr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
-use portolan_core::well_known::{
-    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, LOCALITY_ENDPOINT, ROUTE, RUNTIME,
-    SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
-};
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
-use portolan_references::pieces::DECIDING;
 
 use super::graph::{Graph, Instance};
 use super::reads::{Expiry, Reads};
 use super::rows::{Value, downcast};
+use super::type_set::Types;
 use super::{Key, PartError};
-use crate::endpoint_loss::ENDPOINT_LIST;
 
 /// Immutable, and owned by the groups that use it. It keeps the parts that it includes alive, but not their runs. Parts can
 /// therefore include each other without a leak.
 pub(super) struct Run {
     pub(super) part: Arc<Instance>,
     pub(super) graph: Arc<Graph>,
+
     /// The revision of the model that the function has read.
     pub(super) made_at: u64,
     /// The revision from which the index has watched the reads. It is later than `made_at` if a model arrived during the call.
@@ -32,24 +27,27 @@ pub(super) struct Run {
     pub(super) reads: Reads,
     /// In the order of the calls. A failed run has only the parts whose values it has read.
     pub(super) uses: Box<[Use]>,
+
     pub(super) outcome: Arc<Outcome>,
     /// Sorted by type and name. Empty after a failure.
     pub(super) resources: Box<[Resource]>,
+    /// The types of `resources`.
     pub(super) types: Types,
     /// The labels and the coverage, if the function of a group has set any.
     pub(super) settings: Option<Snapshot>,
     /// The virtual hosts and filter chains that the function has named, each with the type of the resource around it.
     pub(super) names: Box<[Key]>,
-    /// The error of the part whose last good run this one repeats.
-    pub(super) stands_in_for: Option<Box<PartError>>,
-    /// Whether the run is a call of `include_last_good` that has returned the error of its part.
+
+    /// For a fallback that repeats the last good run of its part: the error of that part.
+    pub(super) fallback_cause: Option<Box<PartError>>,
+    /// Whether the run is a fallback that has returned the error of its part.
     pub(super) lacks_last_good: bool,
     /// After a failure, the last good run if its objects still exist.
     pub(super) last_good: Option<Arc<Self>>,
-    /// After a failure, the last good run if it can stand in by itself, for groups that never had the part.
-    pub(super) spare: Option<Arc<Self>>,
-    /// Set when a group has published a snapshot that holds this run back: the run that it has instead, if any.
-    pub(super) instead: OnceLock<Option<Arc<Self>>>,
+    /// After a failure, the last good run if a group that never had the part can safely take its resources.
+    pub(super) for_new_groups: Option<Arc<Self>>,
+    /// Set when a group has published a snapshot that holds this run back: the run that the group has instead, if any.
+    pub(super) published_instead: OnceLock<Option<Arc<Self>>>,
 }
 
 /// A call of `include` or `include_value`.
@@ -59,11 +57,16 @@ pub(super) struct Use {
     pub(super) seen: Option<Arc<Outcome>>,
 }
 
+/// The value or the error of a function.
 pub(super) struct Outcome(pub(super) Result<Box<dyn Value>, PartError>);
 
 impl Run {
     pub(super) fn error(&self) -> Option<&PartError> {
         self.outcome.0.as_ref().err()
+    }
+
+    pub(super) fn has_error_or_repeats_last_good(&self) -> bool {
+        self.error().is_some() || self.fallback_cause.is_some()
     }
 
     pub(super) fn value<T: Clone + 'static>(&self) -> Result<T, PartError> {
@@ -75,7 +78,10 @@ impl Run {
 
     /// The names of its virtual hosts for the type of route configurations, and of its filter chains for that of listeners.
     pub(super) fn names_in<'a>(&'a self, url: &'a TypeUrl) -> impl Iterator<Item = &'a Name> {
-        let names = self.names.iter().filter(move |(of, _)| of == url);
+        let names = self
+            .names
+            .iter()
+            .filter(move |(name_url, _)| name_url == url);
         names.map(|(_, name)| name)
     }
 
@@ -93,12 +99,14 @@ impl Run {
         uses.filter_map(|used| Some((&used.part, used.seen.as_ref()?)))
     }
 
+    /// Whether both runs have an equal outcome and equal resources.
     pub(super) fn has_result_of(&self, other: &Self) -> bool {
         self.outcome.equals(&other.outcome)
             && self.resources.len() == other.resources.len()
             && self.resources.iter().all(|resource| other.has(resource))
     }
 
+    /// Whether the run has this resource with the same content.
     pub(super) fn has(&self, resource: &Resource) -> bool {
         let place = (resource.type_url(), resource.name());
         let resources = &self.resources;
@@ -122,67 +130,18 @@ impl Use {
 
 impl Outcome {
     pub(super) fn equals(&self, other: &Self) -> bool {
-        std::ptr::eq(self, other)
-            || match (&self.0, &other.0) {
-                (Ok(a), Ok(b)) => (**a).equals(&**b),
-                (Err(a), Err(b)) => a == b,
-                _ => false,
-            }
+        if std::ptr::eq(self, other) {
+            return true;
+        }
+        match (&self.0, &other.0) {
+            (Ok(a), Ok(b)) => (**a).equals(&**b),
+            (Err(a), Err(b)) => a == b,
+            _ => false,
+        }
     }
 }
 
 /// Whether two resources with the same name are interchangeable.
 pub(super) fn is_same(a: &Resource, b: &Resource) -> bool {
     a.same_content(b) && a.ttl() == b.ttl()
-}
-
-/// A set of resource types. All types that the library does not know count as one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Types(u16);
-
-/// The constants of [`Types`] depend on this order.
-static KNOWN: [TypeUrl; 12] = [
-    ENDPOINT,
-    LOCALITY_ENDPOINT,
-    ENDPOINT_LIST,
-    SECRET,
-    CLUSTER,
-    RUNTIME,
-    LISTENER,
-    FILTER_CHAIN,
-    SCOPED_ROUTE,
-    ROUTE,
-    VIRTUAL_HOST,
-    EXTENSION_CONFIG,
-];
-
-impl Types {
-    pub(super) const ENDPOINTS: Self = Self(0b111);
-    pub(super) const ENDPOINTS_AND_SECRETS: Self = Self(0b1111);
-
-    pub(crate) fn of(type_url: &TypeUrl) -> Self {
-        let known = KNOWN.iter().position(|known| known == type_url);
-        Self(1 << known.unwrap_or(KNOWN.len()))
-    }
-
-    /// Whether one of the types decides about a request before it reaches a cluster.
-    pub(super) fn decides(self) -> bool {
-        DECIDING.iter().any(|url| self.contains(url))
-    }
-
-    pub(crate) fn contains(self, type_url: &TypeUrl) -> bool {
-        self.intersects(Self::of(type_url))
-    }
-
-    pub(super) fn intersects(self, other: Self) -> bool {
-        self.0 & other.0 != 0
-    }
-}
-
-impl BitOr for Types {
-    type Output = Self;
-
-    fn bitor(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
 }

@@ -1,121 +1,177 @@
-//! Finds the virtual hosts and filter chains that one part names. They wait together.
+//! Finds *siblings*: the virtual hosts and filter chains that one part names. They wait together.
 //!
 //! No request passes two of them, so no reference connects them. But half of such a change can redirect to a filter chain that was left
 //! out, or serve a domain over HTTPS that a check has denied for HTTP.
+//!
+//! For example, the host `shop` gets a certificate. Its part turns the virtual host into a redirect, and adds a filter chain. If the
+//! filter chain waits, the virtual host keeps its routes.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::Snapshot;
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_references::pieces::{Piece, PieceChange, Pieces};
 
-use super::assembly::Assembly;
 use super::contents::entry;
 use super::graph::InstanceId;
+use super::group_parts::GroupParts;
 use super::members::Member;
 use super::{Key, key_of};
 
+/// The pieces that wait, each with its seed: the held piece that is the cause. A whole resource covers the pieces in it.
+pub(super) type Waiting = BTreeMap<Piece, Piece>;
+
 pub(super) struct Siblings<'a> {
+    parts: &'a GroupParts,
     next: &'a Snapshot,
-    /// The changed virtual hosts and filter chains, each with the part that names it. A name of several parts connects nothing, because
-    /// they can belong to different tenants.
+    is_first_snapshot: bool,
+    /// The changed virtual hosts and filter chains, each with the only part that names it.
     owners: BTreeMap<Piece, Option<InstanceId>>,
-    /// A first snapshot has no working version to protect, so a resource that is left out as a whole takes no other pieces with it.
-    is_first: bool,
 }
 
-impl Assembly {
-    pub(super) fn siblings<'a>(
-        &self,
+impl<'a> Siblings<'a> {
+    pub(super) fn new(
+        parts: &'a GroupParts,
         change: &Pieces<'_>,
         next: &'a Snapshot,
-        is_first: bool,
-    ) -> Siblings<'a> {
-        let urls = [ROUTE, LISTENER].into_iter();
-        let urls = urls.filter(|_| self.log.has_names());
-        let mut changed = Vec::from_iter(urls.flat_map(|url| change.changed(&url)));
-        changed.retain(|(piece, _)| piece.member.is_some());
-        let resources = BTreeSet::from_iter(changed.iter().map(|(piece, _)| piece.key()));
-        let mut named = BTreeMap::<_, BTreeSet<_>>::new();
-        for (key, adder) in self.adders(&resources) {
-            for (name, parts) in self.owners(adder, &key.0) {
-                let piece = Piece::whole(&key.0, key.1.clone()).with_member(name);
-                (named.entry(piece).or_default()).extend(parts.into_iter().map(Member::id));
-            }
-        }
-        // No function may read the part of a removed piece any more, and its resource may have no adder.
-        let by_name = std::cell::LazyCell::new(|| self.parts_by_name());
-        let owners = changed.into_iter().map(|(piece, how)| {
-            let name = piece.member.clone().filter(|_| how == PieceChange::Removed);
-            let former = || by_name.get(&(piece.type_url.clone(), name?));
-            let parts = named.get(&piece).or_else(former);
-            let only = parts.filter(|it| it.len() == 1).and_then(BTreeSet::first);
-            (piece, only.copied())
-        });
-        Siblings {
+        is_first_snapshot: bool,
+    ) -> Self {
+        let owners = if parts.log.has_names() {
+            owners_of_changes(parts, change)
+        } else {
+            BTreeMap::new()
+        };
+        Self {
+            parts,
             next,
-            owners: owners.collect(),
-            is_first,
+            is_first_snapshot,
+            owners,
         }
     }
 
-    /// The parts that name each piece, or else those whose published runs did.
-    fn parts_by_name(&self) -> BTreeMap<Key, BTreeSet<InstanceId>> {
-        let (mut present, mut former) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeMap::new());
-        for member in self.members.iter().filter(|it| it.contribution().is_some()) {
-            let published = self.published(member.id());
-            for (run, parts) in [(Some(&member.run), &mut present), (published, &mut former)] {
-                for name in run.into_iter().flat_map(|run| run.names.iter()) {
-                    parts.entry(name.clone()).or_default().insert(member.id());
-                }
-            }
-        }
-        former.append(&mut present);
-        former
-    }
-
-    /// The resources in which the named pieces of these parts can be.
-    pub(super) fn resources_around(
-        &self,
-        parts: impl IntoIterator<Item = InstanceId>,
-    ) -> impl Iterator<Item = Key> {
-        let above = self.members.closure(parts, Member::readers).into_iter();
-        let resources = above.flat_map(|member| member.run.resources.iter().map(key_of));
-        resources.filter(|(url, _)| *url == ROUTE || *url == LISTENER)
-    }
-}
-
-impl Siblings<'_> {
-    /// The parts with a changed piece among `waiting`, each with the seed of this piece.
-    pub(super) fn parts(&self, waiting: &BTreeMap<Piece, Piece>) -> BTreeMap<InstanceId, Piece> {
-        let mut parts = BTreeMap::new();
-        for (piece, owner) in &self.owners {
-            // The resource of a failed part is missing, so all its members only seem to change.
-            let counts = !self.is_first && entry(self.next, &piece.key()).is_some();
-            let of_resource = || waiting.get(&piece.resource()).filter(|_| counts);
-            if let Some((owner, seed)) = owner.zip(waiting.get(piece).or_else(of_resource)) {
-                parts.entry(owner).or_insert_with(|| seed.clone());
-            }
-        }
-        parts
-    }
-
-    /// The changed pieces of these [parts](Self::parts) that do not wait yet, each with the seed of its part.
-    pub(super) fn missing(&self, waiting: &BTreeMap<Piece, Piece>) -> Vec<(Piece, Piece)> {
-        let parts = self.parts(waiting);
-        let (mut missing, mut leaving) = (Vec::new(), BTreeSet::new());
+    /// The changed pieces that do not wait yet although a sibling does, each with the seed of that sibling.
+    pub(super) fn not_yet_waiting(&self, waiting: &Waiting) -> Vec<(Piece, Piece)> {
+        let waiting_owners = self.waiting_owners(waiting);
+        let mut siblings = Vec::new();
+        let mut must_be_removed = BTreeSet::new();
         for (piece, owner) in &self.owners {
             if waiting.contains_key(piece) || waiting.contains_key(&piece.resource()) {
                 continue;
             }
-            match owner.and_then(|owner| parts.get(&owner)) {
-                Some(seed) => missing.push((piece.clone(), seed.clone())),
-                // A removed resource can only be kept whole, which would also keep this member of another part.
-                None if entry(self.next, &piece.key()).is_none() => _ = leaving.insert(piece.key()),
-                None => {}
+            if let Some(owner) = owner
+                && let Some(seed) = waiting_owners.get(owner)
+            {
+                siblings.push((piece.clone(), seed.clone()));
+            } else if entry(self.next, &piece.key()).is_none() {
+                // A removed resource can only be kept whole. That would also keep this piece, for example of a deleted host.
+                must_be_removed.insert(piece.key());
             }
         }
-        missing.retain(|(piece, _)| !leaving.contains(&piece.key()));
-        missing
+        siblings.retain(|(piece, _)| !must_be_removed.contains(&piece.key()));
+        siblings
     }
+
+    /// The route configurations and listeners in which a further change could be a sibling of a waiting piece.
+    pub(super) fn resources_of_waiting_owners(&self, waiting: &Waiting) -> Vec<Key> {
+        let owners = self.waiting_owners(waiting).into_keys();
+        let mut keys = Vec::new();
+        for member in self.parts.members.reachable(owners, Member::readers) {
+            for resource in &member.run.resources {
+                if *resource.type_url() == ROUTE || *resource.type_url() == LISTENER {
+                    keys.push(key_of(resource));
+                }
+            }
+        }
+        keys
+    }
+
+    /// The parts with a changed piece that waits, each with the seed of its first such piece.
+    fn waiting_owners(&self, waiting: &Waiting) -> BTreeMap<InstanceId, Piece> {
+        let mut owners = BTreeMap::new();
+        for (piece, owner) in &self.owners {
+            if let Some(owner) = owner
+                && let Some(seed) = self.seed_of(piece, waiting)
+            {
+                owners.entry(*owner).or_insert_with(|| seed.clone());
+            }
+        }
+        owners
+    }
+
+    /// The seed of a changed piece that waits by itself or with its whole resource. `None` if the piece holds no sibling.
+    fn seed_of<'w>(&self, piece: &Piece, waiting: &'w Waiting) -> Option<&'w Piece> {
+        if let Some(seed) = waiting.get(piece) {
+            return Some(seed);
+        }
+        if self.is_first_snapshot {
+            // All pieces are new, and none has a working version to protect. A resource that is left out as a whole would otherwise
+            // take all its hosts out of the other resources too.
+            return None;
+        }
+        // The resource of a failed part is missing, so the pieces in it only seem to change.
+        entry(self.next, &piece.key())?;
+        waiting.get(&piece.resource())
+    }
+}
+
+fn owners_of_changes(
+    parts: &GroupParts,
+    change: &Pieces<'_>,
+) -> BTreeMap<Piece, Option<InstanceId>> {
+    let mut changed = change.changed(&ROUTE);
+    changed.extend(change.changed(&LISTENER));
+    changed.retain(|(piece, _)| piece.member.is_some());
+
+    let resources = BTreeSet::from_iter(changed.iter().map(|(piece, _)| piece.key()));
+    let mut by_piece = BTreeMap::<_, BTreeSet<_>>::new();
+    for ((url, resource), adder) in parts.adders(&resources) {
+        for (name, members) in parts.owners(adder, &url) {
+            let piece = Piece::whole(&url, resource.clone()).with_member(name);
+            let ids = members.into_iter().map(Member::id);
+            by_piece.entry(piece).or_default().extend(ids);
+        }
+    }
+
+    let by_name = LazyCell::new(|| parts_by_name(parts));
+    let mut owners = BTreeMap::new();
+    for (piece, how) in changed {
+        let mut candidates = by_piece.get(&piece);
+        // No function may read the part of a removed piece any more, and no part may add its resource. Only the name is left.
+        if candidates.is_none()
+            && how == PieceChange::Removed
+            && let Some(name) = &piece.member
+        {
+            candidates = by_name.get(&(piece.type_url.clone(), name.clone()));
+        }
+        let owner = match candidates {
+            Some(candidates) if candidates.len() == 1 => candidates.first().copied(),
+            // A name of several parts connects nothing, because they can belong to different tenants.
+            _ => None,
+        };
+        owners.insert(piece, owner);
+    }
+    owners
+}
+
+/// The parts that name each piece, or else those whose published runs did.
+fn parts_by_name(parts: &GroupParts) -> BTreeMap<Key, BTreeSet<InstanceId>> {
+    let mut present = BTreeMap::<_, BTreeSet<_>>::new();
+    let mut former = BTreeMap::<_, BTreeSet<_>>::new();
+    for member in parts.members.iter() {
+        let Some(run) = member.included_run() else {
+            continue;
+        };
+        for name in &run.names {
+            present.entry(name.clone()).or_default().insert(member.id());
+        }
+        if let Some(published) = parts.unpublished.published_run(member.id()) {
+            for name in &published.names {
+                former.entry(name.clone()).or_default().insert(member.id());
+            }
+        }
+    }
+    // For a name in both maps, `append` keeps the present parts.
+    former.append(&mut present);
+    former
 }

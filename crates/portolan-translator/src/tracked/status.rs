@@ -1,4 +1,7 @@
-//! The way from a part to the answers of the nodes.
+//! Combines the state of a part in each group with the answers of the nodes.
+//!
+//! For each group, a failed or held part yields its error or its reason. A published part yields a [`Subject`]: its resources, and the
+//! pieces that its value is in. The delivery tracker counts the nodes that have ACKed or NACKed these.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,10 +13,11 @@ use portolan_references::pieces::Piece;
 
 use super::contents::entry;
 use super::part::FunctionId;
+use super::part_state::{HoldCause, PartState, Stage};
 use super::piece_log::PieceLog;
-use super::run::Types;
-use super::standing::{Stage, Standing};
-use super::{Groups, Key, Part, PartError, Tables};
+use super::touched_keys::Cover;
+use super::type_set::Types;
+use super::{Groups, Key, Part, PartError, Tables, key_of};
 use crate::delivery_tracker::{Culprit, Evidence, Subject, Window};
 use crate::{DeliveryTracker, Publisher, Rejection};
 
@@ -99,7 +103,7 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
     }
 
     fn status_of(&self, function: FunctionId, key: &str, cover: Cover) -> PartStatus {
-        let Some((groups, stages)) = self.board.tracked().zip(self.stages()) else {
+        let (Some(groups), Some(stages)) = (self.board.tracked(), self.stages()) else {
             return PartStatus::default();
         };
         let sources = StatusSources {
@@ -111,13 +115,6 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
     }
 }
 
-/// The parts that a status covers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cover {
-    Part,
-    Includes,
-}
-
 pub(super) struct StatusSources<'a, G: GroupKey> {
     pub(super) groups: &'a Groups<G>,
     pub(super) cache: &'a dyn SnapshotWriter<G>,
@@ -127,20 +124,22 @@ pub(super) struct StatusSources<'a, G: GroupKey> {
 impl<G: GroupKey> StatusSources<'_, G> {
     pub(super) fn status(&self, function: FunctionId, key: &str, cover: Cover) -> PartStatus {
         let mut status = PartStatus::default();
-        let function = self.groups.graph.find(function);
-        let Some(part) = function.and_then(|function| function.find(key)) else {
+        let Some(function) = self.groups.graph.find(function) else {
+            return status;
+        };
+        let Some(part) = function.find(key) else {
             return status;
         };
         // The same state must give the same examples of errors, or a caller would keep rewriting its object.
-        let standings = BTreeMap::from_iter(lock(&part.groups).clone());
-        for (number, standing) in standings {
+        let states = BTreeMap::from_iter(lock(&part.states).clone());
+        for (number, state) in states {
             let Some((group, log)) = self.groups.group(number) else {
                 continue;
             };
             status.groups += 1;
             let covered = match cover {
-                Cover::Part => vec![standing],
-                Cover::Includes => standing.with_parts_below(number),
+                Cover::Part => vec![state],
+                Cover::Includes => state.with_parts_below(number),
             };
             let subjects = subjects(&covered, number, &mut status);
             let model = self.cache.get(&group).unwrap_or_else(Snapshot::empty);
@@ -150,7 +149,9 @@ impl<G: GroupKey> StatusSources<'_, G> {
                 log: &log,
                 lacking: BTreeSet::new(),
             };
-            if let Some(withheld) = subjects.as_ref().and_then(|_| self.cache.withheld(&group)) {
+            if subjects.is_some()
+                && let Some(withheld) = self.cache.withheld(&group)
+            {
                 result.note_withheld(withheld, &mut status);
             }
             if let Some(tracker) = self.tracker {
@@ -161,47 +162,69 @@ impl<G: GroupKey> StatusSources<'_, G> {
     }
 }
 
-/// Adds the errors and reasons to the status. Returns the results if all are published.
+/// Adds the first error and the first reason to the status. Returns the results if all are published.
+///
+/// `covered` starts with the part whose status is requested.
 fn subjects<'a>(
-    covered: &'a [Standing],
-    number: u64,
+    covered: &'a [PartState],
+    assembly: u64,
     status: &mut PartStatus,
 ) -> Option<Vec<Subject<'a>>> {
-    let (mut subjects, mut is_published) = (Vec::new(), true);
-    for (at, standing) in covered.iter().enumerate() {
+    let mut subjects = Vec::new();
+    let mut are_all_published = true;
+    for (at, state) in covered.iter().enumerate() {
+        if let Some(error) = error_of(state) {
+            status.error.get_or_insert_with(|| error.clone());
+            are_all_published = false;
+            continue;
+        }
         // The value of a part below matters only as far as it is in the result of a part above.
-        let matters = at == 0 || !standing.run.resources.is_empty();
-        let cause = match (standing.run.error(), &standing.stage) {
-            (Some(error), _) => Err(error.clone()),
-            (None, Stage::Held(held)) if matters || held.cause.is_err() => held.cause.clone(),
-            _ if !matters => continue,
-            (None, Stage::Unused) => Ok("the function that reads its value has failed".into()),
-            (None, Stage::Waiting | Stage::Held(_)) => {
-                is_published = false;
-                continue;
-            }
-            (None, Stage::Published(since)) => {
-                let (consumers, places) = match at {
-                    0 => (standing.consumers, standing.places(number, *since)),
-                    _ => (Types::default(), Some(Vec::new())),
+        let is_requested_part = at == 0;
+        if !is_requested_part && state.run.resources.is_empty() {
+            continue;
+        }
+        match &state.stage {
+            Stage::Published(since) => {
+                let (consumers, places) = if is_requested_part {
+                    (state.consumers, state.places(assembly, *since))
+                } else {
+                    (Types::default(), Some(Vec::new()))
                 };
-                let resources = &standing.run.resources;
                 subjects.push(Subject {
                     since: *since,
-                    resources,
+                    resources: &state.run.resources,
                     consumers,
                     places,
                 });
-                continue;
             }
-        };
-        is_published = false;
-        match cause {
-            Ok(reason) => _ = status.withheld.get_or_insert(reason),
-            Err(error) => _ = status.error.get_or_insert(error),
+            Stage::Held(held) => {
+                if let HoldCause::Waits(reason) = &held.cause {
+                    status.withheld.get_or_insert_with(|| Arc::clone(reason));
+                }
+                are_all_published = false;
+            }
+            Stage::Unused => {
+                let reason = "the function that reads its value has failed";
+                status.withheld.get_or_insert_with(|| reason.into());
+                are_all_published = false;
+            }
+            Stage::Waiting => are_all_published = false,
         }
     }
-    is_published.then_some(subjects)
+    are_all_published.then_some(subjects)
+}
+
+/// The error of the function, or else the finding for a piece of the part.
+fn error_of(state: &PartState) -> Option<&PartError> {
+    if let Some(error) = state.run.error() {
+        return Some(error);
+    }
+    if let Stage::Held(held) = &state.stage
+        && let HoldCause::Failed(error) = &held.cause
+    {
+        return Some(error);
+    }
+    None
 }
 
 /// The results of a status in one group.
@@ -214,43 +237,83 @@ struct PublishedResult<'a> {
 }
 
 impl PublishedResult<'_> {
+    /// Finds the nodes that lack a result because of a rollback, a rollout or a quarantine, and adds the reason to the status.
     fn note_withheld(&mut self, withheld: Withheld, status: &mut PartStatus) {
-        let lacking = withheld
-            .nodes
-            .into_iter()
-            .filter(|(_, served)| !self.is_in(served));
-        self.lacking = lacking.map(|(node, _)| node).collect();
-        if self.lacking.is_empty() {
+        for (node, served) in withheld.nodes {
+            if !self.is_in(&served) {
+                self.lacking.insert(node);
+            }
+        }
+        if self.lacking.is_empty() || status.withheld.is_some() {
             return;
         }
-        let places = || {
-            self.subjects
-                .iter()
-                .flat_map(|it| it.places.iter().flatten())
-        };
-        let own = self
-            .subjects
-            .iter()
-            .flat_map(|it| it.resources)
-            .map(Piece::of);
-        let own = Vec::from_iter(own.chain(places().map(|place| place.piece.clone())));
-        let is_named = places().any(|place| place.piece.member.is_some());
-        let is_own = |piece: &Piece| {
-            let is_in = |it: &Piece| it.member.is_none() && it.key() == piece.key();
-            own.iter().any(|it| it == piece || is_in(it))
-        };
-        let (mut reason, mut is_quarantine) = (None, false);
+        let own_pieces = self.pieces();
+        let mut is_foreign_quarantine = false;
         for (url, name, member, text) in withheld.quarantined {
-            let mut piece = Piece::whole(&url, name);
-            piece.member = member;
-            is_quarantine |= text == withheld.reason;
-            reason = reason.or_else(|| is_own(&piece).then_some(text));
+            let mut quarantined = Piece::whole(&url, name);
+            quarantined.member = member;
+            if own_pieces.contains(&quarantined) || own_pieces.contains(&quarantined.resource()) {
+                status.withheld = Some(text.into());
+                return;
+            }
+            is_foreign_quarantine |= text == withheld.reason;
         }
-        let reason = reason.unwrap_or_else(|| match is_quarantine && is_named {
-            true => "it must wait for the end of another part's quarantine".to_owned(),
-            false => withheld.reason,
-        });
-        status.withheld.get_or_insert_with(|| reason.into());
+        // A tenant reads the status of a named piece, and the text of a quarantine can quote the NACK of another tenant's piece.
+        let is_named = own_pieces.iter().any(|piece| piece.member.is_some());
+        status.withheld = if is_foreign_quarantine && is_named {
+            Some("it must wait for the end of another part's quarantine".into())
+        } else {
+            Some(withheld.reason.into())
+        };
+    }
+
+    /// The resources of the results, and the pieces that their values are in.
+    fn pieces(&self) -> Vec<Piece> {
+        let mut pieces = Vec::new();
+        for subject in self.subjects {
+            pieces.extend(subject.resources.iter().map(Piece::of));
+            for place in subject.places.iter().flatten() {
+                pieces.push(place.piece.clone());
+            }
+        }
+        pieces
+    }
+
+    fn is_subject_in(&self, subject: &Subject<'_>, served: &Snapshot) -> bool {
+        if !subject
+            .resources
+            .iter()
+            .all(|own| has_resource(served, own))
+        {
+            return false;
+        }
+        if let Some(places) = &subject.places {
+            return places
+                .iter()
+                .all(|place| self.is_piece_in(&place.piece, served));
+        }
+        // Without places, each difference in a type that the value can be in counts.
+        for (url, set) in self.model.sets() {
+            if subject.consumers.contains(url)
+                && !served
+                    .set(url)
+                    .is_some_and(|theirs| theirs.same_content(set))
+            {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether `served` has the model's version of a piece.
+    fn is_piece_in(&self, piece: &Piece, served: &Snapshot) -> bool {
+        if let Some(resource) = entry(self.model, &piece.key())
+            && has_resource(served, resource)
+        {
+            return true;
+        }
+        // The resource can differ only in the virtual hosts or filter chains of other parts.
+        piece.member.is_some() && !self.log.differing(served, self.model).contains(piece)
     }
 }
 
@@ -264,31 +327,15 @@ impl Evidence for PublishedResult<'_> {
     }
 
     fn is_in(&self, served: &Snapshot) -> bool {
-        let is_served = |key: &Key, ours: Option<&Resource>| {
-            let theirs = entry(served, key).zip(ours);
-            theirs.is_some_and(|(theirs, ours)| theirs.same_content(ours))
-        };
-        let has_piece = |piece: &Piece| {
-            is_served(&piece.key(), entry(self.model, &piece.key()))
-                || (piece.member.is_some()
-                    && !self.log.differing(served, self.model).contains(piece))
-        };
-        // Without places, each difference in a type that the value can be in counts.
-        let has_types = |consumers: Types| {
-            let mut sets = self.model.sets().filter(|(url, _)| consumers.contains(url));
-            sets.all(|(url, set)| served.set(url).is_some_and(|it| it.same_content(set)))
-        };
-        self.subjects.iter().all(|subject| {
-            let mut own = subject.resources.iter();
-            own.all(|own| is_served(&Piece::of(own).key(), Some(own)))
-                && match &subject.places {
-                    Some(places) => places.iter().all(|place| has_piece(&place.piece)),
-                    None => has_types(subject.consumers),
-                }
-        })
+        let mut subjects = self.subjects.iter();
+        subjects.all(|subject| self.is_subject_in(subject, served))
     }
 
     fn culprit(&self, resource: &Key, window: Window) -> Culprit {
         self.log.culprit(resource, window, self.model)
     }
+}
+
+fn has_resource(served: &Snapshot, resource: &Resource) -> bool {
+    entry(served, &key_of(resource)).is_some_and(|theirs| theirs.same_content(resource))
 }

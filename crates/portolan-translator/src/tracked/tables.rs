@@ -104,7 +104,9 @@ impl Tables {
             removed.remove(key.as_ref());
             rows.insert(key.as_ref(), value);
         }
-        removed.into_iter().for_each(|key| rows.remove(key));
+        for key in removed {
+            rows.remove(key);
+        }
     }
 
     /// Replaces a table by that of another model, at a cost that does not depend on its size. Use it to combine model sources that fill
@@ -152,10 +154,13 @@ impl Tables {
     pub(super) fn edits_since(&self, old: &Self) -> Vec<(TableId, Arc<str>, Edit)> {
         let mut edits = Vec::new();
         for &table in BTreeSet::from_iter(self.0.keys().chain(old.0.keys())) {
-            let (old, new) = (old.rows(table), self.rows(table));
-            if !new.is(old) {
-                let of_table = new.edits_since(old).into_iter();
-                edits.extend(of_table.map(|(key, edit)| (table, key, edit)));
+            let old_rows = old.rows(table);
+            let new_rows = self.rows(table);
+            if new_rows.is(old_rows) {
+                continue;
+            }
+            for (key, edit) in new_rows.edits_since(old_rows) {
+                edits.push((table, key, edit));
             }
         }
         edits

@@ -57,10 +57,8 @@ impl<G: GroupKey> Translator<Tables, G> for Tracked<G> {
         group: &G,
         out: &mut SnapshotBuilder,
     ) -> Result<(), BoxError> {
-        let (groups, revision) = (
-            Groups::new(&self.root, &self.settings),
-            Revision::NONE.next(),
-        );
+        let groups = Groups::new(&self.root, &self.settings);
+        let revision = Revision::NONE.next();
         groups.advance(model, revision);
         let mut assembly = groups.update(model, revision, group, || group_name(group))?;
         if assembly.function_error().is_some_and(PartError::ends_group) {
@@ -71,7 +69,7 @@ impl<G: GroupKey> Translator<Tables, G> for Tracked<G> {
         if let Some(failure) = assembly.failures().into_iter().next() {
             return Err(failure.into());
         }
-        if let Some(settings) = assembly.root_run().and_then(|root| root.settings.as_ref()) {
+        if let Some(settings) = assembly.settings() {
             out.copy_settings(settings);
         }
         for entry in snapshot.edit().into_entries().0 {
@@ -114,7 +112,8 @@ impl<M, G: GroupKey> Tracking<M, G> {
         group: &G,
         name: impl FnOnce() -> String,
     ) -> Result<Box<Assembly>, PartError> {
-        (self.groups).update((self.tables)(model), revision, group, name)
+        self.groups
+            .update((self.tables)(model), revision, group, name)
     }
 }
 

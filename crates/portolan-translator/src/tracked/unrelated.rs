@@ -1,86 +1,108 @@
 //! Recognizes the edits that leave the holds as they are.
 //!
 //! Finding the holds costs the size of the group and of its listeners, and a further round of the checks. In a busy fleet some piece
-//! is always held, so the frequent edits must avoid that: those of endpoints, and those of routes that no hold involves. Each doubt
-//! counts as related.
+//! is always held, so the frequent edits must avoid that: those of endpoints, and those of routes that no hold involves. An edit counts
+//! as related unless these functions prove the opposite.
+//!
+//! For example, the group holds the host `shop`, and the host `mail` gets a new rule in a route configuration of its own. The edit is
+//! unrelated if the new values pass [`is_unrelated_value`], the route configuration passes [`is_unrelated_replacement`], and its clusters
+//! pass [`have_unrelated_targets`].
 
 use portolan_core::well_known::ROUTE;
 use portolan_core::{References, Resource, Snapshot};
 use portolan_references::pieces::{Piece, Pieces};
 
-use super::assembly::Assembly;
+use super::contents::target_exists;
 use super::graph::InstanceId;
-use super::holds::{Holds, has};
-use super::members::{Member, Share};
-use super::run::Types;
-use super::{Key, key_of};
+use super::holds::Holds;
+use super::key_of;
+use super::members::{Members, Membership};
+use super::type_set::Types;
 
-impl Assembly {
-    /// Whether a part that came, left or has another value is in no held piece, and has not failed. Its resources do not count here.
-    pub(super) fn is_unrelated_value(&self, part: InstanceId, old: Option<&Share>) -> bool {
-        let new = self.members.get(part);
-        let is_free = |id: InstanceId, share: &Share| {
-            let is_held = (self.holds.as_ref()).is_none_or(|holds| holds.parts.contains_key(&id));
-            !is_held
-                && share
-                    .contribution()
-                    .is_some_and(|run| run.stands_in_for.is_none())
-        };
-        let users = new.into_iter().flat_map(Member::users);
-        let mut members = new
-            .into_iter()
-            .chain(users.filter_map(|id| self.members.get(id)));
-        let names = [old.map(|it| &it.run), new.map(|it| &it.run)];
-        let [before, after] = names.map(|run| run.map_or(&[][..], |run| &run.names));
-        before == after
-            && old.is_none_or(|old| is_free(part, old))
-            && members.all(|member| is_free(member.id(), &member.share()))
+/// Whether a part that has joined, left or changed its value is in no held piece, and has not failed. Its resources do not count here.
+pub(super) fn is_unrelated_value(
+    holds: &Holds,
+    members: &Members,
+    part: InstanceId,
+    old: Option<&Membership>,
+) -> bool {
+    let new = members.get(part);
+    // The names decide which part gets an error, and which pieces are siblings.
+    let old_names = old.map_or(&[][..], |old| &old.run.names);
+    let new_names = new.map_or(&[][..], |new| &new.run.names);
+    if old_names != new_names {
+        return false;
     }
-
-    /// Whether these resources of a part only replace endpoints and routes that no hold involves.
-    /// [`has_unrelated_routes`](Self::has_unrelated_routes) must confirm that for the routes.
-    pub(super) fn is_unrelated_change(&self, removed: &[&Resource], added: &[&Resource]) -> bool {
-        let is_unrelated = |(old, new): (&&Resource, &&Resource)| {
-            let (key, holds) = (key_of(new), self.holds.as_ref());
-            key_of(old) == key
-                && match key.0 == ROUTE {
-                    true => holds.is_some_and(|holds| !holds.involve(&key)),
-                    // New endpoints under the same names change no reference.
-                    false => {
-                        Types::ENDPOINTS.contains(&key.0)
-                            && holds.is_some_and(|holds| !holds.concern(&key))
-                    }
-                }
-        };
-        removed.len() == added.len() && removed.iter().zip(added).all(is_unrelated)
+    if let Some(old) = old
+        && !is_healthy(holds, old)
+    {
+        // The edit may be the correction.
+        return false;
     }
-
-    /// Whether these route configurations lead only to resources that exist, and that no hold involves.
-    pub(super) fn has_unrelated_routes(
-        &self,
-        routes: &[Piece],
-        previous: Option<&Snapshot>,
-        references: &dyn References,
-    ) -> bool {
-        let (Some(holds), Some(previous)) = (&self.holds, previous) else {
-            return routes.is_empty();
-        };
-        let built = &self.contents.snapshot;
-        let change = Pieces::new(previous, built, references);
-        let used = |it| {
-            change
-                .with_backends(it)
-                .into_iter()
-                .chain(change.new_needs(it))
-        };
-        let mut used = routes.iter().flat_map(used);
-        used.all(|it| has(built, &it) && !holds.involve(&it.key()))
+    let Some(new) = new else {
+        return true;
+    };
+    if !is_healthy(holds, &new.membership()) {
+        return false;
     }
+    // The new value of a rule must wait if its host does, although the rule itself has never been held.
+    let mut users = members.get_all(new.users());
+    users.all(|user| is_healthy(holds, &user.membership()))
 }
 
-impl Holds {
-    /// Whether a change of this resource or of its references could end or extend a hold.
-    fn involve(&self, key: &Key) -> bool {
-        self.concern(key) || (self.involved.as_ref()).is_none_or(|keys| keys.contains(key))
+/// Whether the group publishes the result of a part, and this is no last good result.
+fn is_healthy(holds: &Holds, membership: &Membership) -> bool {
+    let Some(run) = membership.included_run() else {
+        return false;
+    };
+    run.fallback_cause.is_none() && !holds.parts.contains_key(&run.part.id())
+}
+
+/// Whether a part only replaces endpoints and route configurations that no hold involves. Both lists are sorted.
+/// [`have_unrelated_targets`] must confirm the result for the route configurations.
+pub(super) fn is_unrelated_replacement(
+    holds: &Holds,
+    removed: &[&Resource],
+    added: &[&Resource],
+) -> bool {
+    // An added resource can be the one that a held piece waits for, and a held piece can need a removed one.
+    if removed.len() != added.len() {
+        return false;
     }
+    for (old, new) in removed.iter().zip(added) {
+        let key = key_of(new);
+        if key_of(old) != key {
+            return false;
+        }
+        let is_unrelated = if *new.type_url() == ROUTE {
+            !holds.involves(&key)
+        } else {
+            // New endpoints under the same name change no reference, so they pass even below a held route.
+            Types::ENDPOINTS.contains(new.type_url()) && !holds.overrides(&key)
+        };
+        if !is_unrelated {
+            return false;
+        }
+    }
+    true
+}
+
+/// Whether these route configurations refer only to resources that exist in `built`, and that no hold involves.
+pub(super) fn have_unrelated_targets(
+    holds: &Holds,
+    routes: &[Piece],
+    previous: &Snapshot,
+    built: &Snapshot,
+    references: &dyn References,
+) -> bool {
+    let change = Pieces::new(previous, built, references);
+    for route in routes {
+        let backends = change.with_backends(route);
+        for target in backends.into_iter().chain(change.new_needs(route)) {
+            if !target_exists(built, &target) || holds.involves(&target.key()) {
+                return false;
+            }
+        }
+    }
+    true
 }

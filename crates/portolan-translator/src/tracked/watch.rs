@@ -1,20 +1,19 @@
 //! The changes of the status of parts, as a stream.
+//!
+//! A watch works in rounds: it waits for an event, selects the parts that the event can have changed, and examines them one by one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use portolan_core::internal::lock;
 use portolan_core::{GroupKey, SnapshotWriter};
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until};
 
-use super::assembly::Assembly;
-use super::members::Member;
-use super::part::FunctionId;
-use super::status::{Cover, StatusSources};
+use super::status::StatusSources;
+use super::touched_keys::{Cover, MAX_TOUCHED, TouchedKeys};
 use super::{Groups, Part, PartStatus, Tables};
 use crate::{DeliveryTracker, Publisher};
 
@@ -33,19 +32,20 @@ const RECOUNT_INTERVAL: Duration = Duration::from_secs(10);
 /// It has no queue: a slow reader gets the newest status of each part. After an edit it examines the affected parts until their nodes have
 /// answered, and it examines all parts when a node connects, leaves or NACKs. It pauses for at least 100 ms between such rounds.
 pub struct PartWatch<G: GroupKey> {
-    function: FunctionId,
-    interest: Arc<Interest>,
+    touched: Arc<TouchedKeys>,
     /// `None` after the end of the loop.
     sources: Option<Sources<G>>,
     /// The last status that the reader got.
     known: BTreeMap<Arc<str>, PartStatus>,
     /// The parts that a further ACK can change.
-    open: BTreeSet<Arc<str>>,
+    awaiting_acks: BTreeSet<Arc<str>>,
     /// The parts that the current round has not examined yet.
     due: BTreeSet<Arc<str>>,
-    /// The counters of both signals at the start of the last round.
-    epochs: Option<[u64; 2]>,
+    /// The counters of both signals at the start of the last round. `None` before the first round.
+    counters: Option<[u64; 2]>,
+    /// The time that the current round has spent on its parts.
     busy: Duration,
+    /// The end of the pause. It is stored, so that a cancelled call does not restart the pause.
     resumes_at: Option<Instant>,
     /// Set while a known status counts disconnected nodes.
     recounts_at: Option<Instant>,
@@ -59,14 +59,7 @@ struct Sources<G: GroupKey> {
     signals: [watch::Receiver<u64>; 2],
 }
 
-/// The parts of a watch that translations have touched since its last round.
-pub(super) struct Interest {
-    function: FunctionId,
-    state: Mutex<(Cover, BTreeSet<Arc<str>>)>,
-}
-
-/// An unread watch examines all parts afterwards, instead of collecting more keys.
-const MAX_TOUCHED: usize = 100_000;
+struct LoopEnded;
 
 impl<G: GroupKey, D> Publisher<Tables, G, D> {
     /// Follows the [status](Self::part_status) of all parts with this function. The watch does not keep the loop running.
@@ -75,32 +68,29 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
     where
         T: PartialEq + Send + Sync + 'static,
     {
-        let interest = Arc::new(Interest {
-            function: part.id(),
-            state: Mutex::new((Cover::Part, BTreeSet::new())),
-        });
-        let sources = self.board.tracked().zip(self.stages());
-        let sources = sources.map(|(groups, stages)| {
-            let mut interests = lock(&groups.interests);
-            interests.retain(|known| known.strong_count() > 0);
-            interests.push(Arc::downgrade(&interest));
-            let own = || groups.changes.subscribe();
-            let answers = self.tracker.as_ref().map_or_else(own, |it| it.subscribe());
-            Sources {
+        let touched = Arc::new(TouchedKeys::new(part.id()));
+        let mut sources = None;
+        if let (Some(groups), Some(stages)) = (self.board.tracked(), self.stages()) {
+            groups.add_watch(&touched);
+            let answers = match &self.tracker {
+                Some(tracker) => tracker.subscribe(),
+                // No answers arrive, so a second receiver for the groups fills the place.
+                None => groups.subscribe(),
+            };
+            sources = Some(Sources {
                 groups: Arc::downgrade(&groups),
                 cache: Arc::clone(&stages.writer),
                 tracker: self.tracker.clone(),
-                signals: [own(), answers],
-            }
-        });
+                signals: [groups.subscribe(), answers],
+            });
+        }
         PartWatch {
-            function: part.id(),
-            interest,
+            touched,
             sources,
             known: BTreeMap::new(),
-            open: BTreeSet::new(),
+            awaiting_acks: BTreeSet::new(),
             due: BTreeSet::new(),
-            epochs: None,
+            counters: None,
             busy: Duration::ZERO,
             resumes_at: None,
             recounts_at: None,
@@ -112,8 +102,8 @@ impl<G: GroupKey> PartWatch<G> {
     /// Yields the status of each part [with the parts that it includes](Publisher::part_status_with_includes).
     #[must_use]
     pub fn with_includes(mut self) -> Self {
-        lock(&self.interest.state).0 = Cover::Includes;
-        self.epochs = None;
+        self.touched.set_cover(Cover::Includes);
+        self.counters = None;
         self
     }
 
@@ -122,127 +112,118 @@ impl<G: GroupKey> PartWatch<G> {
     ///
     /// The call is cancel safe.
     pub async fn next(&mut self) -> Option<(Arc<str>, PartStatus)> {
+        let change = self.next_change().await;
+        if change.is_err() {
+            self.sources = None;
+        }
+        change.ok()
+    }
+
+    async fn next_change(&mut self) -> Result<(Arc<str>, PartStatus), LoopEnded> {
         loop {
+            // A round can examine many parts without a change, and must not block the other tasks meanwhile.
             consume_budget().await;
-            let next = match self.due.pop_first() {
-                Some(key) => self.examine(key),
-                None => self.next_round().await.map(|()| None),
-            };
-            match next {
-                Some(None) => {}
-                Some(change) => return change,
-                None => {
-                    self.sources = None;
-                    return None;
+            let Some(key) = self.due.pop_first() else {
+                // The first round needs no event.
+                if self.counters.is_some() {
+                    self.wait_for_event().await?;
                 }
+                self.start_round()?;
+                continue;
+            };
+            if let Some(status) = self.examine(&key)? {
+                return Ok((key, status));
             }
         }
     }
 
-    /// Returns the status if it has changed, and `None` if the loop has ended.
-    fn examine(&mut self, key: Arc<str>) -> Option<Option<(Arc<str>, PartStatus)>> {
-        let sources = self.sources.as_ref()?;
+    /// Returns the status of a part if it has changed.
+    fn examine(&mut self, key: &Arc<str>) -> Result<Option<PartStatus>, LoopEnded> {
+        let sources = self.sources.as_ref().ok_or(LoopEnded)?;
         let began = Instant::now();
-        let groups = sources.groups.upgrade()?;
+        let groups = sources.groups.upgrade().ok_or(LoopEnded)?;
         let sources = StatusSources {
             groups: &groups,
             cache: &*sources.cache,
             tracker: sources.tracker.as_deref(),
         };
-        let cover = lock(&self.interest.state).0;
-        let status = sources.status(self.function, &key, cover);
+        let status = sources.status(self.touched.function(), key, self.touched.cover());
         self.busy += began.elapsed();
         if status.acked < status.nodes {
-            self.open.insert(Arc::clone(&key));
+            self.awaiting_acks.insert(Arc::clone(key));
         } else {
-            self.open.remove(&key);
+            self.awaiting_acks.remove(key);
         }
         if status.disconnected > 0 {
             self.recounts_at.get_or_insert(began + RECOUNT_INTERVAL);
         }
-        let before = match status.groups {
-            0 => self.known.remove(&key),
-            _ => self.known.insert(Arc::clone(&key), status.clone()),
+        // A part without groups has the default status, so it needs no entry and is yielded only once.
+        let before = if status.groups == 0 {
+            self.known.remove(key)
+        } else {
+            self.known.insert(Arc::clone(key), status.clone())
         };
         if before.unwrap_or_default() == status {
-            return Some(None);
+            return Ok(None);
         }
-        Some(Some((key, status)))
+        Ok(Some(status))
     }
 
-    /// Waits for an event, and selects the parts that it can have changed. Returns `None` if the loop has ended.
-    async fn next_round(&mut self) -> Option<()> {
-        let sources = self.sources.as_mut()?;
+    /// Pauses, and then waits for a translation, an answer of a node, or the time to count the disconnected nodes again.
+    async fn wait_for_event(&mut self) -> Result<(), LoopEnded> {
+        let sources = self.sources.as_mut().ok_or(LoopEnded)?;
+        let pause = MIN_PAUSE.max(std::mem::take(&mut self.busy) * PAUSE_FACTOR);
+        let resumes_at = *self
+            .resumes_at
+            .get_or_insert_with(|| Instant::now() + pause);
+        sleep_until(resumes_at).await;
+
         let [groups, answers] = &mut sources.signals;
-        if self.epochs.is_some() {
-            let pause = MIN_PAUSE.max(std::mem::take(&mut self.busy) * PAUSE_FACTOR);
-            sleep_until(
-                *self
-                    .resumes_at
-                    .get_or_insert_with(|| Instant::now() + pause),
-            )
-            .await;
-            let recounts_at = self.recounts_at.unwrap_or_else(Instant::now);
-            let changed = tokio::select! {
-                changed = groups.changed() => changed,
-                changed = answers.changed() => changed,
-                () = sleep_until(recounts_at), if self.recounts_at.is_some() => Ok(()),
-            };
-            changed.ok()?;
-        }
+        let recounts_at = self.recounts_at.unwrap_or_else(Instant::now);
+        let event = tokio::select! {
+            changed = groups.changed() => changed,
+            changed = answers.changed() => changed,
+            () = sleep_until(recounts_at), if self.recounts_at.is_some() => Ok(()),
+        };
+        event.or(Err(LoopEnded))
+    }
+
+    /// Selects the parts that the events since the last round can have changed.
+    fn start_round(&mut self) -> Result<(), LoopEnded> {
+        let sources = self.sources.as_mut().ok_or(LoopEnded)?;
         self.resumes_at = None;
-        let epochs = Some([*groups.borrow_and_update(), *answers.borrow_and_update()]);
-        self.due = std::mem::take(&mut lock(&self.interest.state).1);
-        if std::mem::replace(&mut self.epochs, epochs) != epochs || self.due.len() >= MAX_TOUCHED {
-            let function = sources.groups.upgrade()?.graph.find(self.function);
-            self.due.extend(function.iter().flat_map(|it| it.keys()));
+        let [groups, answers] = &mut sources.signals;
+        let counters = Some([*groups.borrow_and_update(), *answers.borrow_and_update()]);
+        // For example, a node has connected or NACKed, or a group has ended.
+        let may_affect_any_part = self.counters != counters;
+        self.counters = counters;
+
+        self.due = self.touched.take();
+        let may_lack_keys = self.due.len() >= MAX_TOUCHED;
+        if may_affect_any_part || may_lack_keys {
+            let groups = sources.groups.upgrade().ok_or(LoopEnded)?;
+            if let Some(function) = groups.graph.find(self.touched.function()) {
+                self.due.extend(function.keys());
+            }
+            // The graph has forgotten the parts that no group uses any more.
             self.due.extend(self.known.keys().cloned());
         }
-        self.due.extend(self.open.iter().cloned());
-        if self
-            .recounts_at
-            .take_if(|at| *at <= Instant::now())
-            .is_some()
-        {
+        self.due.extend(self.awaiting_acks.iter().cloned());
+        if self.recounts_at.is_some_and(|at| at <= Instant::now()) {
+            self.recounts_at = None;
             for (key, status) in &self.known {
                 if status.disconnected > 0 {
                     self.due.insert(Arc::clone(key));
                 }
             }
         }
-        Some(())
+        Ok(())
     }
 }
 
 impl<G: GroupKey> fmt::Debug for PartWatch<G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self.function.0;
+        let (name, ..) = self.touched.function();
         f.debug_tuple("PartWatch").field(&name).finish()
-    }
-}
-
-impl<G: GroupKey> Groups<G> {
-    /// Passes the parts that a job has touched to the watches.
-    pub(super) fn notify_watches(&self, assembly: &mut Assembly) {
-        let touched = std::mem::take(&mut assembly.touched);
-        let interests = Vec::from_iter(lock(&self.interests).iter().filter_map(Weak::upgrade));
-        for interest in interests {
-            let Some(function) = self.graph.find(interest.function) else {
-                continue;
-            };
-            let mut parts = Vec::from_iter(&touched);
-            if lock(&interest.state).0 == Cover::Includes {
-                let above =
-                    (assembly.members).closure(touched.iter().map(|it| it.id()), Member::users);
-                parts.extend(above.into_iter().map(|member| &member.run.part));
-            }
-            parts.retain(|part| Arc::ptr_eq(&part.function, &function));
-            let keys = &mut lock(&interest.state).1;
-            let room = MAX_TOUCHED.saturating_sub(keys.len());
-            let new = BTreeSet::from_iter(parts.into_iter().map(|part| Arc::clone(&part.key)));
-            let new = Vec::from_iter(new.into_iter().filter(|key| !keys.contains(key)));
-            keys.extend(new.into_iter().take(room));
-        }
-        self.changes.send_modify(|_| {});
     }
 }
