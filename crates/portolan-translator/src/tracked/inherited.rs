@@ -1,6 +1,6 @@
 //! Keeps the stored virtual hosts and filter chains of failed parts after a restart.
 //!
-//! Say the host `shop` gets an invalid route, and `include_last_good` keeps its last good value. A restart loses that value, so the caller
+//! For example, the host `shop` gets an invalid route, and `include_last_good` keeps its last good value. A restart loses that value, so the caller
 //! leaves `shop` out, or replaces it by a host that answers 500. The stored snapshot still has the good version, and the failed part has
 //! named `shop`. So the group holds this piece, and publishes the other hosts.
 
@@ -17,9 +17,9 @@ use super::{Key, PartError};
 /// The reason to keep stored pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keep {
-    /// The caller has asked for the last good result, and the stored piece is the only one left.
+    /// The caller has requested the last good result, and the stored piece is the only one left.
     LastGood,
-    /// The guard denies the snapshot. It cannot tell many failed parts from an incomplete model. Keeping their removed pieces is right
+    /// The guard denies the snapshot. It cannot distinguish many failed parts from an incomplete model. Keeping their removed pieces is right
     /// in both cases, and lets the changes of the other tenants pass.
     DeniedDeletion,
 }

@@ -1,6 +1,6 @@
 //! Keeps new private keys from a group whose own function fails.
 //!
-//! Say the workload `api-2` is deleted, and the function of its group returns an error. The group keeps the parts of its last good run,
+//! For example, the workload `api-2` is deleted, and the function of its group returns an error. The group keeps the parts of its last good run,
 //! among them the certificate of the service `api`. When that certificate is renewed, `api-2` must not get the key. It does get new
 //! endpoints and new roots, because the error may as well be a typo in a workload that still runs.
 
