@@ -35,7 +35,7 @@ impl Request {
         }
     }
 
-    /// The `version_info` or the `initial_resource_versions`. A version with the mark of a doubt keeps it, and so matches no resource.
+    /// The `version_info` or the `initial_resource_versions`. A version with the mark of a NACK keeps it, and so matches no resource.
     #[doc(hidden)]
     #[must_use]
     pub fn versions(&self) -> ReportedVersions<'_> {

@@ -166,7 +166,7 @@ impl Session {
             self.forget_previous_stream();
         } else if claim == Claim::Nothing && self.is_same_process {
             // Envoy has NACKed the first response of this type, and would ACK the same bytes now.
-            self.client.restore_doubts(at);
+            self.client.restore_remembered_nacks(at);
         }
         let state = &mut self.client.types[at];
         if !state.subscription.is_wildcard() {

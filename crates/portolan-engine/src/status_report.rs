@@ -97,13 +97,7 @@ impl TypeState {
     fn holding_state(&self, name: &Name) -> HoldingState {
         if self.in_flight.awaits_name(name, None) {
             HoldingState::Sent
-        } else if self.nacked.is_suspect(name)
-            || self
-                .nacked
-                .doubts
-                .as_ref()
-                .is_some_and(|it| it.contains(name))
-        {
+        } else if self.nacked.may_be_invalid(name) {
             HoldingState::Nacked
         } else {
             HoldingState::Acked

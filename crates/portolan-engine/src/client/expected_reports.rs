@@ -41,8 +41,8 @@ impl ExpectedReports {
     pub(crate) fn after(&self, client: &Client, unacked: &[UnackedResources]) -> Self {
         let mut reports = self.0.clone();
         for state in &client.types {
-            // Transitions do not depend on unordered types, and the versions of types with doubts can have marks.
-            if state.resource_type.unordered() || state.nacked.doubts.is_some() {
+            // Transitions do not depend on unordered types, and the versions of types with false ACKs can have marks.
+            if state.resource_type.unordered() || state.nacked.false_acks.is_some() {
                 continue;
             }
             let expected = match client.stream.variant {

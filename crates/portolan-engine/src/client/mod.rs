@@ -1,19 +1,20 @@
 //! The client of one stream, as far as the server knows it.
 
 mod delivered;
-pub(crate) mod doubt_marks;
-mod doubts;
 mod early_replies;
 mod expected_reports;
+mod false_acks;
 mod in_flight;
 mod leases;
 mod nack_causes;
+pub(crate) mod nack_marks;
 mod nack_retry;
 mod nacked;
 mod pacing;
 mod pending_replies;
 mod read_progress;
 mod reconnect;
+mod remembered_nack;
 mod response_names;
 mod substitutes;
 mod suspects;
@@ -29,9 +30,9 @@ use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, SECRET};
 use portolan_core::{Name, Resource, ResourceType, Snapshot, TypeUrl, Version};
 
 pub(crate) use self::delivered::Delivered;
-use self::doubts::Doubts;
 pub(crate) use self::early_replies::{EarlyNames, EarlyReplies};
 pub(crate) use self::expected_reports::{ExpectedReports, Fit, hash_version};
+pub(crate) use self::false_acks::FalseAcks;
 pub(crate) use self::in_flight::{InFlight, ResponseId, SentResponse};
 use self::leases::Leases;
 pub(crate) use self::nacked::{NackedBatches, NackedResources};
@@ -123,6 +124,20 @@ impl Client {
         all
     }
 
+    /// For the first request of a type from the process that had the previous stream. A new process validates each resource anew.
+    pub(crate) fn restore_remembered_nacks(&mut self, at: usize) {
+        let state = &mut self.types[at];
+        let unacked = self
+            .unacked
+            .iter()
+            .find(|unacked| unacked.type_url() == state.url());
+        if let Some(unacked) = unacked
+            && let Some(false_acks) = &mut state.nacked.false_acks
+        {
+            false_acks.restore(unacked.remembered_nacks.iter().cloned());
+        }
+    }
+
     /// The place of a type in `types`, if the client requested it.
     pub(crate) fn position(&self, type_url: &TypeUrl) -> Option<usize> {
         self.types.iter().position(|state| state.url() == type_url)
@@ -153,9 +168,9 @@ impl Client {
         let mut state = TypeState::new(resource_type, self.stream.variant, limits.unacked());
         if self.stream.features.skips_repeats() && [SECRET, EXTENSION_CONFIG].contains(state.url())
         {
-            state.nacked.doubts = Some(Doubts::new(limits.unacked()).into());
+            state.nacked.false_acks = Some(FalseAcks::new(limits.unacked()).into());
         }
-        // A state is large, and most streams have few types: spare capacity would be most of a stream's memory.
+        // A state is large, and most streams have few types: unused capacity would be most of a stream's memory.
         self.types.reserve_exact(1);
         self.types.insert(at, state);
         Ok((at, true))

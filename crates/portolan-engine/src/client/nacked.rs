@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use portolan_core::{Name, Version};
 
-use super::doubts::Doubts;
+use super::false_acks::FalseAcks;
 use super::nack_causes::NackCauses;
 use super::nack_retry::NackRetry;
 use super::substitutes::Substitutes;
@@ -20,7 +20,7 @@ pub(crate) struct NackedResources {
     /// For types whose SotW responses hold every subscribed resource.
     pub(crate) substitutes: Substitutes,
     /// Only for a client and a type with false ACKs. They count in the status.
-    pub(crate) doubts: Option<Box<Doubts>>,
+    pub(crate) false_acks: Option<Box<FalseAcks>>,
     pub(crate) retry: NackRetry,
     pub(crate) causes: NackCauses,
     /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this
@@ -39,7 +39,7 @@ impl NackedResources {
             batches: NackedBatches::new(max_batches),
             suspects: Suspects::default(),
             substitutes: Substitutes::default(),
-            doubts: None,
+            false_acks: None,
             retry: NackRetry::default(),
             causes: NackCauses::default(),
             unreplaced: NackedBatches::new(max_batches),
@@ -63,8 +63,20 @@ impl NackedResources {
     }
 
     /// The names that count as NACKed although the client may have ACKed them since.
-    pub(crate) fn doubted(&self) -> impl Iterator<Item = &Name> {
-        self.doubts.iter().flat_map(|doubts| doubts.names())
+    pub(crate) fn despite_acks(&self) -> impl Iterator<Item = &Name> {
+        self.false_acks
+            .iter()
+            .flat_map(|false_acks| false_acks.names())
+    }
+
+    /// Whether the name is a [suspect](Self::is_suspect), or counts as NACKed [despite an ACK](Self::despite_acks).
+    pub(crate) fn may_be_invalid(&self, name: &Name) -> bool {
+        if self.is_suspect(name) {
+            return true;
+        }
+        self.false_acks
+            .as_ref()
+            .is_some_and(|false_acks| false_acks.contains(name))
     }
 
     pub(crate) fn names(&self) -> BTreeSet<Name> {

@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use portolan_core::{Name, ResourceSet, TypeUrl, Version};
 
-use super::doubts::Doubt;
-use super::{Client, ExpectedReports, ResponseNames, TypeState};
+use super::remembered_nack::{NackedVersion, RememberedNack};
+use super::{ExpectedReports, ResponseNames, TypeState};
 use crate::transition::{Claim, Clocks};
 
 /// Most names that are remembered one by one. If there are more, no version of the type is trusted.
@@ -26,7 +26,7 @@ pub struct UnackedResources {
     /// The real version of a SotW client, in place of the reported one, after it applied a part of a NACKed response.
     applied: Option<Claim>,
     /// The resources that the client would ACK on its next stream although it has NACKed them.
-    doubts: Vec<Doubt>,
+    pub(super) remembered_nacks: Vec<RememberedNack>,
     /// The version of the route configurations that the client could request. A reconnected client needs those that it did
     /// not receive, even if newer ones are delayed.
     pub(crate) routes: Option<Version>,
@@ -45,7 +45,7 @@ impl UnackedResources {
         let names = responses.flat_map(ResponseNames::names);
         let names: BTreeSet<_> = names
             .chain(nacked.suspects.nacked_names())
-            .chain(nacked.doubted())
+            .chain(nacked.despite_acks())
             .collect();
         if names.is_empty() {
             return None;
@@ -53,7 +53,7 @@ impl UnackedResources {
         let mut unacked = Self::none(state.url().clone());
         unacked.names = newest_versions(state, &names);
         let newest_response = state.in_flight.newest_awaited();
-        if nacked.is_empty() && nacked.doubted().next().is_none() {
+        if nacked.is_empty() && nacked.despite_acks().next().is_none() {
             unacked.newest = newest_response.cloned();
         }
         if let Some(version) = &nacked.applied {
@@ -65,8 +65,8 @@ impl UnackedResources {
                 unacked.applied = Some(Claim::Unknown);
             }
         }
-        if let Some(doubts) = &nacked.doubts {
-            unacked.doubts = doubts.all();
+        if let Some(false_acks) = &nacked.false_acks {
+            unacked.remembered_nacks = false_acks.nacks().cloned().collect();
         }
         Some(unacked)
     }
@@ -78,7 +78,7 @@ impl UnackedResources {
             names: Some(BTreeMap::new()),
             newest: None,
             applied: None,
-            doubts: Vec::new(),
+            remembered_nacks: Vec::new(),
             routes: None,
             clocks: None,
             expected: ExpectedReports::default(),
@@ -86,7 +86,7 @@ impl UnackedResources {
         }
     }
 
-    /// Keeps only the names to re-send and the doubts about ACKs, because the client is not where the stream left it.
+    /// Keeps only the names to re-send and the remembered NACKs, because the client is not where the stream left it.
     pub(crate) fn mark_outdated(&mut self) {
         self.applied = None;
         self.is_outdated = true;
@@ -126,9 +126,13 @@ impl UnackedResources {
             let version = version.as_ref().map_or(0, |version| version.as_str().len());
             size_of::<(Name, Option<Version>)>() + name.len() + version
         };
-        let doubted = self.doubts.iter().flatten().map(|(name, (version, _))| {
-            size_of::<(Name, Version, bool)>() + name.len() + version.as_str().len()
-        });
+        let nacked = self
+            .remembered_nacks
+            .iter()
+            .flatten()
+            .map(|(name, member)| {
+                size_of::<(Name, NackedVersion)>() + name.len() + member.version.as_str().len()
+            });
         let clocks = self.clocks.as_deref().map_or(0, Clocks::size);
         let applied = match &self.applied {
             Some(Claim::Applied(version, rejected)) => {
@@ -140,7 +144,7 @@ impl UnackedResources {
         size_of::<Self>()
             + clocks
             + self.expected.size()
-            + doubted.sum::<usize>()
+            + nacked.sum::<usize>()
             + applied
             + self.type_url.as_str().len()
             + names.map(len).sum::<usize>()
@@ -166,8 +170,8 @@ impl UnackedResources {
     /// Adds the names of an earlier stream.
     pub(crate) fn add(&mut self, earlier: &Self) {
         self.newest = None;
-        if self.doubts.is_empty() {
-            self.doubts.clone_from(&earlier.doubts);
+        if self.remembered_nacks.is_empty() {
+            self.remembered_nacks.clone_from(&earlier.remembered_nacks);
         }
         self.applied = self.applied.take().or_else(|| earlier.applied.clone());
         self.names = match (self.names.take(), &earlier.names) {
@@ -212,27 +216,11 @@ fn newest_versions(
     }
     let mut versions = BTreeMap::new();
     for &name in names {
-        let is_doubted = state
-            .nacked
-            .doubts
-            .as_ref()
-            .is_some_and(|doubts| doubts.contains(name));
-        let is_nacked = is_doubted || state.nacked.is_suspect(name);
+        let is_nacked = state.nacked.may_be_invalid(name);
         let newest = state.delivered.newest_version(name).filter(|_| !is_nacked);
         versions.insert(name.clone(), newest.cloned());
     }
     Some(versions)
-}
-
-impl Client {
-    /// For the first request of a type from the process that had the previous stream. A new process validates each resource anew.
-    pub(crate) fn restore_doubts(&mut self, at: usize) {
-        let state = &mut self.types[at];
-        let unacked = self.unacked.iter().find(|of| of.type_url == *state.url());
-        if let Some((doubts, unacked)) = state.nacked.doubts.as_mut().zip(unacked) {
-            doubts.restore(unacked.doubts.iter().cloned());
-        }
-    }
 }
 
 #[cfg(test)]

@@ -99,14 +99,14 @@ impl TypeState {
     pub(crate) fn has_nacked(&self, set: &ResourceSet) -> bool {
         let is_subscribed =
             |name: &Name| set.entry(name).is_some_and(|r| self.subscription.covers(r));
-        self.nacked.doubted().any(is_subscribed)
+        self.nacked.despite_acks().any(is_subscribed)
             || (!self.nacked.is_empty() && self.nacked.names().iter().any(is_subscribed))
     }
 
-    /// Ends the doubts about resources that the client no longer needs in their NACKed version.
-    pub(crate) fn review_doubts(&mut self, set: &ResourceSet) {
-        if let Some(doubts) = &mut self.nacked.doubts {
-            doubts.review(set, |it| self.subscription.covers(it));
+    /// Ends the remembered NACKs of resources that the client no longer needs in their NACKed version.
+    pub(crate) fn review_remembered_nacks(&mut self, set: &ResourceSet) {
+        if let Some(false_acks) = &mut self.nacked.false_acks {
+            false_acks.review(set, &self.subscription);
         }
     }
 

@@ -3,8 +3,8 @@
 
 use alloc::string::String;
 
+use portolan_core::Draining;
 use portolan_core::internal::nack_text::NackText;
-use portolan_core::{Draining, Resource};
 
 use super::escape::escape;
 use crate::client::{Client, NackCause, ResponseId, ResponseNames, SentResponse, TypeState};
@@ -36,7 +36,7 @@ impl Client {
                 Some(error) => {
                     let text = NackText::read(&error.message);
                     state.note_cause(nonce, &text, escape(&error.message, max_message));
-                    state.note_doubt(nonce, Some(error));
+                    state.note_answer_for_false_acks(nonce, Some(error));
                     let blame = if is_safe { Some(&text) } else { None };
                     match variant {
                         Variant::Sotw => state.nacked_sotw(nonce, blame),
@@ -65,8 +65,9 @@ impl Client {
         } = id;
         self.read_progress.answered(nonce);
         let state = &mut self.types[at];
-        // A doubt from the previous stream has no NACK on this one, but the status needs an error.
-        let is_unreported = !state.nacked.is_reported && state.nacked.doubted().next().is_some();
+        // A NACK from the previous stream has no message on this one, but the status needs an error.
+        let is_unreported =
+            !state.nacked.is_reported && state.nacked.despite_acks().next().is_some();
         if error.is_none() && is_unreported {
             error = Some(ErrorDetail::new(INTERNAL, SKIPPED));
             state.nacked.causes.suspect_all(SKIPPED.into());
@@ -95,7 +96,7 @@ impl Client {
 
 impl TypeState {
     fn acked(&mut self, nonce: Nonce, variant: Variant) -> Option<ResponseId> {
-        self.note_doubt(nonce, None);
+        self.note_answer_for_false_acks(nonce, None);
         if !self.nacked.causes.is_empty() {
             self.forget_causes(nonce);
         }
@@ -111,11 +112,11 @@ impl TypeState {
             return;
         };
         // Envoy also ACKs an invalid secret that it has skipped.
-        let is_false_ack = self.nacked.doubted().any(|name| names.contains(name));
+        let is_false_ack = self.nacked.despite_acks().any(|name| names.contains(name));
         if is_false_ack {
             return;
         }
-        if self.nacked.is_empty() && self.nacked.doubted().next().is_none() {
+        if self.nacked.is_empty() && self.nacked.despite_acks().next().is_none() {
             self.nacked.causes.clear();
         } else {
             self.nacked.causes.forget(names);
@@ -138,7 +139,7 @@ impl TypeState {
             has_earlier = false;
         } else {
             let nacked = self.nacked.names();
-            let mut earlier = nacked.iter().chain(self.nacked.doubted());
+            let mut earlier = nacked.iter().chain(self.nacked.despite_acks());
             has_earlier = earlier.any(|name| !names.contains(name));
         }
         let causes = &mut self.nacked.causes;
@@ -147,20 +148,19 @@ impl TypeState {
     }
 
     /// Must run before the answer changes the resources that the client ACKed last.
-    fn note_doubt(&mut self, nonce: Nonce, error: Option<&ErrorDetail>) {
+    fn note_answer_for_false_acks(&mut self, nonce: Nonce, error: Option<&ErrorDetail>) {
         let is_complete = self.is_complete();
-        let Some(doubts) = &mut self.nacked.doubts else {
+        let Some(false_acks) = &mut self.nacked.false_acks else {
             return;
         };
         if error.is_none() {
-            doubts.acked(nonce);
+            false_acks.acked(nonce);
         }
-        let is_invalid =
-            error.is_some_and(|it| !LACKING.iter().any(|text| it.message.contains(text)));
+        let is_invalid = error.is_some_and(|error| !is_about_lacking_resource(error));
         let acked = &self.nacked.substitutes;
-        doubts.answered(nonce, |it: &Resource| is_invalid && !acked.has_acked(it));
+        false_acks.answered(nonce, |resource| is_invalid && !acked.has_acked(resource));
         if is_complete {
-            doubts.forget_before(nonce);
+            false_acks.forget_before(nonce);
         }
     }
 
@@ -294,4 +294,9 @@ impl TypeState {
         let rest = names.filtered(|name| !self.in_flight.awaits_name(name, None));
         self.nacked.suspects.nacked(&rest, all);
     }
+}
+
+/// Whether a NACK concerns a resource that the response lacks, so that those in the response may all be valid.
+fn is_about_lacking_resource(error: &ErrorDetail) -> bool {
+    LACKING.iter().any(|text| error.message.contains(text))
 }

@@ -47,9 +47,9 @@ pub(super) fn handle(
     if is_first {
         let early = client.early_replies(at);
         if !versions.is_empty() {
-            client.restore_doubts(at);
-            if let Some(doubts) = &mut client.types[at].nacked.doubts {
-                doubts.read_versions(&versions);
+            client.restore_remembered_nacks(at);
+            if let Some(false_acks) = &mut client.types[at].nacked.false_acks {
+                false_acks.read_versions(&versions);
             }
         }
         let unacked = client.unacked_of(at).cloned();

@@ -31,9 +31,9 @@ pub(super) fn handle(
 
     client.types[at].reported_version = hash_version(&request.version);
     if is_first && !request.version.is_empty() {
-        client.restore_doubts(at);
-        if let Some(doubts) = &mut client.types[at].nacked.doubts {
-            doubts.read_version(&request.version);
+        client.restore_remembered_nacks(at);
+        if let Some(false_acks) = &mut client.types[at].nacked.false_acks {
+            false_acks.read_version(&request.version);
         }
     }
     let is_trusted = client

@@ -139,7 +139,7 @@ impl<'a> OwnChanges<'a> {
     fn by_claims(mut self) -> Changes {
         let (delivered, subscription) = (&self.state.delivered, &self.state.subscription);
         for (name, claim) in delivered.unlike(self.set, subscription) {
-            // This spares a search among the claims for each name that a client invented.
+            // This avoids a search among the claims for each name that a client invented.
             match claim.is_some() && subscription.is_wildcard() && self.set.held(name).is_none() {
                 true => self.removals.push(name.clone()),
                 false => self.compare(name),

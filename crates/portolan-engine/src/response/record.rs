@@ -47,7 +47,7 @@ impl EndedTurn<'_> {
             if !self.has_answered_permitted && self.is_unanswered(state) {
                 record.unanswered.push(state.url().clone());
             }
-            if !state.nacked.is_empty() || state.nacked.doubted().next().is_some() {
+            if !state.nacked.is_empty() || state.nacked.despite_acks().next().is_some() {
                 record.rejected.extend(self.rejected(state));
             }
         }
@@ -79,7 +79,7 @@ impl EndedTurn<'_> {
             return Vec::new();
         };
         let mut names = state.nacked.names();
-        names.extend(state.nacked.doubted().cloned());
+        names.extend(state.nacked.despite_acks().cloned());
 
         let mut all = Vec::new();
         for name in names {
@@ -87,8 +87,8 @@ impl EndedTurn<'_> {
                 continue;
             };
             let (mut blame, message) = state.nacked.causes.of(&name);
-            if blame == Blame::Applied && state.nacked.doubts.is_some() {
-                // A doubt can come from an earlier stream, whose NACK no message of this one explains.
+            if blame == Blame::Applied && state.nacked.false_acks.is_some() {
+                // A remembered NACK can come from an earlier stream, and no message of this one explains it.
                 blame = Blame::Suspect;
             }
             let published = self.published.lookup(url, &name).present();

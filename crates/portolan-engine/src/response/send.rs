@@ -65,7 +65,7 @@ impl Client {
             generation: id.generation,
             reason: payload.reason,
         };
-        state.mark_doubts(&mut response);
+        state.add_nack_marks(&mut response);
         state.subscription.spellings().respell(&mut response);
         response
     }
@@ -144,8 +144,8 @@ impl TypeState {
 
     /// Notes the names that a NACK would concern. Returns the oldest response if there are too many.
     fn note_names(&mut self, payload: &mut Payload, id: ResponseId) -> Option<ResponseId> {
-        if let Some(doubts) = &mut self.nacked.doubts {
-            doubts.sent(id.nonce, &payload.resources);
+        if let Some(false_acks) = &mut self.nacked.false_acks {
+            false_acks.sent(id.nonce, &payload.resources);
         }
         self.nacked.batches.sent_again(&payload.names);
         let unreplaced = &mut self.nacked.unreplaced;

@@ -16,7 +16,7 @@ impl Client {
         let state = &self.types[at];
         // The parts must leave room among the responses in flight, or a NACK would arrive for a forgotten one.
         let max = self.stream.config.limits().unacked() / 4;
-        match state.nacked.doubts.is_some() && state.in_flight.awaited().count() <= 2 * max {
+        match state.nacked.false_acks.is_some() && state.in_flight.awaited().count() <= 2 * max {
             true => payload.resources.len().min(max).max(1),
             false => 1,
         }

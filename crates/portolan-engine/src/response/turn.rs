@@ -343,7 +343,7 @@ impl Turn {
             self.is_complete = false;
             return None;
         };
-        state.review_doubts(&set);
+        state.review_remembered_nacks(&set);
         if state.is_whole() && state.ttls.is_due(now) {
             let refreshes = state.needs_full_refresh(&set, now);
             state.replies.set_refresh(refreshes);

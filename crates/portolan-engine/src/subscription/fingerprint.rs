@@ -5,7 +5,7 @@ use foldhash::quality::FixedState;
 
 /// Fingerprint of the names of a SotW request, whatever their order.
 ///
-/// Clients repeat all names with every ACK. An equal fingerprint spares reading them. A client that crafts two lists with the
+/// Clients repeat all names with every ACK. With an equal fingerprint they need not be read. A client that crafts two lists with the
 /// same fingerprint only affects its own stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fingerprint(u64);
