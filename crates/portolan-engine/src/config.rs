@@ -26,6 +26,11 @@ impl Variant {
             Self::Delta => EntryForm::Delta,
         }
     }
+
+    /// Whether responses to a client include TTLs. In SotW, only a wrapped resource has a field for them.
+    pub(crate) const fn carries_ttls(self, client: ClientFeatures, policy: TtlPolicy) -> bool {
+        client.knows_ttls(policy) && (client.wrapper() || matches!(self, Self::Delta))
+    }
 }
 
 /// Which types a stream may carry.

@@ -1,7 +1,5 @@
 use portolan_core::Node;
 
-use crate::Variant;
-
 /// The features of a client: what it can read, and how it subscribes to all resources.
 ///
 /// ```
@@ -125,14 +123,13 @@ impl ClientFeatures {
         self.legacy_wildcard
     }
 
-    /// Whether responses to the client include TTLs.
-    pub(crate) const fn receives_ttls(self, policy: TtlPolicy, variant: Variant) -> bool {
-        let knows = match policy {
+    /// Whether the policy treats the client as one that supports TTLs.
+    pub(crate) const fn knows_ttls(self, policy: TtlPolicy) -> bool {
+        match policy {
             TtlPolicy::Never => false,
             TtlPolicy::Announced => self.ttl,
             TtlPolicy::Always => true,
-        };
-        knows && (self.wrapper || matches!(variant, Variant::Delta))
+        }
     }
 }
 

@@ -126,7 +126,7 @@ impl Fetch {
             removed: Default::default(),
             generation: publication.generation(),
             heartbeats: Vec::new(),
-            timed: self.features.receives_ttls(self.ttl, Variant::Sotw),
+            timed: Variant::Sotw.carries_ttls(self.features, self.ttl),
             reason: Reason::Reply,
         })
     }

@@ -116,7 +116,7 @@ impl Session {
         let clocks = self.planner.clocks(&self.client.types, read);
         let mut all = self.client.unacked(routes.as_ref(), clocks);
         if !all.is_empty() {
-            all[0].expected = self.expected.after(&self.client, &all);
+            all[0].expected = self.client.expected_reports(&self.expected, &all);
         }
         all
     }
@@ -130,7 +130,7 @@ impl Session {
             return Err(error.clone());
         }
         self.client.needs_turn = true;
-        match self.expected.compare(&self.client, &request) {
+        match self.expected.compare(&self.client.types, &request) {
             Fit::Confirms => self.is_same_process = true,
             Fit::Contradicts => self.forget_previous_stream(),
             Fit::Open => {}

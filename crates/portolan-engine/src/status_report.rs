@@ -1,6 +1,5 @@
 //! The resources of a client, one by one. It is computed on request, so that a stream need not store it.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use portolan_core::{Name, Resource, ResourceSet, TypeUrl, Version, View};
@@ -59,7 +58,8 @@ impl Client {
             Holdings {
                 type_url: state.url().clone(),
                 wildcard: state.subscription.is_wildcard(),
-                latest_version: snapshot.map(|snapshot| version::of(state, snapshot)),
+                latest_version: snapshot
+                    .map(|snapshot| version::of(state.url(), &state.subscription, snapshot)),
                 resources: state.held_resources(&sets),
             }
         };
@@ -104,6 +104,3 @@ impl TypeState {
         }
     }
 }
-
-/// Resources by name, as far as their bodies are known.
-pub(crate) type Contents = BTreeMap<Name, Option<Resource>>;

@@ -11,9 +11,11 @@ use bytes::Bytes;
 use foldhash::quality::FixedState;
 use portolan_core::{Name, TypeUrl};
 
-use super::reconnect::MAX_NAMES;
-use super::{Client, TypeState, UnackedResources};
+use super::TypeState;
 use crate::{Request, Variant};
+
+/// Most names that are remembered one by one. If there are more, no version of the type is trusted.
+pub(super) const MAX_NAMES: usize = 64;
 
 /// The versions that a client can report in its first requests if it continues a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,30 +39,28 @@ pub(crate) enum Fit {
 }
 
 impl ExpectedReports {
-    /// The reports after this stream. For types that it knows nothing about, those of the previous stream remain.
-    pub(crate) fn after(&self, client: &Client, unacked: &[UnackedResources]) -> Self {
-        let mut reports = self.0.clone();
-        for state in &client.types {
-            // Transitions do not depend on unordered types, and the versions of types with false ACKs can have marks.
-            if state.resource_type.unordered() || state.nacked.false_acks.is_some() {
-                continue;
-            }
-            let expected = match client.stream.variant {
-                Variant::Sotw => Some(Expected::sotw(state)),
-                // The client has been sent nothing of this type, so its next report will be the same.
-                Variant::Delta if state.delivered.base().is_none() => continue,
-                Variant::Delta => Expected::delta(state, unacked),
-            };
-            reports.retain(|(url, _)| url != state.url());
-            if let Some(expected) = expected {
-                reports.push((state.url().clone(), expected));
-            }
+    /// Takes the report for a type from this stream. If the stream knows nothing about the type, that of the previous one remains.
+    ///
+    /// `unacked` has the names whose versions are not trusted, or is `None` for all names.
+    pub(super) fn update(&mut self, state: &TypeState, unacked: Option<&[&Name]>) {
+        // Transitions do not depend on unordered types, and the versions of types with false ACKs can have marks.
+        if state.resource_type.unordered() || state.nacked.false_acks.is_some() {
+            return;
         }
-        Self(reports)
+        let expected = match state.subscription.variant() {
+            Variant::Sotw => Some(Expected::sotw(state)),
+            // The client has been sent nothing of this type, so its next report will be the same.
+            Variant::Delta if state.delivered.base().is_none() => return,
+            Variant::Delta => Expected::delta(state, unacked),
+        };
+        self.0.retain(|(url, _)| url != state.url());
+        if let Some(expected) = expected {
+            self.0.push((state.url().clone(), expected));
+        }
     }
 
     /// Compares a request with the previous stream, if it is the first one for its type.
-    pub(crate) fn compare(&self, client: &Client, request: &Request) -> Fit {
+    pub(crate) fn compare(&self, requested: &[TypeState], request: &Request) -> Fit {
         let type_url = match request {
             Request::Sotw(request) => request.type_url.as_str(),
             Request::Delta(request) => request.type_url.as_str(),
@@ -68,7 +68,7 @@ impl ExpectedReports {
         let Some((url, expected)) = self.0.iter().find(|(url, _)| url.as_str() == type_url) else {
             return Fit::Open;
         };
-        if client.position(url).is_some() {
+        if requested.iter().any(|state| state.url() == url) {
             return Fit::Open;
         }
         let fits = match (expected, request) {
@@ -117,7 +117,7 @@ impl Expected {
     }
 
     /// Returns `None` if the server cannot predict the client's list.
-    fn delta(state: &TypeState, unacked: &[UnackedResources]) -> Option<Self> {
+    fn delta(state: &TypeState, unacked: Option<&[&Name]>) -> Option<Self> {
         // The last change of a subscription by name may have been lost with the stream.
         if !state.subscription.is_pure_wildcard() {
             return None;
@@ -125,12 +125,7 @@ impl Expected {
         let sent = state.delivered.base()?;
         let mut uncertain =
             Vec::from_iter(state.delivered.exceptions().take(MAX_NAMES + 1).cloned());
-        if let Some(unacked) = unacked
-            .iter()
-            .find(|unacked| unacked.type_url() == state.url())
-        {
-            uncertain.extend(unacked.names()?.cloned());
-        }
+        uncertain.extend(unacked?.iter().copied().cloned());
         uncertain.sort_unstable();
         uncertain.dedup();
         if uncertain.len() > MAX_NAMES {

@@ -1,5 +1,6 @@
 //! The client of one stream, as far as the server knows it.
 
+mod config_source_resends;
 mod delivered;
 mod early_replies;
 mod expected_reports;
@@ -29,6 +30,7 @@ use alloc::vec::Vec;
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, SECRET};
 use portolan_core::{Name, Resource, ResourceType, Snapshot, TypeUrl, Version};
 
+pub(crate) use self::config_source_resends::{ConfigSourceResend, ConfigSourceResends};
 pub(crate) use self::delivered::Delivered;
 pub(crate) use self::early_replies::{EarlyNames, EarlyReplies};
 pub(crate) use self::expected_reports::{ExpectedReports, Fit, hash_version};
@@ -43,7 +45,7 @@ pub(crate) use self::response_names::ResponseNames;
 pub(crate) use self::substitutes::NackCause;
 pub(crate) use self::ttl::Ttl;
 pub(crate) use self::type_state::TypeState;
-use crate::response::{ConfigSourceResends, Encoding};
+use crate::response::Encoding;
 use crate::transition::Clocks;
 use crate::{ClientFeatures, Event, ProtocolError, Scope, SessionConfig, Variant};
 
@@ -124,6 +126,26 @@ impl Client {
         all
     }
 
+    /// The versions that the client can report after this stream. `previous` are those after its previous stream.
+    pub(crate) fn expected_reports(
+        &self,
+        previous: &ExpectedReports,
+        unacked: &[UnackedResources],
+    ) -> ExpectedReports {
+        let mut reports = previous.clone();
+        for state in &self.types {
+            let names = match unacked
+                .iter()
+                .find(|unacked| unacked.type_url() == state.url())
+            {
+                Some(unacked) => unacked.names().map(Vec::from_iter),
+                None => Some(Vec::new()),
+            };
+            reports.update(state, names.as_deref());
+        }
+        reports
+    }
+
     /// For the first request of a type from the process that had the previous stream. A new process validates each resource anew.
     pub(crate) fn restore_remembered_nacks(&mut self, at: usize) {
         let state = &mut self.types[at];
@@ -193,7 +215,7 @@ impl Stream {
     pub(crate) fn encoding(&self) -> Encoding {
         Encoding {
             form: self.variant.entry_form(),
-            timed: self.features.receives_ttls(self.config.ttl(), self.variant),
+            timed: self.variant.carries_ttls(self.features, self.config.ttl()),
         }
     }
 }

@@ -4,12 +4,10 @@ use alloc::vec::Vec;
 
 use portolan_core::{Name, ResourceSet, TypeUrl, Version};
 
+use super::expected_reports::MAX_NAMES;
 use super::remembered_nack::{NackedVersion, RememberedNack};
 use super::{ExpectedReports, ResponseNames, TypeState};
 use crate::transition::{Claim, Clocks};
-
-/// Most names that are remembered one by one. If there are more, no version of the type is trusted.
-pub(super) const MAX_NAMES: usize = 64;
 
 /// Resources of one type that a client was sent and has neither ACKed nor unsubscribed when its stream ends.
 ///

@@ -3,7 +3,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use portolan_core::{Name, ResourceType, Snapshot, Version};
 
-use super::NewType;
+use super::new_type::NewType;
 use crate::client::{
     Client, Delivered, EarlyNames, InitialReply, ReplyReason, TypeState, UnackedResources,
 };

@@ -4,6 +4,7 @@ mod ack;
 mod delta;
 mod escape;
 mod limits;
+mod new_type;
 mod sotw;
 
 use alloc::vec::Vec;
@@ -13,16 +14,13 @@ use portolan_core::{Name, ResourceType, ResourceTypes, Snapshot};
 
 use self::escape::escape;
 pub(crate) use self::limits::Load;
+use self::new_type::NewType;
 use crate::client::{Client, TypeState};
 use crate::subscription::{InvalidName, SubscriptionUpdate};
-use crate::transition::Claim;
 use crate::{Event, ProtocolError, Request, Scope, Variant};
 
 /// Longest part of a foreign type URL that an error repeats.
 const MAX_ECHO: usize = 256;
-
-/// The place of a type after its first request, and the resources that the client has of it.
-type NewType = (usize, Claim);
 
 impl Client {
     /// Reads a request. `published` is any recent snapshot, whose names a subscription can share.

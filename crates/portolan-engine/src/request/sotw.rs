@@ -2,7 +2,7 @@ use alloc::string::String;
 
 use portolan_core::Snapshot;
 
-use super::NewType;
+use super::new_type::NewType;
 use crate::client::{Client, InitialReply, ReplyReason, TypeState, UnackedResources, hash_version};
 use crate::subscription::SubscriptionUpdate;
 use crate::transition::Claim;

@@ -5,7 +5,7 @@ use portolan_core::{
     EntryForm, Resource, Selection, Version, coalesce, timed_entry, timed_entry_len,
 };
 
-use super::split::chunks;
+use super::chunks::chunks;
 
 /// The longest version of the engine: 128 bits and a count. A caller's label may be longer.
 const VERSION: usize = 64;

@@ -3,42 +3,13 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use portolan_core::{Name, Reference, Resource, Selection, Snapshot, SourceId, TypeUrl};
+use portolan_core::{Name, Reference, Resource, Selection, SourceId, TypeUrl};
 
 use super::Payload;
-use crate::client::{Client, TypeState};
+use crate::client::{Client, ConfigSourceResend, TypeState};
 
 /// Most resources that wait for endpoints. Further ones are re-sent at once, which is too early for some clients.
 const MAX_WAITING: usize = 1024;
-
-/// The state of a stream for finding references through a new `ConfigSource`.
-#[derive(Debug, Default)]
-pub(crate) struct ConfigSourceResends {
-    /// Resources that follow the endpoints of a cluster.
-    waiting: Vec<ConfigSourceResend>,
-    /// The types of first responses whose references were not read yet. Many clients never request a type that needs them.
-    unread: Vec<TypeUrl>,
-    /// The resources of the last turn, if the client holds a type once per `ConfigSource`.
-    pub(super) last_turn: Option<Snapshot>,
-}
-
-/// A resource that a client needs once more, because something refers to it through a new `ConfigSource`.
-#[derive(Debug)]
-pub(super) struct ConfigSourceResend {
-    type_url: TypeUrl,
-    /// `*` for all resources that the client's wildcard covers.
-    name: Name,
-    source: SourceId,
-    /// The endpoints of the clusters that refer to it. Envoy fetches a cluster's secrets when its endpoints have arrived, so
-    /// the resource follows the first of these. If there are none, it follows the cluster or listener itself.
-    endpoints: BTreeSet<Name>,
-}
-
-impl ConfigSourceResend {
-    fn is_of(&self, type_url: &TypeUrl, name: &Name, source: SourceId) -> bool {
-        self.source == source && self.name == *name && self.type_url == *type_url
-    }
-}
 
 impl TypeState {
     /// Whether the client has the resource, and does not wait for it again.

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use portolan_core::{Reference, Selection};
 
+use super::respell::respell;
 use super::turn::Turn;
 use super::{Encoding, Payload, version};
 use crate::client::{Client, ResponseId, ResponseNames, SentResponse, TypeState};
@@ -66,7 +67,7 @@ impl Client {
             reason: payload.reason,
         };
         state.add_nack_marks(&mut response);
-        state.subscription.spellings().respell(&mut response);
+        respell(&mut response, state.subscription.spellings());
         response
     }
 
@@ -107,7 +108,7 @@ impl TypeState {
         let extends_ttls = payload.reason == Reason::Refresh && !self.is_whole();
         let newest = self.ttls.newest().filter(|_| extends_ttls);
         let (version, generation) = newest.cloned().unwrap_or_else(|| {
-            let version = version::of(self, turn.snapshot());
+            let version = version::of(self.url(), &self.subscription, turn.snapshot());
             (version, turn.generation())
         });
         ResponseId {

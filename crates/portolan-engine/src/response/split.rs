@@ -1,9 +1,9 @@
 use alloc::collections::VecDeque;
-use alloc::vec;
 use alloc::vec::Vec;
 
 use portolan_core::{Name, Resource, ResponseSplit, Selection};
 
+use super::chunks::chunks;
 use super::{Encoding, Payload};
 use crate::client::{Client, ResponseNames};
 
@@ -97,30 +97,10 @@ fn name_len(name: &Name) -> usize {
     name.len() + NAME_OVERHEAD
 }
 
-/// Splits a list into lists with a total length of at most `max`. A longer item is a list by itself.
-pub(super) fn chunks<T>(
-    items: impl IntoIterator<Item = T>,
-    max: usize,
-    len_of: impl Fn(&T) -> usize,
-) -> Vec<Vec<T>> {
-    let (mut chunks, mut chunk, mut len) = (vec![], vec![], 0);
-    for item in items {
-        let item_len = len_of(&item);
-        if len + item_len > max && !chunk.is_empty() {
-            chunks.push(core::mem::take(&mut chunk));
-            len = 0;
-        }
-        len += item_len;
-        chunk.push(item);
-    }
-    if !chunk.is_empty() {
-        chunks.push(chunk);
-    }
-    chunks
-}
-
 #[cfg(test)]
 mod tests {
+    use alloc::vec;
+
     use portolan_core::EntryForm;
 
     use super::*;
@@ -162,13 +142,5 @@ mod tests {
         assert_eq!(parts(0, 5, 4 * EACH), [(0, 2), (0, 2), (0, 1)]);
         assert_eq!(parts(1, 2, 4 * EACH), [(0, 2), (1, 0)]);
         assert_eq!(parts(1, 2, 5 * EACH), [(1, 2)]);
-    }
-
-    #[test]
-    fn chunks_are_as_long_as_possible_and_never_empty() {
-        let chunks = |lens: &[usize]| chunks(lens.iter().copied(), 10, |len| *len);
-        assert_eq!(chunks(&[]), [[0; 0]; 0]);
-        assert_eq!(chunks(&[4, 6, 1]), [vec![4, 6], vec![1]]);
-        assert_eq!(chunks(&[11, 10, 12, 12]), [[11], [10], [12], [12]]);
     }
 }

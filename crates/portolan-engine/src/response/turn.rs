@@ -10,8 +10,9 @@ use portolan_core::{
     TypeUrl, View,
 };
 
+use super::compose::compose;
 use super::record::EndedTurn;
-use super::{Changes, Context, Outcome, Payload, compose, version};
+use super::{Changes, Context, Outcome, Payload, version};
 use crate::client::{Client, ReplyReason, TypeState};
 use crate::transition::Planner;
 use crate::{Event, Response, Scope};
@@ -369,7 +370,7 @@ impl Turn {
             let state = &client.types[at];
             client.events.push_back(Event::Resumed {
                 type_url: state.url().clone(),
-                version: version::of(state, &self.snapshot),
+                version: version::of(state.url(), &state.subscription, &self.snapshot),
             });
         }
         let resends = payload.as_ref().map(|sent| {

@@ -4,19 +4,18 @@
 //! reconnects with a wildcard, that version must not prove that it has all resources. So a response to a wildcard has a marked
 //! version. The caller's labels are sent unmarked, and never prove anything.
 
-use portolan_core::{ResourceSet, Snapshot, Version};
+use portolan_core::{ResourceSet, Snapshot, TypeUrl, Version};
 
 use crate::Variant;
-use crate::client::TypeState;
+use crate::subscription::Subscription;
 
 const MARK: &str = "*";
 
 /// The version of a response with resources of this snapshot: the caller's label, or else the version of the content.
-pub(crate) fn of(state: &TypeState, snapshot: &Snapshot) -> Version {
-    let shown = snapshot.version_info(state.url());
-    let subscription = &state.subscription;
+pub(crate) fn of(url: &TypeUrl, subscription: &Subscription, snapshot: &Snapshot) -> Version {
+    let shown = snapshot.version_info(url);
     let is_marked = subscription.variant() == Variant::Sotw && subscription.is_pure_wildcard();
-    match snapshot.set(state.url()) {
+    match snapshot.set(url) {
         Some(set) if is_marked && shown == *set.version() => {
             Version::from([set.version().as_str(), MARK].concat())
         }

@@ -12,7 +12,7 @@ use portolan_core::{Name, Resource, ResourceSet, Selection};
 
 use self::fingerprint::Fingerprint;
 use self::name_set::NameSet;
-use self::spellings::Spellings;
+pub(crate) use self::spellings::Spellings;
 pub(crate) use self::update::{InvalidName, SubscriptionUpdate, text};
 use crate::Variant;
 

@@ -1,8 +1,6 @@
 use alloc::collections::BTreeMap;
 
-use portolan_core::{Name, Resource, Selection};
-
-use crate::Response;
+use portolan_core::Name;
 
 /// The names that a client does not write in their canonical form. There are seldom any, because clients must sort the
 /// parameters of a name.
@@ -39,33 +37,13 @@ impl Spellings {
         self.bytes
     }
 
-    fn of(&self, name: &Name) -> Option<Name> {
-        self.written.get(name).cloned()
+    pub(crate) fn is_empty(&self) -> bool {
+        self.written.is_empty()
     }
 
-    /// Writes the names in a response like the client does.
-    pub(crate) fn respell(&self, response: &mut Response) {
-        if self.written.is_empty() {
-            return;
-        }
-        let heartbeats = response.heartbeats.iter_mut().map(|h| &mut h.name);
-        let (removed, missing) = (response.removed.iter_mut(), response.missing.iter_mut());
-        for name in removed.chain(missing).chain(heartbeats) {
-            if let Some(written) = self.of(name) {
-                *name = written;
-            }
-        }
-        let respelled = |resource: &Resource| resource.respelled(|name| self.of(name));
-        for error in &mut response.errors {
-            if let Some(respelled) = respelled(error) {
-                *error = respelled;
-            }
-        }
-        if response.resources.iter().any(|r| respelled(r).is_some()) {
-            let resources = response.resources.iter();
-            let resources = resources.map(|r| respelled(r).unwrap_or_else(|| r.clone()));
-            response.resources = Selection::of(resources);
-        }
+    /// How the client writes a name, if that differs from the canonical form.
+    pub(crate) fn of(&self, name: &Name) -> Option<Name> {
+        self.written.get(name).cloned()
     }
 }
 

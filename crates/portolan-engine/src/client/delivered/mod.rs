@@ -7,8 +7,10 @@ use portolan_core::{
     Diff, Identity, Name, OverlayEntry, Resource, ResourceFailure, ResourceSet, Version,
 };
 
-use crate::status_report::Contents;
 use crate::subscription::Subscription;
+
+/// Resources by name, as far as their bodies are known.
+pub(crate) type Contents = BTreeMap<Name, Option<Resource>>;
 
 /// The resources of one type that the client was sent, whether it ACKed them or not.
 ///

@@ -1,0 +1,4 @@
+use crate::transition::Claim;
+
+/// The place of a type after its first request, and the resources that the client has of it.
+pub(super) type NewType = (usize, Claim);
