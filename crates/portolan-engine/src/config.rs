@@ -235,8 +235,13 @@ impl SessionConfig {
 
     /// The first registered type with this behaviour, in the order of ranks.
     pub(crate) fn type_with(&self, draining: Draining) -> Option<&TypeUrl> {
-        let types = self.types.iter().filter(|of| of.draining() == draining);
-        types.min_by_key(|of| of.rank()).map(ResourceType::url)
+        let types = self
+            .types
+            .iter()
+            .filter(|candidate| candidate.draining() == draining);
+        types
+            .min_by_key(|candidate| candidate.rank())
+            .map(ResourceType::url)
     }
 
     pub(crate) fn resends(&self) -> bool {

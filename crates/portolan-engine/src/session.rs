@@ -272,9 +272,10 @@ impl Session {
 
     fn resend_nacked_of(&mut self, mut is_due: impl FnMut(&mut TypeState) -> bool) {
         for state in &mut self.client.types {
-            let names = match is_due(state) {
-                true => state.nacked.names(),
-                false => continue,
+            let names = if is_due(state) {
+                state.nacked.names()
+            } else {
+                continue;
             };
             if names.is_empty() {
                 continue;

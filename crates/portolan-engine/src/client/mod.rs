@@ -113,7 +113,7 @@ impl Client {
         if !clocks.is_empty() {
             let at = all
                 .iter()
-                .position(|of| *of.type_url() == CLUSTER)
+                .position(|entry| *entry.type_url() == CLUSTER)
                 .unwrap_or_else(|| {
                     all.push(UnackedResources::none(CLUSTER));
                     all.len() - 1

@@ -49,7 +49,8 @@ mod tests {
     #[test]
     fn the_wait_doubles_up_to_the_limit() {
         let waits = SECOND * 30..=SECOND * 100;
-        let (mut retry, mut now) = (NackRetry::default(), SECOND);
+        let mut retry = NackRetry::default();
+        let mut now = SECOND;
         for wait in [30, 60, 100, 100] {
             retry.schedule(true, Some(&waits), now);
             assert_eq!(retry.deadline(), Some(now + SECOND * wait));

@@ -175,7 +175,11 @@ impl UnackedResources {
         self.names = match (self.names.take(), &earlier.names) {
             (Some(mut names), Some(more)) => {
                 names.extend(more.keys().map(|name| (name.clone(), None)));
-                (names.len() <= MAX_NAMES).then_some(names)
+                if names.len() <= MAX_NAMES {
+                    Some(names)
+                } else {
+                    None
+                }
             }
             _ => None,
         };

@@ -56,13 +56,12 @@ impl ResponseNames {
         let mut names = self.names();
         let all = names.len();
         names.retain(|name| is_kept(name));
-        match names.len() == all {
-            true => self,
-            false => {
-                // A difference lists its removals last.
-                names.sort_unstable();
-                Self::Names(names.into_iter().cloned().collect())
-            }
+        if names.len() == all {
+            self
+        } else {
+            // A difference lists its removals last.
+            names.sort_unstable();
+            Self::Names(names.into_iter().cloned().collect())
         }
     }
 

@@ -50,7 +50,10 @@ impl Substitutes {
     }
 
     pub(crate) fn has_acked(&self, resource: &Resource) -> bool {
-        let acked = self.acked.as_ref().and_then(|it| it.get(resource.name()));
+        let acked = self
+            .acked
+            .as_ref()
+            .and_then(|acked| acked.get(resource.name()));
         acked.is_some_and(|acked| acked.same_content(resource))
     }
 

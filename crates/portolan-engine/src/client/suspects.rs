@@ -170,9 +170,10 @@ impl Suspects {
             group.retain(|name| self.suspects.get(name).is_some_and(is_queued));
             if !group.is_empty() {
                 let mut suspects = group.iter().filter_map(|name| self.suspects.get(name));
-                let reason = match suspects.any(|suspect| suspect.changed) {
-                    true => Reason::Changed,
-                    false => Reason::Reply,
+                let reason = if suspects.any(|suspect| suspect.changed) {
+                    Reason::Changed
+                } else {
+                    Reason::Reply
                 };
                 return Some((group, reason));
             }

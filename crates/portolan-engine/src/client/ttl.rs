@@ -132,8 +132,9 @@ impl Ttls {
 
     /// The client NACKed a heartbeat: it may have deleted resources.
     pub(crate) fn require_bodies(&mut self) {
-        let entries = self.ttls.values_mut();
-        entries.for_each(|entry| entry.needs_body = true);
+        for entry in self.ttls.values_mut() {
+            entry.needs_body = true;
+        }
     }
 
     fn start(&mut self, resource: &Resource, now: Duration, wait: Duration, needs_body: bool) {

@@ -56,8 +56,10 @@ impl TypeState {
     }
 
     fn sotw_mode(&self) -> Option<SotwMode> {
-        let is_sotw = self.subscription.variant() == Variant::Sotw;
-        is_sotw.then(|| self.resource_type.sotw_mode())
+        match self.subscription.variant() {
+            Variant::Sotw => Some(self.resource_type.sotw_mode()),
+            Variant::Delta => None,
+        }
     }
 
     /// Whether each response holds every subscribed resource, and deletes all others.
@@ -130,14 +132,18 @@ impl TypeState {
 
     /// The event for a change of the [awaited names](Self::awaited_lookups) since the last call.
     pub(crate) fn note_awaited(&mut self, snapshot: &Snapshot) -> Option<Event> {
-        let set = (!self.replies.is_empty()).then(|| snapshot.set(self.url()));
-        let names = set.flatten().map(|set| self.awaited_lookups(set));
-        let names = names.unwrap_or_default();
-        (names != self.awaited).then(|| {
-            self.awaited.clone_from(&names);
-            let type_url = self.url().clone();
-            Event::AwaitsPending { type_url, names }
-        })
+        let mut names = Vec::new();
+        if !self.replies.is_empty()
+            && let Some(set) = snapshot.set(self.url())
+        {
+            names = self.awaited_lookups(set);
+        }
+        if names == self.awaited {
+            return None;
+        }
+        self.awaited.clone_from(&names);
+        let type_url = self.url().clone();
+        Some(Event::AwaitsPending { type_url, names })
     }
 
     /// Whether a reply would delete resources that the client has from an earlier stream, because their lookup has not ended.

@@ -20,17 +20,19 @@ pub(super) fn handle(
     if !is_first {
         client.answered(at, &request.nonce, request.error);
     }
-    let versions = match is_first {
-        true => request.initial_versions,
+    let versions = if is_first {
+        request.initial_versions
+    } else {
         // Only those of the first request count (C-175).
-        false => Vec::new(),
+        Vec::new()
     };
     client.check_delta_names(at, &request.subscribe, &versions)?;
 
     let legacy_wildcard = is_first && client.has_legacy_wildcard(at);
     let state = &mut client.types[at];
     let had_wildcard = state.subscription.is_wildcard();
-    let (subscribe, unsubscribe) = (&request.subscribe, &request.unsubscribe);
+    let subscribe = &request.subscribe;
+    let unsubscribe = &request.unsubscribe;
     let change = if is_first
         && unsubscribe.is_empty()
         && let Some(all) = state.start_with_all(subscribe, published)
@@ -60,12 +62,14 @@ pub(super) fn handle(
     }
     client.subscribed_to(at, change);
     client.check_pending_replies(at)?;
-    Ok(
-        is_first.then(|| match client.types[at].delivered.claims_anything() {
-            true => (at, Claim::Versions),
-            false => (at, Claim::Nothing),
-        }),
-    )
+    if !is_first {
+        return Ok(None);
+    }
+    if client.types[at].delivered.claims_anything() {
+        Ok(Some((at, Claim::Versions)))
+    } else {
+        Ok(Some((at, Claim::Nothing)))
+    }
 }
 
 impl Client {
@@ -78,9 +82,10 @@ impl Client {
         let has_parent = self.stream.config.types().iter().any(is_parent);
         let is_before_parent =
             has_parent && !self.types.iter().any(|s| is_parent(&s.resource_type));
-        match is_before_parent {
-            true => EarlyNames::All,
-            false => early,
+        if is_before_parent {
+            EarlyNames::All
+        } else {
+            early
         }
     }
 }
@@ -96,9 +101,10 @@ impl TypeState {
         let versions = self.claimed_versions(versions, unacked)?;
         let trusts_none =
             matches!(early, EarlyNames::All) || unacked.is_some_and(UnackedResources::is_all);
-        let reply = match versions.is_empty() || trusts_none {
-            true => InitialReply::Full { resumes: false },
-            false => InitialReply::ResumeVersions,
+        let reply = if versions.is_empty() || trusts_none {
+            InitialReply::Full { resumes: false }
+        } else {
+            InitialReply::ResumeVersions
         };
         self.delivered = Delivered::claimed(versions.into_iter());
         self.replies.start(reply, self.subscription.is_wildcard());
@@ -122,7 +128,8 @@ impl TypeState {
         };
         let mut claims = Vec::with_capacity(versions.len());
         for (name, version) in &versions {
-            let (name, version) = (Name::from(text(name)?), text(version)?);
+            let name = Name::from(text(name)?);
+            let version = text(version)?;
             // That the client has some version is true in any case. No resource has the empty one.
             let is_trusted = unacked.is_none_or(|unacked| unacked.trusts_resource(&name, version));
             claims.push((name, Version::from(if is_trusted { version } else { "" })));

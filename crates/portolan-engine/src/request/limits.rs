@@ -11,13 +11,13 @@ const MAX_TYPE_URL: usize = 1024;
 
 pub(super) fn check_type_url(type_url: &str) -> Result<(), ProtocolError> {
     let len = type_url.len();
-    match len > MAX_TYPE_URL {
-        true => Err(ProtocolError::TypeUrlTooLong {
+    if len > MAX_TYPE_URL {
+        return Err(ProtocolError::TypeUrlTooLong {
             len,
             max: MAX_TYPE_URL,
-        }),
-        false => Ok(()),
+        });
     }
+    Ok(())
 }
 
 /// The names of requests, and their total length in bytes.
@@ -55,13 +55,14 @@ impl Load {
     ) -> Result<(), ProtocolError> {
         check_count(self.names, type_url, field, limits)?;
         let max = limits.name_bytes();
-        match self.bytes > max {
-            true => Err(ProtocolError::NamesTooLong {
+        if self.bytes > max {
+            Err(ProtocolError::NamesTooLong {
                 type_url: type_url.clone(),
                 field,
                 max,
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 }
@@ -73,13 +74,14 @@ fn check_count(
     limits: &Limits,
 ) -> Result<(), ProtocolError> {
     let max = limits.names();
-    match count > max {
-        true => Err(ProtocolError::TooManyNames {
+    if count > max {
+        Err(ProtocolError::TooManyNames {
             type_url: type_url.clone(),
             field,
             max,
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 
@@ -101,8 +103,10 @@ impl Client {
         subscribe: &[Bytes],
         versions: &[(Bytes, Bytes)],
     ) -> Result<(), ProtocolError> {
-        let (state, limits) = (&self.types[at], self.stream.config.limits());
-        let (url, names) = (state.url(), state.subscription.names());
+        let state = &self.types[at];
+        let limits = self.stream.config.limits();
+        let url = state.url();
+        let names = state.subscription.names();
         check_count(versions.len(), url, "initial_resource_versions", limits)?;
         let mut load = Load::of(self);
         let is_new = |name: &&Bytes| {
@@ -117,7 +121,8 @@ impl Client {
 
     /// Checks the names that need a reply. Those that the client unsubscribed from are not part of its subscription.
     pub(super) fn check_pending_replies(&self, at: usize) -> Result<(), ProtocolError> {
-        let (state, limits) = (&self.types[at], self.stream.config.limits());
+        let state = &self.types[at];
+        let limits = self.stream.config.limits();
         let names = state.replies.names().len();
         check_count(names, state.url(), "resource_names_unsubscribe", limits)
     }

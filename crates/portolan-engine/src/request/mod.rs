@@ -132,8 +132,9 @@ impl TypeState {
     fn update_delivered(&mut self, change: &SubscriptionUpdate, had_wildcard: bool) {
         let subscription = &self.subscription;
         if !subscription.is_wildcard() {
-            let removed = change.removed.iter();
-            removed.for_each(|name| self.delivered.forget_claim(name));
+            for name in &change.removed {
+                self.delivered.forget_claim(name);
+            }
         }
         self.delivered
             .subscribe(&change.added, had_wildcard, subscription);
@@ -147,7 +148,8 @@ impl TypeState {
 
     /// Replies to a new wildcard. If a wildcard ended, the replies that only it required are dropped.
     fn update_wildcard_reply(&mut self, change: &SubscriptionUpdate) {
-        let (subscription, replies) = (&self.subscription, &mut self.replies);
+        let subscription = &self.subscription;
+        let replies = &mut self.replies;
         if subscription.is_wildcard() {
             replies.set_wildcard(replies.wildcard() || change.wildcard_requested);
         } else if change.wildcard_changed {
@@ -159,7 +161,8 @@ impl TypeState {
 
     /// A NACKed name that the client unsubscribes from is like any other when the client subscribes again.
     fn forget_nacked(&mut self, change: &SubscriptionUpdate, had_wildcard: bool) {
-        let (subscription, suspects) = (&self.subscription, &mut self.nacked.suspects);
+        let subscription = &self.subscription;
+        let suspects = &mut self.nacked.suspects;
         if !had_wildcard {
             suspects.forget(&change.added);
         }

@@ -24,9 +24,9 @@ pub(super) fn handle(
     if !starts {
         client.answered(at, &request.nonce, request.error);
     }
-    let names = request.repeated_names.is_none().then_some(&request.names);
-    if let Some(names) = names {
-        client.check_sotw_names(at, names)?;
+    let has_new_names = request.repeated_names.is_none();
+    if has_new_names {
+        client.check_sotw_names(at, &request.names)?;
     }
 
     client.types[at].reported_version = hash_version(&request.version);
@@ -47,8 +47,10 @@ pub(super) fn handle(
     let had_wildcard = state.subscription.is_wildcard();
     let change = if is_first && let Some(all) = state.start_with_all(&request.names, published) {
         Ok(all)
-    } else if let Some(names) = names {
-        state.subscription.apply_sotw(names, legacy_wildcard)
+    } else if has_new_names {
+        state
+            .subscription
+            .apply_sotw(&request.names, legacy_wildcard)
     } else {
         Ok(SubscriptionUpdate::default())
     };
@@ -61,7 +63,10 @@ pub(super) fn handle(
         state.reply_to_new_names(&change);
     }
     client.subscribed_to(at, change);
-    Ok(is_first.then_some((at, version)))
+    if !is_first {
+        return Ok(None);
+    }
+    Ok(Some((at, version)))
 }
 
 /// The version that a client brings from an earlier stream. A longer one is none of ours, and is not kept.
@@ -77,7 +82,7 @@ impl Client {
     /// The resources of a type that the client did not ACK on its previous stream.
     pub(super) fn unacked_of(&self, at: usize) -> Option<&UnackedResources> {
         let url = self.types[at].url();
-        self.unacked.iter().find(|of| of.type_url() == url)
+        self.unacked.iter().find(|entry| entry.type_url() == url)
     }
 }
 
@@ -101,8 +106,9 @@ impl TypeState {
         if change.wildcard_changed || !change.added.is_empty() {
             self.replies.require_full();
         }
-        let removed = change.removed.iter();
-        removed.for_each(|name| self.replies.remove(name));
+        for name in &change.removed {
+            self.replies.remove(name);
+        }
         for name in change.added.iter() {
             self.replies.add(name.clone(), ReplyReason::Subscribed);
         }

@@ -7,7 +7,9 @@ pub(super) fn chunks<T>(
     max: usize,
     len_of: impl Fn(&T) -> usize,
 ) -> Vec<Vec<T>> {
-    let (mut chunks, mut chunk, mut len) = (vec![], vec![], 0);
+    let mut chunks = vec![];
+    let mut chunk = vec![];
+    let mut len = 0;
     for item in items {
         let item_len = len_of(&item);
         if len + item_len > max && !chunk.is_empty() {

@@ -36,16 +36,19 @@ impl TypeState {
                 let sent = payload.map_or(&nothing, |payload| &payload.resources);
                 self.update_ttls(set, sent, now);
             }
-            match self.is_full_state() {
-                true => self.delivered.replace(set),
-                false => self.delivered.update(set),
+            if self.is_full_state() {
+                self.delivered.replace(set);
+            } else {
+                self.delivered.update(set);
             }
         } else if let Some(payload) = payload {
             // An error that is also reported as removed counts as the error.
-            let removed = payload.removed.iter();
-            removed.for_each(|name| self.delivered.remove(name));
-            let resources = payload.resources.iter();
-            resources.for_each(|resource| self.delivered.insert(resource));
+            for name in &payload.removed {
+                self.delivered.remove(name);
+            }
+            for resource in payload.resources.iter() {
+                self.delivered.insert(resource);
+            }
         }
     }
 }

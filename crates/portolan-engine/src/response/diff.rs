@@ -26,7 +26,8 @@ pub(super) enum Changes {
 
 impl Changes {
     pub(super) fn between(state: &TypeState, set: &ResourceSet) -> Self {
-        let (delivered, subscription) = (&state.delivered, &state.subscription);
+        let delivered = &state.delivered;
+        let subscription = &state.subscription;
         let own = OwnChanges::new(state, set);
         let names = subscription.names();
         if delivered.is_at(set) {
@@ -113,7 +114,8 @@ fn covers_all(subscription: &Subscription, diff: &Diff) -> bool {
     if subscription.is_wildcard() && !diff.touches_on_demand() {
         return true;
     }
-    let (mut upserts, mut removals) = (diff.upserts().iter(), diff.removals().iter());
+    let mut upserts = diff.upserts().iter();
+    let mut removals = diff.removals().iter();
     upserts.all(|resource| subscription.names_resource(resource))
         && removals.all(|name| subscription.names_name(name))
 }
@@ -137,12 +139,14 @@ impl<'a> OwnChanges<'a> {
 
     /// Compares the versions of a client that just reconnected.
     fn by_claims(mut self) -> Changes {
-        let (delivered, subscription) = (&self.state.delivered, &self.state.subscription);
+        let delivered = &self.state.delivered;
+        let subscription = &self.state.subscription;
         for (name, claim) in delivered.unlike(self.set, subscription) {
             // This avoids a search among the claims for each name that a client invented.
-            match claim.is_some() && subscription.is_wildcard() && self.set.held(name).is_none() {
-                true => self.removals.push(name.clone()),
-                false => self.compare(name),
+            if claim.is_some() && subscription.is_wildcard() && self.set.held(name).is_none() {
+                self.removals.push(name.clone());
+            } else {
+                self.compare(name);
             }
         }
         self.finish()
@@ -150,7 +154,8 @@ impl<'a> OwnChanges<'a> {
 
     /// Compares the subscribed names.
     fn by_name(mut self) -> Changes {
-        let (delivered, subscription) = (&self.state.delivered, &self.state.subscription);
+        let delivered = &self.state.delivered;
+        let subscription = &self.state.subscription;
         let names = subscription.names().iter();
         let by_identifier = subscription.matches_identifiers_of([self.set])
             || delivered.may_match_identifiers(subscription)
@@ -175,7 +180,8 @@ impl<'a> OwnChanges<'a> {
     }
 
     fn compare(&mut self, name: &Name) {
-        let (delivered, subscription) = (&self.state.delivered, &self.state.subscription);
+        let delivered = &self.state.delivered;
+        let subscription = &self.state.subscription;
         match self.set.entry(name).filter(|r| subscription.covers(r)) {
             Some(resource) => {
                 if !delivered.holds(resource, subscription) {

@@ -25,32 +25,36 @@ impl Encoding {
     }
 
     fn entry(self, resource: &Resource, version: &Version) -> Bytes {
-        match self.timed {
-            true => timed_entry(resource, self.form, version),
-            false => resource.entry(self.form),
+        if self.timed {
+            timed_entry(resource, self.form, version)
+        } else {
+            resource.entry(self.form)
         }
     }
 
     pub(crate) fn entry_len(self, resource: &Resource) -> usize {
-        match self.timed {
-            true => timed_entry_len(resource, self.form, VERSION),
-            false => resource.entry_len(self.form),
+        if self.timed {
+            timed_entry_len(resource, self.form, VERSION)
+        } else {
+            resource.entry_len(self.form)
         }
     }
 
     /// The encoded entries of a response with this version.
     pub(crate) fn parts(self, resources: &Selection, version: &Version) -> Vec<Bytes> {
-        match self.is_timed(resources) {
-            true => coalesce(resources.iter().map(|r| self.entry(r, version))),
-            false => resources.parts(self.form),
+        if self.is_timed(resources) {
+            coalesce(resources.iter().map(|r| self.entry(r, version)))
+        } else {
+            resources.parts(self.form)
         }
     }
 
     /// The approximate length of the entries. It is never too low.
     pub(crate) fn len(self, resources: &Selection) -> usize {
-        match self.is_timed(resources) {
-            true => resources.iter().map(|r| self.entry_len(r)).sum(),
-            false => resources.encoded_len(self.form),
+        if self.is_timed(resources) {
+            resources.iter().map(|r| self.entry_len(r)).sum()
+        } else {
+            resources.encoded_len(self.form)
         }
     }
 
@@ -90,15 +94,17 @@ mod tests {
                     builder = builder.ttl(ttl);
                 }
                 let resource = builder.build().unwrap();
-                let expected = match encoding.timed {
-                    true => timed_entry(&resource, encoding.form, &version),
-                    false => resource.entry(encoding.form),
+                let expected = if encoding.timed {
+                    timed_entry(&resource, encoding.form, &version)
+                } else {
+                    resource.entry(encoding.form)
                 };
                 let selection = Selection::of([resource]);
                 let written = encoding.parts(&selection, &version).concat();
                 assert_eq!(written, expected, "{encoding:?}");
                 // The length of the longest version counts.
-                let (least, len) = (written.len(), encoding.len(&selection));
+                let least = written.len();
+                let len = encoding.len(&selection);
                 assert!(
                     (least..least + VERSION + 8).contains(&len),
                     "{encoding:?}: {len}"

@@ -14,7 +14,8 @@ use crate::{Reason, Response, Variant};
 /// The current state of these names only, which are sorted.
 fn payload(state: &TypeState, set: &ResourceSet, names: &[Name], reason: Reason) -> Payload {
     let subscription = &state.subscription;
-    let (mut resources, mut removed) = (Vec::new(), Vec::new());
+    let mut resources = Vec::new();
+    let mut removed = Vec::new();
     for name in names {
         match set.entry(name).filter(|entry| subscription.covers(entry)) {
             Some(entry) => resources.push(entry.clone()),
@@ -113,8 +114,10 @@ impl TypeState {
             self.nacked.suspects.forget(&payload.removed);
             return Some((names, payload));
         }
-        let restores = self.nacked.substitutes.must_restore();
-        restores.then(|| (Vec::new(), self.last_acked_alone(set)))
+        if !self.nacked.substitutes.must_restore() {
+            return None;
+        }
+        Some((Vec::new(), self.last_acked_alone(set)))
     }
 
     /// Resources that changed and were not sent, because changes of the type are paced.

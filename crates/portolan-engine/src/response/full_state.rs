@@ -9,7 +9,8 @@ use crate::client::{ReplyReason, ResponseNames, TypeState};
 /// A full-state type in SotW: each response holds everything that the client subscribes to (C-068, C-130), including resources
 /// that the client NACKed (C-107).
 pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &Context<'_>) -> Outcome {
-    let (changes, replies) = (Changes::between(state, set), &state.replies);
+    let changes = Changes::between(state, set);
+    let replies = &state.replies;
     let has_changed = !changes.is_empty();
     let sends_changes = has_changed && !context.is_paced;
     let needs_reply = needs_reply(state, set);
@@ -21,20 +22,21 @@ pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &Context<'_
     let is_requested = |name: &Name| replies.names().contains_key(name);
     let is_change = !is_first && sends_changes && !changes.names().all(is_requested);
     let resources = state.subscription.select(set);
+    let reason = if is_change {
+        Reason::Changed
+    } else if needs_reply || has_changed {
+        Reason::Reply
+    } else {
+        Reason::Refresh
+    };
     Outcome::complete(Payload {
         fresh: fresh(state, &changes, &resources),
-        names: match is_first {
-            true => ResponseNames::Selected(resources.clone()),
-            false => names(state, &changes),
+        names: if is_first {
+            ResponseNames::Selected(resources.clone())
+        } else {
+            names(state, &changes)
         },
-        ..Payload::new(
-            match is_change {
-                true => Reason::Changed,
-                false if needs_reply || has_changed => Reason::Reply,
-                false => Reason::Refresh,
-            },
-            resources,
-        )
+        ..Payload::new(reason, resources)
     })
 }
 
@@ -63,7 +65,8 @@ fn names(state: &TypeState, changes: &Changes) -> ResponseNames {
 /// resumes, because that deletes the resources which it has (C-126). Other names get one only if a resource or an error
 /// exists (C-368).
 fn needs_reply(state: &TypeState, set: &ResourceSet) -> bool {
-    let (replies, names) = (&state.replies, state.subscription.names());
+    let replies = &state.replies;
+    let names = state.subscription.names();
     let exists = |name: &Name| state.subscription.resolve(set, name).next().is_some();
     let is_due = |reason| matches!(reason, ReplyReason::Subscribed | ReplyReason::NackRetry);
     let mut due = replies.names().iter().filter(|(_, why)| is_due(**why));

@@ -30,9 +30,10 @@ pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &Context<'_
         .filter(|name| (sends_changes && can_report(name)) || draft.has(name));
     let batches = state.nacked.batches.batches_of(sent);
     if state.replies.is_empty() && batches.is_empty() {
-        return match sends_changes {
-            true => Outcome::complete(only_changes(state, &changes)),
-            false => Outcome::new(None, is_complete, &changes),
+        return if sends_changes {
+            Outcome::complete(only_changes(state, &changes))
+        } else {
+            Outcome::new(None, is_complete, &changes)
         };
     }
     if sends_changes {
@@ -42,13 +43,15 @@ pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &Context<'_
     if draft.is_empty() && !must_reply(state) {
         return Outcome::new(None, is_complete, &changes);
     }
-    let reason = match sends_changes && !is_first {
-        true => Reason::Changed,
-        false => Reason::Reply,
+    let reason = if sends_changes && !is_first {
+        Reason::Changed
+    } else {
+        Reason::Reply
     };
-    let fresh = match sends_changes && state.nacked.is_empty() {
-        true => changes.selection(),
-        false => draft.fresh(&changes),
+    let fresh = if sends_changes && state.nacked.is_empty() {
+        changes.selection()
+    } else {
+        draft.fresh(&changes)
     };
     Outcome::new(Some(draft.finish(reason, fresh)), is_complete, &changes)
 }
@@ -56,9 +59,10 @@ pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &Context<'_
 /// Whether a new client needs exactly the resources that a wildcard covers, so that all streams share their encoding.
 fn needs_exactly(state: &TypeState, set: &ResourceSet) -> bool {
     let subscription = &state.subscription;
-    let covers_all = match subscription.is_wildcard() {
-        true => state.replies.wildcard() && subscription.is_pure_wildcard(),
-        false => subscription.names().is_all_of(set) && set.is_all_wildcard(),
+    let covers_all = if subscription.is_wildcard() {
+        state.replies.wildcard() && subscription.is_pure_wildcard()
+    } else {
+        subscription.names().is_all_of(set) && set.is_all_wildcard()
     };
     covers_all
         && state.replies.is_initial()
@@ -70,13 +74,14 @@ fn needs_exactly(state: &TypeState, set: &ResourceSet) -> bool {
 /// Nothing but changes: all streams with the same state share their encoding.
 fn only_changes(state: &TypeState, changes: &Changes) -> Payload {
     let payload = Payload::new(Reason::Changed, changes.selection());
-    match reports_removals(state) {
-        true => Payload {
+    if reports_removals(state) {
+        Payload {
             removed: changes.removals().to_vec(),
             names: changes.response_names(),
             ..payload
-        },
-        false => payload,
+        }
+    } else {
+        payload
     }
 }
 
@@ -138,8 +143,10 @@ impl<'a> Draft<'a> {
     }
 
     fn add_replies(&mut self) {
-        let (state, set) = (self.state, self.set);
-        let (replies, subscription) = (&state.replies, &state.subscription);
+        let state = self.state;
+        let set = self.set;
+        let replies = &state.replies;
+        let subscription = &state.subscription;
         // A client that resumes with versions only lacks resources that are among the changes.
         let is_full = !replies.resumes_versions();
         if replies.wildcard() && is_full {
@@ -190,8 +197,10 @@ impl<'a> Draft<'a> {
     }
 
     fn add_prefixed(&mut self, prefix: &Name) {
-        let (subscription, all) = (&self.state.subscription, self.set.iter());
-        let hosts = all.filter(|of| of.name().starts_with(&**prefix) && subscription.covers(of));
+        let subscription = &self.state.subscription;
+        let all = self.set.iter();
+        let hosts =
+            all.filter(|host| host.name().starts_with(&**prefix) && subscription.covers(host));
         match hosts.clone().next() {
             Some(_) => hosts.for_each(|host| self.add(host)),
             None => self.remove(prefix),
@@ -201,15 +210,15 @@ impl<'a> Draft<'a> {
     /// Adds the resources of an unsubscribed name that the client is subscribed to by a wildcard or another identifier. Returns
     /// the names of the others, which must be reported as removed to a client with a wildcard (C-167).
     fn add_other_identifiers(&mut self, unsubscribed: &'a Name) -> BTreeSet<&'a Name> {
-        let (state, set) = (self.state, self.set);
+        let state = self.state;
+        let set = self.set;
         let mut removed = BTreeSet::from([unsubscribed]);
         for resource in state.subscription.resolve(set, unsubscribed) {
             removed.remove(unsubscribed);
-            match state.subscription.covers(resource) {
-                true => self.add(resource),
-                false => {
-                    removed.insert(resource.name());
-                }
+            if state.subscription.covers(resource) {
+                self.add(resource);
+            } else {
+                removed.insert(resource.name());
             }
         }
         removed
@@ -239,7 +248,8 @@ impl<'a> Draft<'a> {
     /// Whether another resource in the node's snapshot refers to the name. The resource will then be published soon, and a
     /// client would stop waiting for it after a removal.
     fn is_referenced(&self, name: &Name) -> bool {
-        let (url, config) = (self.state.url(), self.context.config);
+        let url = self.state.url();
+        let config = self.context.config;
         let types = config.types().iter();
         let mut parents = types.filter(|t| t.resent_child() == Some(url));
         parents.any(|parent| {
@@ -263,7 +273,8 @@ impl<'a> Draft<'a> {
 
     /// Adds resources that were NACKed together with one that changed.
     fn add_batches(&mut self, names: &BTreeSet<Name>) {
-        let (subscription, set) = (&self.state.subscription, self.set);
+        let subscription = &self.state.subscription;
+        let set = self.set;
         for name in names {
             match set.entry(name).filter(|r| subscription.covers(r)) {
                 Some(resource) => self.add(resource),

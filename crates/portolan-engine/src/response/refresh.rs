@@ -77,9 +77,11 @@ impl TypeState {
     ) -> Option<Payload> {
         let until = now.saturating_add(self.ttls.slack());
         let accepts_heartbeats = accepts_heartbeats && !self.needs_bodies();
-        let (mut resources, mut heartbeats) = (Vec::new(), Vec::new());
+        let mut resources = Vec::new();
+        let mut heartbeats = Vec::new();
         // They are put back at the end, or the loop would find them again.
-        let (mut kept, mut len) = (Vec::new(), 0);
+        let mut kept = Vec::new();
+        let mut len = 0;
         while resources.len() + kept.len() < MAX_PER_RESPONSE {
             let Some((name, entry)) = self.ttls.pop(until) else {
                 break;
@@ -117,8 +119,10 @@ impl TypeState {
                 None => self.ttls.postpone(&name, entry, now),
             }
         }
-        let is_empty = resources.is_empty() && heartbeats.is_empty();
-        (!is_empty).then(|| Payload::refresh(resources, heartbeats))
+        if resources.is_empty() && heartbeats.is_empty() {
+            return None;
+        }
+        Some(Payload::refresh(resources, heartbeats))
     }
 
     /// Whether a full response is needed to extend TTLs, because a response with single resources would delete or lack the

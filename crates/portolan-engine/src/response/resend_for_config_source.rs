@@ -95,7 +95,7 @@ impl Client {
         }
         let is_per_source = |url: &TypeUrl| {
             let mut types = config.types().iter();
-            types.any(|of| of.per_source() && of.url() == url)
+            types.any(|known| known.per_source() && known.url() == url)
         };
         let endpoints = self.types[at].resource_type.resent_child();
         // Thousands of clusters may refer to one secret: each name and source is looked up once.
@@ -119,7 +119,7 @@ impl Client {
                 let key = (reference.target(), reference.name(), source);
                 let resend = found.entry(key).or_insert_with(|| {
                     let is_new = !self.has_fetched(at, parent, reference, source);
-                    is_new.then(BTreeSet::new)
+                    if is_new { Some(BTreeSet::new()) } else { None }
                 });
                 if let Some(endpoints) = resend {
                     endpoints.extend(awaited.clone().map(Reference::name));
@@ -154,7 +154,8 @@ impl Client {
             return false;
         };
         let references = self.stream.config.references();
-        let (target, name) = (reference.target(), reference.name());
+        let target = reference.target();
+        let name = reference.name();
         let mut waiting = self.config_source_resends.waiting.iter();
         if waiting.any(|resend| resend.is_of(target, name, source)) {
             return false;

@@ -15,29 +15,35 @@ impl Client {
         let (parents, later) = self.types.split_at_mut(at + 1);
         let mut later = later.iter_mut();
         let Some(hosts) =
-            later.find(|of| of.resource_type.missing_name() == MissingName::EmptyResource)
+            later.find(|state| state.resource_type.missing_name() == MissingName::EmptyResource)
         else {
             return;
         };
         if !self.stream.config.resends() || !hosts.subscription.is_wildcard() {
             return;
         }
-        let (references, state) = (self.stream.config.references(), &parents[at]);
-        let is_here = |of: &&Reference| of.target() == hosts.url() && !of.is_on_own_stream();
+        let references = self.stream.config.references();
+        let state = &parents[at];
         let mut prefixes = Vec::new();
         for parent in fresh.iter() {
-            let has_any = state
+            // A client that NACKed the route configuration may have none of its prefixes.
+            let mut known_references: &[Reference] = &[];
+            if state
                 .delivered
-                .holds_name(parent.name(), &state.subscription);
-            let former = state
-                .delivered
-                .base()
-                .and_then(|set| set.get(parent.name()));
-            let former = former.filter(|_| has_any && !state.nacked.contains(parent.name()));
-            let had = former.map_or(&[][..], |of| of.facts(references).references());
-            let all = parent.facts(references).references().iter();
-            let new = all.filter(is_here).filter(|of| !had.contains(of));
-            prefixes.extend(new.map(|of| of.name().clone()));
+                .holds_name(parent.name(), &state.subscription)
+                && !state.nacked.contains(parent.name())
+                && let Some(sent) = state.delivered.base()
+                && let Some(former) = sent.get(parent.name())
+            {
+                known_references = former.facts(references).references();
+            }
+            for reference in parent.facts(references).references() {
+                let is_on_this_stream =
+                    reference.target() == hosts.url() && !reference.is_on_own_stream();
+                if is_on_this_stream && !known_references.contains(reference) {
+                    prefixes.push(reference.name().clone());
+                }
+            }
         }
         for prefix in prefixes {
             hosts.replies.add(prefix, ReplyReason::NewPrefix);

@@ -18,7 +18,11 @@ impl Client {
     /// Re-sends the resumed types that have no response in flight. Returns the approximate number of bytes.
     pub(crate) fn resend_resumed(&mut self) -> usize {
         // A reply is not paced, so it could overtake the clusters of its changes.
-        if self.types.iter().any(|of| of.in_flight.pacing.is_waiting()) {
+        if self
+            .types
+            .iter()
+            .any(|state| state.in_flight.pacing.is_waiting())
+        {
             return 0;
         }
         let mut due = Vec::new();
@@ -31,7 +35,10 @@ impl Client {
             }
         }
         self.needs_turn |= !due.is_empty();
-        let due = self.types.iter_mut().filter(|of| due.contains(of.url()));
+        let due = self
+            .types
+            .iter_mut()
+            .filter(|state| due.contains(state.url()));
         due.map(TypeState::resend_all).sum()
     }
 }
@@ -42,9 +49,11 @@ impl TypeState {
         // A NACKed resource would make the client skip the rest of the response.
         let names = self.subscription.names().iter();
         let names = names.filter(|name| !self.nacked.contains(name));
-        let wildcard = self.subscription.is_wildcard().then(|| Name::from("*"));
-        for name in Vec::from_iter(names.cloned().chain(wildcard)) {
+        for name in Vec::from_iter(names.cloned()) {
             self.resend(&name);
+        }
+        if self.subscription.is_wildcard() {
+            self.resend(&Name::from("*"));
         }
         let form = self.subscription.variant().entry_form();
         let sent = self.delivered.base();

@@ -29,7 +29,8 @@ impl Client {
     ) -> Response {
         let nonce = self.read_progress.next_nonce();
         self.report_oversized(at, &payload, nonce);
-        let (encoding, variant) = (self.stream.encoding(), self.stream.variant);
+        let encoding = self.stream.encoding();
+        let variant = self.stream.variant;
         let state = &mut self.types[at];
         let id = state.response_id(nonce, &payload, turn);
         state.note_ttls(&payload, &id, encoding, now);
@@ -48,8 +49,9 @@ impl Client {
         let errors = resources.take_failed();
         let mut heartbeats = payload.heartbeats;
         if variant == Variant::Sotw {
-            let heartbeats = heartbeats.iter_mut();
-            heartbeats.for_each(|heartbeat| heartbeat.version = id.version.clone());
+            for heartbeat in &mut heartbeats {
+                heartbeat.version = id.version.clone();
+            }
         }
         let state = &self.types[at];
         let mut response = Response {
@@ -124,10 +126,12 @@ impl TypeState {
             if is_whole {
                 self.ttls.clear();
             }
-            let removed = payload.removed.iter();
-            removed.for_each(|name| self.ttls.remove(name));
-            let resources = payload.resources.iter();
-            resources.for_each(|resource| self.ttls.sent(resource, now));
+            for name in &payload.removed {
+                self.ttls.remove(name);
+            }
+            for resource in payload.resources.iter() {
+                self.ttls.sent(resource, now);
+            }
         }
         if encoding.timed && (is_whole || payload.reason != Reason::Refresh) {
             self.ttls.set_newest(id.version.clone(), id.generation);
@@ -158,9 +162,10 @@ impl TypeState {
         }
         let is_heartbeat =
             payload.reason == Reason::Refresh && (self.is_whole() || payload.resources.is_empty());
-        let response = match is_heartbeat {
-            true => SentResponse::heartbeat(id),
-            false => SentResponse::new(id, core::mem::take(&mut payload.names)),
+        let response = if is_heartbeat {
+            SentResponse::heartbeat(id)
+        } else {
+            SentResponse::new(id, core::mem::take(&mut payload.names))
         };
         let forgotten = self.in_flight.push(response)?.id;
         let suspects = &mut self.nacked.suspects;

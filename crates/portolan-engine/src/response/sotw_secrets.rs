@@ -9,7 +9,8 @@ use crate::client::{ResponseNames, TypeState};
 /// ([`SotwMode::Complete`](portolan_core::SotwMode::Complete)): adds every other subscribed resource as the client has it.
 /// Removed resources stay, and NACKed ones are replaced by their last ACKed version.
 pub(super) fn complete(payload: &mut Payload, state: &TypeState, set: &ResourceSet) {
-    let (subscription, nacked) = (&state.subscription, &state.nacked);
+    let subscription = &state.subscription;
+    let nacked = &state.nacked;
     let current = subscription.select(set);
     let in_flight = state.in_flight.awaited().filter_map(|names| match names {
         ResponseNames::Selected(sent) => Some(sent),
@@ -29,9 +30,10 @@ pub(super) fn complete(payload: &mut Payload, state: &TypeState, set: &ResourceS
         current.is_some_and(|current| current.identity() == resource.identity())
     };
     // The encoding of a whole set is shared by all streams.
-    let resources = match all.len() == current.len() && all.values().all(is_current) {
-        true => current.clone(),
-        false => Selection::of(all.into_values().cloned()),
+    let resources = if all.len() == current.len() && all.values().all(is_current) {
+        current.clone()
+    } else {
+        Selection::of(all.into_values().cloned())
     };
     payload.names = ResponseNames::Selected(resources.clone());
     payload.resources = resources;

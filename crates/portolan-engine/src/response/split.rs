@@ -16,9 +16,10 @@ impl Client {
         let state = &self.types[at];
         // The parts must leave room among the responses in flight, or a NACK would arrive for a forgotten one.
         let max = self.stream.config.limits().unacked() / 4;
-        match state.nacked.false_acks.is_some() && state.in_flight.awaited().count() <= 2 * max {
-            true => payload.resources.len().min(max).max(1),
-            false => 1,
+        if state.nacked.false_acks.is_some() && state.in_flight.awaited().count() <= 2 * max {
+            payload.resources.len().min(max).max(1)
+        } else {
+            1
         }
     }
 }
@@ -83,7 +84,8 @@ impl Payload {
         let names = first.iter().map(Resource::name).chain(&self.removed);
         let mut names: Vec<_> = names.cloned().collect();
         names.sort_unstable();
-        (self.resources, self.names) = (select(first), ResponseNames::Names(names));
+        self.resources = select(first);
+        self.names = ResponseNames::Names(names);
         let reason = self.reason;
         let rest = chunks.map(|chunk| Self {
             fresh: Selection::none(),

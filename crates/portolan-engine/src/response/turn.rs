@@ -229,8 +229,11 @@ impl Turn {
 
     fn end(&self, client: &mut Client, planner: &mut Planner, now: Duration) {
         client.needs_turn |= planner.end_turn(&client.types, &self.snapshot, self.paced.any, now);
-        let has_sources = client.has_per_source_type();
-        client.config_source_resends.last_turn = has_sources.then(|| self.snapshot.clone());
+        client.config_source_resends.last_turn = if client.has_per_source_type() {
+            Some(self.snapshot.clone())
+        } else {
+            None
+        };
         let waits = client.stream.config.nack_retry();
         for state in &mut client.types {
             client.events.extend(state.note_awaited(&self.snapshot));
@@ -304,7 +307,7 @@ impl Turn {
             state.nacked.is_reported = false;
             if !settles {
                 let type_url = state.url().clone();
-                let rejecting = client.types.iter().any(|of| of.nacked.is_reported);
+                let rejecting = client.types.iter().any(|state| state.nacked.is_reported);
                 client.events.push_back(Event::NackCleared {
                     type_url,
                     rejecting,
@@ -365,7 +368,8 @@ impl Turn {
         }
         let outcome = self.compose(client, planner, at, &set, was_waiting);
 
-        let (payload, is_complete) = (outcome.payload, outcome.is_complete);
+        let payload = outcome.payload;
+        let is_complete = outcome.is_complete;
         if resumes && is_complete && payload.is_none() {
             let state = &client.types[at];
             client.events.push_back(Event::Resumed {
@@ -398,7 +402,8 @@ impl Turn {
     ) -> Outcome {
         let read = client.read_progress.read();
         client.types[at].in_flight.pacing.note_read(read);
-        let (config, state) = (&client.stream.config, &client.types[at]);
+        let config = &client.stream.config;
+        let state = &client.types[at];
         let has_upserts = || !Changes::between(state, set).upserts().is_empty();
         let is_unread = state.in_flight.pacing.delays(has_upserts);
         let keeps_order = config.transitions().keep_order();
@@ -414,7 +419,10 @@ impl Turn {
         let outcome = compose(state, set, &context);
         // The resources that the client did not ACK on its previous stream were compared, and are in the response.
         let unacked = &mut client.unacked;
-        if let Some(at) = unacked.iter().position(|of| of.type_url() == state.url()) {
+        if let Some(at) = unacked
+            .iter()
+            .position(|entry| entry.type_url() == state.url())
+        {
             let rest = unacked.swap_remove(at).after(set);
             unacked.extend(rest);
         }
@@ -471,16 +479,18 @@ impl Turn {
         payload: Payload,
         now: Duration,
     ) -> Option<Response> {
-        let (encoding, max) = (client.stream.encoding(), client.max_payload(at));
+        let encoding = client.stream.encoding();
+        let max = client.max_payload(at);
         let spread = client.spread(at, &payload);
         let state = &mut client.types[at];
         state.in_flight.begin_parts();
         if state.is_whole() || (spread == 1 && payload.encoded_len(encoding) <= max) {
             return Some(client.send(at, payload, self, now));
         }
-        let mut parts = match payload.encoded_len(encoding) <= max {
-            true => payload.spread(spread),
-            false => payload.split(encoding, state.resource_type.split(), max),
+        let mut parts = if payload.encoded_len(encoding) <= max {
+            payload.spread(spread)
+        } else {
+            payload.split(encoding, state.resource_type.split(), max)
         };
         let first = parts.pop_front()?;
         let removed = parts.iter().flat_map(|part| &part.removed);
@@ -566,7 +576,8 @@ impl Payload {
     /// The payload without resources that the client unsubscribed from, and without removals that the reply to a new
     /// subscription reports from newer data.
     fn still_subscribed(mut self, state: &TypeState, by_alias: &BTreeSet<Name>) -> Self {
-        let (subscription, replies) = (&state.subscription, &state.replies);
+        let subscription = &state.subscription;
+        let replies = &state.replies;
         if !self.resources.iter().all(|r| subscription.covers(r)) {
             let rest = self.resources.iter().filter(|r| subscription.covers(r));
             self.resources = Selection::of(rest.cloned());

@@ -107,7 +107,8 @@ impl NameSet {
             .peekable();
         let mut added = patch
             .iter()
-            .filter_map(|(n, named)| named.then_some(n))
+            .filter(|(_, is_named)| **is_named)
+            .map(|(name, _)| name)
             .peekable();
         iter::from_fn(move || match (base.peek(), added.peek()) {
             (Some(b), Some(a)) if a < b => added.next(),
@@ -118,7 +119,8 @@ impl NameSet {
 
     /// Replaces all names. `names` are sorted and unique. Returns the added and the removed names.
     pub(crate) fn replace<S: AsRef<str>>(&mut self, names: &[S]) -> (Vec<Name>, Vec<Name>) {
-        let (mut added, mut removed) = (Vec::new(), Vec::new());
+        let mut added = Vec::new();
+        let mut removed = Vec::new();
         let mut wanted = names.iter().map(AsRef::as_ref).peekable();
         for held in self.iter() {
             while let Some(new) = wanted.next_if(|n| *n < held.as_str()) {
@@ -172,7 +174,12 @@ impl NameSet {
             Some(_) if !shares => self.drop_base(),
             _ => self.overlay.rebase(set.clone(), |_, was, is| {
                 let named = contains(was);
-                (named != is.is_some()).then_some(named)
+                // The patch only needs an entry where the new base gives the wrong answer.
+                if named == is.is_some() {
+                    None
+                } else {
+                    Some(named)
+                }
             }),
         }
     }

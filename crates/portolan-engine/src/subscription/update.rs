@@ -39,7 +39,10 @@ pub(crate) struct AddedNames(Option<Arc<[Name]>>);
 
 impl AddedNames {
     fn new(names: Vec<Name>) -> Self {
-        Self((!names.is_empty()).then(|| names.into()))
+        if names.is_empty() {
+            return Self(None);
+        }
+        Self(Some(names.into()))
     }
 
     pub(crate) fn into_shared(self) -> Arc<[Name]> {
@@ -85,7 +88,8 @@ impl Subscription {
         let added = AddedNames(Some(set.names_if_exactly(names)?));
         self.names = NameSet::all_of(set, names.iter().map(Bytes::len).sum());
         if self.variant == Variant::Sotw {
-            (self.ever_named, self.fingerprint) = (true, Some(Fingerprint::of(names)));
+            self.ever_named = true;
+            self.fingerprint = Some(Fingerprint::of(names));
         }
         Some(SubscriptionUpdate {
             added,
@@ -121,7 +125,8 @@ impl Subscription {
         });
         change.wildcard_requested = change.wildcard_changed && self.is_wildcard();
         let (added, removed) = self.names.replace(&texts);
-        (change.added, change.removed) = (AddedNames::new(added), removed);
+        change.added = AddedNames::new(added);
+        change.removed = removed;
         self.fingerprint = Some(fingerprint);
         Ok(change)
     }
@@ -134,9 +139,10 @@ impl Subscription {
         may_begin_legacy: bool,
     ) -> Result<SubscriptionUpdate, InvalidName> {
         if subscribe.is_empty() && unsubscribe.is_empty() {
-            let mut change = match may_begin_legacy {
-                true => self.set_wildcard(Wildcard::Legacy),
-                false => SubscriptionUpdate::default(),
+            let mut change = if may_begin_legacy {
+                self.set_wildcard(Wildcard::Legacy)
+            } else {
+                SubscriptionUpdate::default()
             };
             change.wildcard_requested = may_begin_legacy;
             return Ok(change);

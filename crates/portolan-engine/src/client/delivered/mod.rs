@@ -263,7 +263,8 @@ impl Delivered {
         now: &'a Subscription,
         names: impl Iterator<Item = &'a Name>,
     ) -> impl Iterator<Item = &'a Resource> {
-        let (base, exceptions) = (self.base(), &self.exceptions);
+        let base = self.base();
+        let exceptions = &self.exceptions;
         let named = names.flat_map(move |name| {
             base.into_iter()
                 .flat_map(move |base| now.resolve(base, name))
@@ -376,9 +377,10 @@ impl Exception {
             return Self::NotFound(identity);
         }
         let others: Vec<_> = entry.other_identifiers().cloned().collect();
-        match others.is_empty() {
-            true => Self::Sent(identity),
-            false => Self::SentWithIdentifiers(Box::new((identity, others))),
+        if others.is_empty() {
+            Self::Sent(identity)
+        } else {
+            Self::SentWithIdentifiers(Box::new((identity, others)))
         }
     }
 

@@ -46,7 +46,8 @@ fn subscribed(variant: Variant, names: &[&str]) -> Subscription {
 
 /// A client that was sent this resource: with a whole set, or alone.
 fn delivered(resource: &Resource) -> [Delivered; 2] {
-    let (mut based, mut sent) = (Delivered::default(), Delivered::default());
+    let mut based = Delivered::default();
+    let mut sent = Delivered::default();
     based.replace(&set(&[Ok(resource.clone())]));
     sent.insert(resource);
     [based, sent]

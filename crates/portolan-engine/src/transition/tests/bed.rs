@@ -38,9 +38,10 @@ impl References for Words {
         let all: Vec<_> = names
             .map(|to| Reference::new(type_of(to), to, ""))
             .collect();
-        match all.is_empty() {
-            true => Facts::new(all, ReadyWhen::Sent),
-            false => Facts::new(all, ReadyWhen::ChildAcked),
+        if all.is_empty() {
+            Facts::new(all, ReadyWhen::Sent)
+        } else {
+            Facts::new(all, ReadyWhen::ChildAcked)
         }
     }
 }
@@ -68,7 +69,7 @@ impl View for Earlier {
     fn history(&self, url: &TypeUrl) -> Vec<ResourceSet> {
         self.0
             .iter()
-            .filter_map(|of| of.set(url))
+            .filter_map(|snapshot| snapshot.set(url))
             .cloned()
             .collect()
     }
@@ -173,7 +174,8 @@ impl Bed {
 
     /// The first request for a type, by a delta client that has the resources `claimed`.
     pub(super) fn request(&mut self, names: &str, claimed: &str) {
-        let (url, claimed) = (type_of(names), snapshot(claimed));
+        let url = type_of(names);
+        let claimed = snapshot(claimed);
         let claimed = claimed.set(&url).unwrap();
         let name = |name: &str| {
             if name.ends_with('*') {
@@ -205,7 +207,7 @@ impl Bed {
         };
         self.planner.add_type(&requested, claim);
         self.client.push(requested);
-        self.client.sort_by_key(|of| of.resource_type.rank());
+        self.client.sort_by_key(|state| state.resource_type.rank());
     }
 
     pub(super) fn publish(&mut self, words: &str) -> String {
@@ -278,18 +280,19 @@ impl Bed {
                 .extend(plan.resends.into_iter().map(|(_, name)| name));
             permitted = plan.permitted;
         }
-        for of in self.client.iter_mut().filter(|of| !of.is_paced) {
-            let Some(set) = permitted.set(of.resource_type.url()) else {
+        for state in self.client.iter_mut().filter(|state| !state.is_paced) {
+            let Some(set) = permitted.set(state.resource_type.url()) else {
                 continue;
             };
-            let names: BTreeSet<_> = of.delivered.diff_to(set).names().cloned().collect();
-            of.delivered.update(set);
+            let names: BTreeSet<_> = state.delivered.diff_to(set).names().cloned().collect();
+            state.delivered.update(set);
             if !names.is_empty() {
                 self.sent += 1;
-                of.newest = Some(Nonce::new(self.sent));
-                of.nacked
+                state.newest = Some(Nonce::new(self.sent));
+                state
+                    .nacked
                     .sent_again(&ResponseNames::Names(names.iter().cloned().collect()));
-                of.in_flight.insert(Nonce::new(self.sent), names);
+                state.in_flight.insert(Nonce::new(self.sent), names);
             }
         }
         if self
@@ -313,7 +316,7 @@ impl Bed {
     fn requested(&mut self, letter: &str) -> &mut Requested {
         let mut types = self.client.iter_mut();
         types
-            .find(|of| *of.resource_type.url() == type_of(letter))
+            .find(|state| *state.resource_type.url() == type_of(letter))
             .unwrap()
     }
 }
