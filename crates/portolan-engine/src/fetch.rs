@@ -6,7 +6,8 @@ use portolan_core::{
 };
 
 use crate::request::{Load, resolve};
-use crate::subscription::{InvalidName, Subscription};
+use crate::subscription::Subscription;
+use crate::subscription::update::InvalidName;
 use crate::{
     ClientFeatures, Nonce, ProtocolError, Reason, Response, Scope, SessionConfig, SotwRequest,
     TtlPolicy, Variant,

@@ -7,7 +7,7 @@ use super::new_type::NewType;
 use crate::client::{
     Client, Delivered, EarlyNames, InitialReply, ReplyReason, TypeState, UnackedResources,
 };
-use crate::subscription::{SubscriptionUpdate, text};
+use crate::subscription::update::{SubscriptionUpdate, text};
 use crate::transition::Claim;
 use crate::{DeltaRequest, ProtocolError};
 

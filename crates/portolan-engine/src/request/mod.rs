@@ -16,7 +16,7 @@ use self::escape::escape;
 pub(crate) use self::limits::Load;
 use self::new_type::NewType;
 use crate::client::{Client, TypeState};
-use crate::subscription::{InvalidName, SubscriptionUpdate};
+use crate::subscription::update::{InvalidName, SubscriptionUpdate};
 use crate::{Event, ProtocolError, Request, Scope, Variant};
 
 /// Longest part of a foreign type URL that an error repeats.

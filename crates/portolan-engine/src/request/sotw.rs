@@ -4,7 +4,7 @@ use portolan_core::Snapshot;
 
 use super::new_type::NewType;
 use crate::client::{Client, InitialReply, ReplyReason, TypeState, UnackedResources, hash_version};
-use crate::subscription::SubscriptionUpdate;
+use crate::subscription::update::SubscriptionUpdate;
 use crate::transition::Claim;
 use crate::{ProtocolError, SotwRequest};
 

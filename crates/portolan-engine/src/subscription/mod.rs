@@ -4,7 +4,7 @@ mod fingerprint;
 mod name_set;
 mod sort;
 mod spellings;
-mod update;
+pub(crate) mod update;
 
 use alloc::vec::Vec;
 
@@ -13,7 +13,6 @@ use portolan_core::{Name, Resource, ResourceSet, Selection};
 use self::fingerprint::Fingerprint;
 use self::name_set::NameSet;
 pub(crate) use self::spellings::Spellings;
-pub(crate) use self::update::{InvalidName, SubscriptionUpdate, text};
 use crate::Variant;
 
 /// The subscription of a client to one type.
