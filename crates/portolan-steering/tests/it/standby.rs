@@ -108,6 +108,22 @@ async fn a_change_that_failed_elsewhere_reaches_only_the_canaries_which_then_ret
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_canary_that_reconnects_still_returns_to_the_configuration_that_it_arrived_with() {
+    let replica = standby(&["a", "b", "c"].map(model)).await;
+    let mut fleet = nodes_with(&model("a")).await;
+    move_to(&replica, &mut fleet);
+    run(&mut fleet, 3).await;
+    assert_eq!(routes(&fleet), "cccaaa");
+    move_to(&replica, &mut fleet[..1]);
+    run(&mut fleet, 2).await;
+    // A canary leaves without a successor, so the step times out.
+    fleet.remove(2);
+    run(&mut fleet, 60).await;
+    assert_eq!(replica.events(), [RolloutStarted, RolloutFailed]);
+    assert_eq!(routes(&fleet), "aaaaa");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failed_rollout_returns_only_the_nodes_that_it_has_reached_and_a_rollback_all() {
     // The only node of the replica is no canary, so the step times out.
     let replica = standby(&[model("a")]).await;
