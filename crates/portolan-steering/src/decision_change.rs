@@ -23,9 +23,9 @@ pub(crate) enum DecisionChange {
     /// Has no effect unless this configuration is being rolled out.
     Rollout(ConfigId, RolloutChange),
     Quarantine(QuarantineChange),
-    /// The model of a replica no longer has the invalid part.
+    /// The model of a replica no longer has the invalid piece.
     Retire(Finding),
-    /// The model of a replica still has the part of a retired suspect.
+    /// The model of a replica still has the piece of a retired suspect.
     Restore(Box<Suspect>),
     /// The first model of the group is in a cohort, so the nodes may have a configuration that this replica never had.
     Enter(ConfigId),

@@ -108,7 +108,7 @@ impl Steering {
         if view.quorums.is_empty() && !self.groups.all().iter().any(is_shared) {
             return Err(SteeringError::NothingToRelease);
         }
-        let change = FleetChange::Pardon(view.state.pardons + 1);
+        let change = FleetChange::ReleaseQuarantines(view.state.quarantine_releases + 1);
         self.command_fleet(vec![change], Unreadable::Fails).await
     }
 

@@ -190,7 +190,7 @@ impl Steering {
         let driver = self.driver(group)?;
         let (target, model) = {
             let mut state = driver.group();
-            let to = state.stand_in(to).unwrap_or(to);
+            let to = state.sent_instead_of(to).unwrap_or(to);
             let model = state
                 .archive
                 .model()
@@ -248,8 +248,8 @@ impl Steering {
         to: ConfigId,
         until: Until,
     ) -> Result<(), SteeringError> {
-        let stand_in = self.driver(group)?.group().stand_in(to);
-        let to = stand_in.unwrap_or(to);
+        let sent_instead = self.driver(group)?.group().sent_instead_of(to);
+        let to = sent_instead.unwrap_or(to);
         let preview = self.preview_rollback(group, to)?;
         let credentials = preview.inline_credentials;
         let warning = (!credentials.is_empty()).then(|| {

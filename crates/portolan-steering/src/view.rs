@@ -98,10 +98,10 @@ impl View for SteeredView {
     }
 
     fn delivered(&mut self, delivery: &Delivery<'_>) {
-        if let DeliveryOutcome::Nacked(error) = delivery.outcome
-            && let Some(stream) = self.driver.group().streams.get_mut(&self.id)
-        {
-            stream.nacked(delivery.type_url, error);
+        if let DeliveryOutcome::Nacked(error) = delivery.outcome {
+            self.driver
+                .group()
+                .nacked(self.id, delivery.type_url, error);
         }
         self.inner.get_mut().delivered(delivery);
     }

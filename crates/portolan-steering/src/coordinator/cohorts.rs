@@ -270,9 +270,9 @@ impl Running {
         let counts = settings.is_shared && settings.sharing == Sharing::SmallGroups && self.is_open;
         let mut nodes = Vec::new();
         for batch in members.chunks(BATCH) {
-            for (driver, standing) in batch {
+            for (driver, summary) in batch {
                 let mut group = driver.group();
-                if group.decisions().rollout().map(|rollout| rollout.to) == standing.config {
+                if group.decisions().rollout().map(|rollout| rollout.to) == summary.config {
                     group.observe_shared(&driver.name, &cohort.rollout, &self.common, tally);
                     nodes.extend(counts.then(|| group.listed_nodes()).into_iter().flatten());
                 }

@@ -14,15 +14,17 @@ use super::member::{BATCH, Member};
 use super::withheld;
 use crate::config::ConfigId;
 use crate::driver::{Driver, IDLE_TICK, PAUSE, TICK};
-use crate::fleet::{Ballot, CohortProgress, Fleet, FleetChange, FleetState, ReplicaReport, View};
+use crate::fleet::{
+    CohortProgress, Fleet, FleetChange, FleetState, ReplicaReport, View, VoteSubject,
+};
 
 /// A correction has this time and the [`spread`] of a failed cohort to reach all groups and replicas. The remaining groups then start
 /// again. If they did so earlier, the correction would overtake their new rollout, and continue in a cohort without the canaries.
 const CORRECTION: Duration = Duration::from_secs(15);
 /// The votes that a replica reports, those with the most voters first.
-const MAX_BALLOTS: usize = 256;
+const MAX_REPORTED_VOTES: usize = 256;
 
-type Votes = BTreeMap<Ballot, BTreeSet<String>>;
+type Votes = BTreeMap<VoteSubject, BTreeSet<String>>;
 
 #[derive(Debug)]
 pub(crate) struct Coordinator {
@@ -92,7 +94,7 @@ impl Fleet {
             groups.extend(
                 batch
                     .iter()
-                    .map(|it| (Arc::clone(it), it.group().standing(&before))),
+                    .map(|it| (Arc::clone(it), it.group().summary(&before))),
             );
             yield_now().await;
         }
@@ -183,10 +185,10 @@ impl Fleet {
     }
 
     /// Returns the votes for the other replicas, and those that have a quorum.
-    fn count_votes(&self, groups: &[Member]) -> (Vec<(Ballot, BTreeSet<String>)>, Votes) {
+    fn count_votes(&self, groups: &[Member]) -> (Vec<(VoteSubject, BTreeSet<String>)>, Votes) {
         let quorum = self.settings.quorum;
-        let add = |all: &mut Votes, (ballot, voters): &(Ballot, BTreeSet<String>)| {
-            let known = all.entry(*ballot).or_default();
+        let add = |all: &mut Votes, (subject, voters): &(VoteSubject, BTreeSet<String>)| {
+            let known = all.entry(*subject).or_default();
             for voter in voters {
                 if known.len() < quorum {
                     known.insert(voter.clone());
@@ -200,7 +202,7 @@ impl Fleet {
             .for_each(|vote| add(&mut all, vote));
         let mut own = Vec::from_iter(all.clone());
         own.sort_by_key(|(_, voters)| std::cmp::Reverse(voters.len()));
-        own.truncate(MAX_BALLOTS);
+        own.truncate(MAX_REPORTED_VOTES);
         for (report, _) in lock(&self.exchange).others.values() {
             report.votes.iter().for_each(|vote| add(&mut all, vote));
         }

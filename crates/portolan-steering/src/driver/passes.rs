@@ -58,9 +58,7 @@ impl Driver {
             tokio::select! {
                 biased;
                 Some(result) = check.join_next() => {
-                    if let Some(judge) = &mut self.group().judge {
-                        judge.checked(result.unwrap_or_else(|panic| Err(panic.to_string())));
-                    }
+                    self.group().health_checked(result.unwrap_or_else(|panic| Err(panic.to_string())));
                 }
                 () = self.needs_pass.notified() => {}
                 () = sleep(tick), if is_active => {}

@@ -95,8 +95,9 @@ impl Driver {
         if let Some(outlet) = self.outlet.get() {
             let (snapshot, content) = group.snapshot().filter(|_| !group.is_parked()).unzip();
             let wakes_all = group.note_cached(snapshot.as_ref(), content);
-            group.generation = outlet(snapshot, wakes_all).generation();
-            group.archive.updates.published(group.generation.get());
+            let generation = outlet(snapshot, wakes_all).generation();
+            group.generation = generation;
+            group.archive.updates.published(generation.get());
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use portolan_core::internal::lock;
 use tokio::sync::{Notify, watch};
 
-use super::reports::{Ballot, CohortProgress, CohortReport, ReplicaReport};
+use super::reports::{CohortProgress, CohortReport, ReplicaReport, VoteSubject};
 use super::resolver::{Labels, Past, Resolver};
 use super::state::{Cohort, FleetChange, FleetState};
 use super::withheld::Withheld;
@@ -70,7 +70,7 @@ pub(crate) struct View {
     /// The cohorts that some replica judges.
     pub(crate) judged: BTreeSet<ConfigId>,
     /// The votes that have a quorum across groups.
-    pub(crate) quorums: BTreeMap<Ballot, BTreeSet<String>>,
+    pub(crate) quorums: BTreeMap<VoteSubject, BTreeSet<String>>,
 }
 
 impl Fleet {

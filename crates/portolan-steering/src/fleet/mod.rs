@@ -11,7 +11,7 @@ mod sync;
 mod withheld;
 
 pub(crate) use self::handle::{Fleet, View};
-pub(crate) use self::reports::{Ballot, CohortProgress, CohortReport, ReplicaReport};
+pub(crate) use self::reports::{CohortProgress, CohortReport, ReplicaReport, VoteSubject};
 pub(crate) use self::resolver::{Past, Resolver};
 pub(crate) use self::state::{Cohort, CohortVerdict, FleetChange, FleetState};
 pub use self::status::{

@@ -16,7 +16,7 @@ pub(crate) struct ReplicaReport {
     pub(crate) cohorts: Vec<CohortReport>,
     /// The first step that selects a node of this replica by its attributes, even if no change affects the node.
     pub(crate) first_step: Option<usize>,
-    pub(crate) votes: Vec<(Ballot, BTreeSet<String>)>,
+    pub(crate) votes: Vec<(VoteSubject, BTreeSet<String>)>,
 }
 
 /// The groups of a replica that wait for a cohort.
@@ -65,19 +65,20 @@ impl CohortProgress {
 
 /// A [`Finding`] without its unit, which depends on the other resources of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Ballot {
-    /// The name and the content of the invalid part.
-    pub(crate) part: u64,
+pub(crate) struct VoteSubject {
+    /// The name and the content of the invalid piece.
+    #[serde(rename = "part")]
+    pub(crate) piece: u64,
     pub(crate) replacement: Option<u64>,
 }
 
-impl Ballot {
+impl VoteSubject {
     pub(crate) fn of(finding: &Finding) -> Self {
         Self {
-            part: digest([
-                finding.part.type_url.as_bytes(),
-                finding.part.name.as_bytes(),
-                finding.part.host.as_deref().unwrap_or_default().as_bytes(),
+            piece: digest([
+                finding.piece.type_url.as_bytes(),
+                finding.piece.name.as_bytes(),
+                finding.piece.host.as_deref().unwrap_or_default().as_bytes(),
                 &finding.version.to_le_bytes(),
             ]),
             replacement: finding.replacement,

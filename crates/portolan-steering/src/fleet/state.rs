@@ -9,7 +9,7 @@
 //! - **A configuration is in at most one running or failed cohort**, and that is the newest cohort with it. All replicas therefore
 //!   find the same verdict for a group.
 //! - **No configuration passes a step that began before it joined.** Joining changes the target that `Pass` and `Complete` name.
-//! - **The ids of orders, `released` and `pardons` only increase**, so a late replica cannot repeat a command that has ended.
+//! - **The ids of orders, `released` and `quarantine_releases` only increase**, so a late replica cannot repeat a command that has ended.
 //! - **The state fits into one value of the store.** Only cohorts with a verdict are forgotten for that.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -42,7 +42,8 @@ pub(crate) struct FleetState {
     /// The orders up to this id have ended.
     pub(crate) released: u64,
     /// Increases with each release of the quarantines that span groups.
-    pub(crate) pardons: u64,
+    #[serde(rename = "pardons")]
+    pub(crate) quarantine_releases: u64,
     /// Oldest first.
     pub(crate) events: Vec<StoredEvent>,
     /// The time of the last change. It increases, even if the clocks of the replicas differ.
@@ -109,7 +110,7 @@ pub(crate) enum FleetChange {
     Drop(ConfigId),
     Rollback(Order),
     Release(u64),
-    Pardon(u64),
+    ReleaseQuarantines(u64),
 }
 
 impl FleetState {
@@ -174,11 +175,13 @@ impl FleetState {
                 let text = "the rollback of all groups ended".to_owned();
                 ended.map(|_| (EventKind::RollbackEnded, text))
             }
-            FleetChange::Pardon(number) => (*number > self.pardons).then(|| {
-                self.pardons = *number;
-                let text = "released the quarantines that span groups".to_owned();
-                (EventKind::QuarantineEnded, text)
-            }),
+            FleetChange::ReleaseQuarantines(number) => {
+                (*number > self.quarantine_releases).then(|| {
+                    self.quarantine_releases = *number;
+                    let text = "released the quarantines that span groups".to_owned();
+                    (EventKind::QuarantineEnded, text)
+                })
+            }
             _ => self.change_cohort(change),
         };
         self.trim(0);

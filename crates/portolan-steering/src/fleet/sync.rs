@@ -206,10 +206,13 @@ impl StoredKey for FleetKey<'_> {
             ledger.rebase(Arc::clone(ledger.state()), Vec::clear);
         } else if ledger.pending().len() > BACKLOG {
             // The next pass repeats those that are still needed, and the groups keep their verdicts.
-            use FleetChange::{Pardon, Release, Retry, Rollback};
+            use FleetChange::{Release, ReleaseQuarantines, Retry, Rollback};
             ledger.rebase(Arc::clone(ledger.stored()), |pending| {
                 pending.retain(|((it, _), _)| {
-                    matches!(it, Rollback(_) | Release(_) | Pardon(_) | Retry(_))
+                    matches!(
+                        it,
+                        Rollback(_) | Release(_) | ReleaseQuarantines(_) | Retry(_)
+                    )
                 });
             });
         }

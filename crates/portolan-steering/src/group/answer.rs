@@ -33,7 +33,8 @@ impl Answer {
 
     /// Whether the client NACKed a resource. If the session names none of a NACKed type, each one counts.
     pub(super) fn rejects(&self, url: &TypeUrl, name: &str) -> bool {
-        self.nacked.contains(url) && self.rejected.get(url).is_none_or(|it| it.contains(name))
+        let names = self.rejected.get(url);
+        self.nacked.contains(url) && names.is_none_or(|names| names.contains(name))
     }
 }
 
@@ -61,9 +62,6 @@ pub(super) fn replacing_secret(
     never_served: &[Name],
     references: &dyn References,
 ) -> Option<BrokenSecret> {
-    let secrets_of = |resource: &Resource| {
-        BTreeSet::from_iter(resource.facts(references).references_to(&SECRET).cloned())
-    };
     for broken in broken_secrets(turn.record?) {
         let (BrokenSecret::Nacked(name) | BrokenSecret::Missing(name)) = broken.clone();
         for user in turn.loaded.referrers(references, &SECRET, &name) {
@@ -73,8 +71,8 @@ pub(super) fn replacing_secret(
             let Some(old_user) = base.lookup(user.type_url(), user.name()).present() else {
                 continue;
             };
-            let old = secrets_of(old_user);
-            let new = secrets_of(user.resource());
+            let old = secrets_of(old_user, references);
+            let new = secrets_of(user.resource(), references);
             let has_left_served = old
                 .difference(&new)
                 .any(|left| !never_served.contains(left));
@@ -84,4 +82,8 @@ pub(super) fn replacing_secret(
         }
     }
     None
+}
+
+fn secrets_of(resource: &Resource, references: &dyn References) -> BTreeSet<Name> {
+    BTreeSet::from_iter(resource.facts(references).references_to(&SECRET).cloned())
 }

@@ -9,16 +9,34 @@
 //!
 //! If `v3` had passed on the first replica, the nodes would arrive with it, and no rollout would start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::canaries::outcome;
-use super::kept::{Arrivals, Kept};
-use super::recognition::Recognized;
-use super::state::Group;
-use crate::config::{ConfigId, Target};
+use super::recognition::{Recognized, recognize};
+use super::state::GroupState;
+use super::stream::{Kept, Stream};
+use crate::config::ConfigId;
 use crate::decisions::{DecisionChange, Phase};
 use crate::fleet::Cohort;
-use crate::rollout::{Outcome, RolloutChange};
+use crate::plan::RolloutPlan;
+use crate::rollout::{Rollout, RolloutChange};
+
+/// The reached nodes that a group remembers. Above this number, each node counts as reached.
+const MAX_REACHED: usize = 65_536;
+
+/// The rollouts since all nodes last had to get the same configuration. Only this process knows them.
+#[derive(Debug, Default)]
+pub(super) struct Arrivals {
+    /// Whether a stream may have a [`Kept`] configuration.
+    is_in_use: bool,
+    /// Whether a node keeps another configuration than the untried model.
+    needs_rollout: bool,
+    /// The untried model whose rollout an arriving node has started.
+    for_new_nodes: Option<ConfigId>,
+    /// The configurations that the rollouts have sent.
+    targets: BTreeSet<ConfigId>,
+    /// The nodes that got them, each with the configuration that it had kept before.
+    reached: BTreeMap<String, Option<Kept>>,
+}
 
 /// The state of a group, as far as it decides whether a node may keep its configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,262 +49,294 @@ enum Situation {
     FailedRollout,
 }
 
-impl Group {
-    /// Whether a stream has got a snapshot. A stream that waits for the first model cannot have tried an earlier one.
-    pub(super) fn has_nodes(&self) -> bool {
-        self.streams.values().any(|stream| stream.offered.is_some())
-    }
-
-    /// Whether a change starts a rollout now. With a shared store, the nodes can be on other replicas.
-    pub(super) fn changes_in_steps(&self) -> bool {
-        self.settings.plan.is_some() && (self.settings.is_shared || self.has_nodes())
-    }
-
-    /// The model as the target of a release.
-    pub(crate) fn target_of_release(&self) -> Option<Target> {
-        Some(Target {
-            in_steps: self.changes_in_steps(),
-            ..self.target()?
-        })
-    }
-
-    /// Whether the group only serves its model because it has no nodes.
-    pub(super) fn is_untried_without_nodes(&self) -> bool {
-        self.situation() == Situation::Untried && !self.has_nodes()
-    }
-
+impl Arrivals {
     /// Reads the new claims of a stream, and returns the configuration that the stream gets.
-    pub(super) fn planned_config(&mut self, id: u64) -> Option<Kept> {
-        let served = self.served()?;
-        let situation = self.situation();
+    pub(super) fn config_for(&mut self, state: &mut GroupState, id: u64) -> Option<Kept> {
+        let served = Kept::Config(state.served()?);
+        let situation = Situation::of(state);
+        let mut has_new_claims = false;
         // A stored model is no measure for a claim, because it can have any age.
-        let has_new_claims =
-            self.is_live() && self.streams.get_mut(&id)?.claims.identify(&self.archive);
+        if state.is_live() {
+            has_new_claims = state.streams.get_mut(id)?.claims.identify(&state.archive);
+        }
         if situation == Situation::Binding {
-            return Some(Kept::Config(served));
+            return Some(served);
         }
-        self.arrivals.is_in_use = true;
+        self.is_in_use = true;
         if has_new_claims {
-            let kept = self.kept_on_arrival(id, situation);
-            self.streams.get_mut(&id)?.kept = kept;
+            let kept = self.kept_on_arrival(state, id, situation);
+            state.streams.get_mut(id)?.kept = kept;
         }
-        let stream = self.streams.get_mut(&id)?;
-        let decisions = self.archive.ledger.decisions();
+
+        let stream = state.streams.get_mut(id)?;
         if situation == Situation::Untried {
-            let kept = *stream.kept.get_or_insert(Kept::Config(served));
-            self.arrivals.needs_rollout |= kept != Kept::Config(served);
+            let kept = *stream.kept.get_or_insert(served);
+            self.needs_rollout |= kept != served;
             return Some(kept);
         }
-        if let Some(rollout) = decisions.rollout() {
-            if stream.offered.is_none() && !stream.is_resumed {
-                stream.kept = self.arrivals.for_new_nodes.map(Kept::Config);
+        if let Some(rollout) = state.archive.ledger.decisions().rollout() {
+            let is_new_node = stream.offered.is_none() && !stream.is_resumed;
+            if is_new_node {
+                stream.kept = self.for_new_nodes.map(Kept::Config);
             }
-            let plan = self.settings.plan.as_ref()?;
-            if let Some(target) = rollout.config_of(plan, &stream.node, stream.chosen_in) {
-                self.arrivals
-                    .note_reached(&stream.node, stream.kept, target);
-                // The target of an overtaken rollout is older than the model.
-                let has_model = stream.kept == Some(Kept::Config(rollout.to));
-                if !has_model && rollout.was_overtaken_in_last_step(target, plan) {
-                    // This configuration has passed its steps, so a failure of the next one must not take it from the node.
-                    stream.kept = Some(Kept::Config(target));
-                    if let Some(before) = self.arrivals.reached.get_mut(&stream.node) {
-                        *before = stream.kept;
-                    }
-                }
-                return Some(Kept::Config(if has_model { rollout.to } else { target }));
+            let plan = state.settings.plan.as_ref()?;
+            if let Some(config) = self.config_if_reached(stream, rollout, plan) {
+                return Some(Kept::Config(config));
             }
         }
-        let is_reached = self.arrivals.has_reached(&stream.node);
-        let must_return = match stream.kept {
-            Some(Kept::Config(config)) if decisions.denied.contains(&config) => {
-                let nacks = matches!(outcome(stream, config), Outcome::Nacked(_));
-                // With a shared store, another replica may have reached the node.
-                is_reached || nacks || self.settings.is_shared
+        if self.must_return_to_served(state, state.streams.get(id)?, situation) {
+            state.streams.get_mut(id)?.kept = None;
+        }
+        Some(state.streams.get(id)?.kept.unwrap_or(served))
+    }
+
+    /// The configuration of a node that this rollout or an overtaken one has reached.
+    fn config_if_reached(
+        &mut self,
+        stream: &mut Stream,
+        rollout: &Rollout,
+        plan: &RolloutPlan,
+    ) -> Option<ConfigId> {
+        let target = rollout.config_of(plan, &stream.node, stream.chosen_in)?;
+        self.note_reached(&stream.node, stream.kept, target);
+        // The target of an overtaken rollout would be a step back for a node that arrived with the model.
+        if stream.kept == Some(Kept::Config(rollout.to)) {
+            return Some(rollout.to);
+        }
+        if rollout.was_overtaken_in_last_step(target, plan) {
+            // This configuration has passed its steps, so a failure of the next one must not take it from the node.
+            stream.kept = Some(Kept::Config(target));
+            if let Some(before) = self.reached.get_mut(&stream.node) {
+                *before = stream.kept;
             }
-            Some(Kept::Config(config)) => self.archive.config(config).is_none(),
-            Some(Kept::Unsendable) => is_reached && situation == Situation::FailedRollout,
+        }
+        Some(target)
+    }
+
+    /// Whether a node that is no canary loses the configuration that it has kept so far.
+    fn must_return_to_served(
+        &self,
+        state: &GroupState,
+        stream: &Stream,
+        situation: Situation,
+    ) -> bool {
+        match stream.kept {
+            // A node that got the failed change from another replica keeps it, unless the node NACKs it. With a shared store, that
+            // replica ran the same rollout, so the failure applies.
+            Some(Kept::Config(config)) if state.decisions().denied.contains(&config) => {
+                self.has_reached(&stream.node) || stream.nacks(config) || state.settings.is_shared
+            }
+            // The configuration has dropped out of the history.
+            Some(Kept::Config(config)) => state.archive.config(config).is_none(),
+            // A canary must lose the failed change, and this replica cannot send what the node had before.
+            Some(Kept::Unsendable) => {
+                situation == Situation::FailedRollout && self.has_reached(&stream.node)
+            }
             None => false,
-        };
-        if must_return {
-            stream.kept = None;
-        }
-        Some(stream.kept.unwrap_or(Kept::Config(served)))
-    }
-
-    /// Whether the driver must call [`catch_up`](Self::catch_up).
-    pub(crate) fn needs_catch_up(&self) -> bool {
-        self.arrivals.needs_rollout
-    }
-
-    /// Starts the rollout of an untried model, if a node keeps an earlier configuration.
-    pub(crate) fn catch_up(&mut self) {
-        let is_needed = std::mem::take(&mut self.arrivals.needs_rollout);
-        if !is_needed || self.situation() != Situation::Untried {
-            return;
-        }
-        let model = self.served().map(Kept::Config);
-        let mut streams = self.streams.values();
-        if !streams.any(|stream| stream.kept.is_some() && stream.kept != model) {
-            return;
-        }
-        self.arrivals.for_new_nodes = self.start_rollout_of_model();
-        if self.arrivals.for_new_nodes.is_none() {
-            // Without a rollout, the nodes would wait for ever.
-            for stream in self.streams.values_mut() {
-                stream.kept = model;
-            }
         }
     }
 
-    /// A group without nodes has followed a change that other groups withhold. Its first node must not get this change either.
-    pub(super) fn join_withheld_change(&mut self) {
-        if !self.settings.shares_rollouts() || !self.is_live() || !self.is_untried_without_nodes() {
-            return;
-        }
-        let view = self.fleet.view();
-        let model = self.archive.model();
-        let Some(cohort) = model.and_then(|model| view.withheld.cohort_of(model, &view.state))
-        else {
-            return;
-        };
-        let failure = view.state.cohort(cohort).and_then(Cohort::failure);
-        if let Some(to) = self.start_rollout_of_model()
-            && let Some(reason) = failure
-        {
-            let change = RolloutChange::FailShared(cohort, reason.to_owned());
-            self.decide(DecisionChange::Rollout(to, change));
-        }
-    }
-
-    /// Forgets the kept configurations when all nodes must get the served one. Must run after each decision.
-    pub(super) fn end_arrivals(&mut self) {
-        if !self.arrivals.is_in_use {
-            return;
-        }
-        let situation = self.situation();
-        let is_over = situation == Situation::Binding
-            || (situation == Situation::Untried && !self.has_nodes());
-        if is_over {
-            self.arrivals = Arrivals::default();
-            for stream in self.streams.values_mut() {
-                stream.kept = None;
-            }
-        } else if situation != Situation::Rollout {
-            self.arrivals.for_new_nodes = None;
-        }
-        // Rollouts can overtake each other without an end.
-        let archive = &self.archive;
-        self.arrivals
-            .targets
-            .retain(|target| archive.config(*target).is_some());
-    }
-
-    /// The number of streams that a failed rollout leaves with another configuration than the served one.
-    pub(super) fn streams_left_alone(&self) -> usize {
-        if self.situation() != Situation::FailedRollout {
-            return 0;
-        }
-        let served = self.served().map(Kept::Config);
-        let streams = self.streams.values();
-        streams
-            .filter(|stream| stream.kept.is_some() && stream.kept != served)
-            .count()
-    }
-
-    /// Counts the streams by the configuration that they have unless a rollout reaches them. `None` is an unknown configuration.
-    pub(crate) fn kept_configs(&self) -> BTreeMap<Option<ConfigId>, usize> {
-        let mut counts = BTreeMap::new();
-        if self.situation() == Situation::Binding {
-            return counts;
-        }
-        for stream in self
-            .streams
-            .values()
-            .filter(|stream| stream.ended.is_none())
-        {
-            let config = match stream.kept {
-                Some(Kept::Config(config)) => Some(config),
-                Some(Kept::Unsendable) => None,
-                None => self.served(),
-            };
-            *counts.entry(config).or_default() += 1;
-        }
-        counts
-    }
-
-    fn situation(&self) -> Situation {
-        let decisions = self.decisions();
-        let Some(model) = self.archive.model() else {
-            return Situation::Binding;
-        };
-        if self.settings.plan.is_none() {
-            return Situation::Binding;
-        }
-        if decisions.rollout().is_some() {
-            return Situation::Rollout;
-        }
-        // Replicas that share their decisions run each rollout together, so no model is untried, and a failure concerns them all.
-        if self.settings.is_shared {
-            return Situation::Binding;
-        }
-        if decisions.has_failed_rollout() {
-            return Situation::FailedRollout;
-        }
-        let is_proven = decisions.base() == Some(model.id) || model.snapshot.is_urgent();
-        if decisions.phase == Phase::Follow && !is_proven && self.served() == Some(model.id) {
-            return Situation::Untried;
-        }
-        Situation::Binding
-    }
-
-    fn kept_on_arrival(&mut self, id: u64, situation: Situation) -> Option<Kept> {
-        let served = self.served()?;
-        let model = self.archive.model()?.id;
-        let recognized = self.recognize(id)?;
-        let node = &self.streams.get(&id)?.node;
+    /// The configuration that a node keeps because of its claims. `None` if it gets the served one.
+    fn kept_on_arrival(
+        &mut self,
+        state: &mut GroupState,
+        id: u64,
+        situation: Situation,
+    ) -> Option<Kept> {
+        let served = state.served()?;
+        let model = state.model_id()?;
+        let recognized = recognize(state, id)?;
+        let node = &state.streams.get(id)?.node;
         // A canary that reconnects still returns to its earlier configuration, unless its claims show that it has moved on.
-        let fits_memory = match recognized {
-            Recognized::Config(config) => self.arrivals.targets.contains(&config),
+        let may_be_from_our_rollout = match recognized {
+            Recognized::Config(config) => self.targets.contains(&config),
             Recognized::Ambiguous => true,
             Recognized::Unknown => situation == Situation::FailedRollout,
         };
-        if fits_memory && let Some(before) = self.arrivals.reached.get(node) {
+        if may_be_from_our_rollout && let Some(before) = self.reached.get(node) {
             return *before;
         }
         match (recognized, situation) {
             (Recognized::Config(config), _) if config == served || config == model => {
                 Some(Kept::Config(config))
             }
+            // The node has missed a rollback, so it gets the model without waiting for a step.
             (Recognized::Config(config), Situation::Untried)
-                if self.decisions().denied.contains(&config) =>
+                if state.decisions().denied.contains(&config) =>
             {
                 None
             }
             // A claim must not obtain a secret that the model has removed, because it may be revoked.
-            (Recognized::Config(config), _) => match self.missing_secret(config) {
+            (Recognized::Config(config), _) => match state.missing_secret(config) {
                 Some(_) => Some(Kept::Unsendable),
                 None => Some(Kept::Config(config)),
             },
+            // Only a known earlier configuration starts the rollout of an untried model.
             (_, Situation::Untried) => None,
             // The node can have a newer configuration than the served one. Only the model is certainly no step back.
             (Recognized::Unknown, Situation::Rollout) => {
-                self.arrivals.note_reached(node, None, model);
+                self.note_reached(node, None, model);
                 Some(Kept::Config(model))
             }
             (Recognized::Unknown | Recognized::Ambiguous, _) => Some(Kept::Unsendable),
         }
     }
 
-    /// Returns the model, unless the group has no earlier configuration to which a failure could return.
-    fn start_rollout_of_model(&mut self) -> Option<ConfigId> {
-        let to = self.archive.model()?.id;
-        let decisions = self.decisions();
-        let history = self.archive.history.iter().rev().map(|config| config.id);
-        let mut earlier = history.chain(decisions.base());
-        let base = earlier.find(|id| *id != to && !decisions.denied.contains(id))?;
-        self.archive.config(base)?;
-        self.decide(DecisionChange::CatchUp { to, base });
-        Some(to)
+    /// Whether the driver must call [`start_needed_rollout`](Self::start_needed_rollout).
+    pub(super) fn needs_rollout(&self) -> bool {
+        self.needs_rollout
     }
+
+    /// Starts the rollout of an untried model, if a node keeps an earlier configuration.
+    pub(super) fn start_needed_rollout(&mut self, state: &mut GroupState) {
+        let is_needed = std::mem::take(&mut self.needs_rollout);
+        if !is_needed || Situation::of(state) != Situation::Untried {
+            return;
+        }
+        // The node may have left since, or a later claim may have shown that it has the model.
+        let model = state.served().map(Kept::Config);
+        if !state
+            .streams
+            .iter()
+            .any(|stream| keeps_other(stream, model))
+        {
+            return;
+        }
+        self.for_new_nodes = start_rollout_of_model(state);
+        if self.for_new_nodes.is_none() {
+            // Without a rollout, the nodes would wait for ever.
+            for stream in state.streams.iter_mut() {
+                stream.kept = model;
+            }
+        }
+    }
+
+    /// Forgets the kept configurations when all nodes must get the served one. Must run after each decision.
+    pub(super) fn forget_if_over(&mut self, state: &mut GroupState) {
+        if !self.is_in_use {
+            return;
+        }
+        let situation = Situation::of(state);
+        if situation == Situation::Binding || is_untried_without_nodes(state) {
+            *self = Self::default();
+            for stream in state.streams.iter_mut() {
+                stream.kept = None;
+            }
+            return;
+        }
+        if situation != Situation::Rollout {
+            self.for_new_nodes = None;
+        }
+        // Rollouts can overtake each other without an end, so the set needs a limit.
+        self.targets
+            .retain(|target| state.archive.config(*target).is_some());
+    }
+
+    fn has_reached(&self, node: &str) -> bool {
+        self.reached.len() >= MAX_REACHED || self.reached.contains_key(node)
+    }
+
+    fn note_reached(&mut self, node: &str, before: Option<Kept>, target: ConfigId) {
+        self.targets.insert(target);
+        if !self.has_reached(node) {
+            self.reached.insert(node.to_owned(), before);
+        }
+    }
+}
+
+impl Situation {
+    fn of(state: &GroupState) -> Self {
+        let decisions = state.decisions();
+        let Some(model) = state.archive.model() else {
+            return Self::Binding;
+        };
+        if state.settings.plan.is_none() {
+            return Self::Binding;
+        }
+        if decisions.rollout().is_some() {
+            return Self::Rollout;
+        }
+        // Replicas that share their decisions run each rollout together, so no model is untried, and a failure concerns them all.
+        if state.settings.is_shared {
+            return Self::Binding;
+        }
+        if decisions.has_failed_rollout() {
+            return Self::FailedRollout;
+        }
+        let needs_no_rollout = decisions.base() == Some(model.id) || model.snapshot.is_urgent();
+        let serves_model = decisions.phase == Phase::Follow && state.served() == Some(model.id);
+        if serves_model && !needs_no_rollout {
+            return Self::Untried;
+        }
+        Self::Binding
+    }
+}
+
+/// Whether the group only serves its model because it has no nodes.
+pub(super) fn is_untried_without_nodes(state: &GroupState) -> bool {
+    Situation::of(state) == Situation::Untried && !state.streams.has_nodes()
+}
+
+/// A group without nodes has followed a change that other groups withhold. Its first node must not get this change either.
+pub(super) fn join_withheld_change(state: &mut GroupState) {
+    if !state.settings.shares_rollouts() || !state.is_live() || !is_untried_without_nodes(state) {
+        return;
+    }
+    let view = state.fleet.view();
+    let Some(model) = state.archive.model() else {
+        return;
+    };
+    let Some(cohort) = view.withheld.cohort_of(model, &view.state) else {
+        return;
+    };
+    let Some(to) = start_rollout_of_model(state) else {
+        return;
+    };
+    if let Some(reason) = view.state.cohort(cohort).and_then(Cohort::failure) {
+        state.decide_on_rollout(to, RolloutChange::FailShared(cohort, reason.to_owned()));
+    }
+}
+
+/// The number of streams that a failed rollout leaves with another configuration than the served one.
+pub(super) fn streams_left_alone(state: &GroupState) -> usize {
+    if Situation::of(state) != Situation::FailedRollout {
+        return 0;
+    }
+    let served = state.served().map(Kept::Config);
+    let streams = state.streams.iter();
+    streams.filter(|stream| keeps_other(stream, served)).count()
+}
+
+/// Counts the streams by the configuration that they have unless a rollout reaches them. `None` is an unknown configuration.
+pub(super) fn kept_configs(state: &GroupState) -> BTreeMap<Option<ConfigId>, usize> {
+    let mut counts = BTreeMap::new();
+    if Situation::of(state) == Situation::Binding {
+        return counts;
+    }
+    for stream in state.streams.open() {
+        let config = match stream.kept {
+            Some(Kept::Config(config)) => Some(config),
+            Some(Kept::Unsendable) => None,
+            None => state.served(),
+        };
+        *counts.entry(config).or_default() += 1;
+    }
+    counts
+}
+
+fn keeps_other(stream: &Stream, served: Option<Kept>) -> bool {
+    stream.kept.is_some() && stream.kept != served
+}
+
+/// Returns the model, unless the group has no earlier configuration to which a failure could return.
+fn start_rollout_of_model(state: &mut GroupState) -> Option<ConfigId> {
+    let to = state.model_id()?;
+    let decisions = state.decisions();
+    // The base is the previous model, and never the claim of a node, because a client chooses its claims.
+    let newest_first = state.archive.history.iter().rev().map(|config| config.id);
+    let mut earlier = newest_first.chain(decisions.base());
+    let base = earlier.find(|id| *id != to && !decisions.denied.contains(id))?;
+    state.archive.config(base)?;
+    state.decide(DecisionChange::CatchUp { to, base });
+    Some(to)
 }

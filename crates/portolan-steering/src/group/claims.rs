@@ -118,13 +118,13 @@ impl Claim {
         match self {
             Self::Set(own) => own.same_content(set),
             Self::Version(version) => version == set.version().as_str(),
-            Self::Resources(versions) => versions.len() == set.len() && self.is_part_of(set),
+            Self::Resources(versions) => versions.len() == set.len() && self.is_subset_of(set),
             Self::Unknown => false,
         }
     }
 
     /// Whether a delta client has some resources of this set, and no others.
-    pub(super) fn is_part_of(&self, set: &ResourceSet) -> bool {
+    pub(super) fn is_subset_of(&self, set: &ResourceSet) -> bool {
         let Self::Resources(versions) = self else {
             return false;
         };

@@ -1,90 +1,90 @@
 //! The reasons why the nodes of a group do not get the model.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use super::state::{Group, Origin, notice};
+use portolan_core::Withheld;
+
+use super::arrivals;
+use super::node_group::Group;
+use super::notices::{Notice, update_notice};
+use super::state::{GroupState, Origin};
 use crate::config::ConfigId;
 use crate::decisions::Until;
 use crate::hold::{Hold, HoldCause};
-use crate::quarantine::{Finding, Suspect};
+use crate::quarantine::Suspect;
+
+/// The holds of one group.
+struct Holds<'a> {
+    group: &'a str,
+    list: Vec<Hold>,
+}
 
 impl Group {
+    /// Sorted by their causes.
     pub(crate) fn holds(&self, name: &str) -> Vec<Hold> {
+        let state = &self.state;
+        let mut holds = Holds {
+            group: name,
+            list: Vec::new(),
+        };
         if self.is_parked() {
-            return Vec::from_iter(self.hold_without_nodes(name));
+            // Only a rollback until a release is sure to last. The source may have ended other holds, but the group is not translated.
+            if let Some((Until::Released, _)) = state.decisions().rollback()
+                && let Some(model) = state.archive.model()
+            {
+                holds.add_phase(state, model.since);
+                holds.list.retain(|hold| hold.cause == HoldCause::Rollback);
+            }
+            return holds.list;
         }
-        let (Some(model), notices, clock) =
-            (self.newest_model(), &self.notices, &self.settings.clock)
-        else {
+        let Some(model) = self.newest_model() else {
             return Vec::new();
         };
-        let slow = self
-            .staging
-            .waits_since()
-            .filter(|since| clock.elapsed().saturating_sub(*since) >= notices.write_wait);
-        let slow = slow.map(|since| {
-            let text = format!(
-                "a write to the disk takes more than {:?}; endpoints and secrets go ahead",
-                notices.write_wait
-            );
-            (text, clock.time_at(since))
-        });
-        // The model source has a model, which the group gets with its first node.
-        let awaits_node = self.origin == Origin::DiskUntilTranslated && self.streams.is_empty();
-        let is_unused = awaits_node || self.has_ended();
-        let restored = (self.is_restored() && !is_unused).then(|| {
-            let text = "no model has been published since the start; new nodes get the stored one";
-            (text.to_owned(), clock.time_at(Duration::ZERO))
-        });
-        let mut store_error = self.store_error.clone();
-        if let Some((text, _)) = store_error.as_mut().filter(|_| !self.knows_decisions()) {
-            text.push_str("; reconnected nodes keep their configuration until the store works or the group is released");
+        self.add_store_holds(&mut holds);
+        let notices = &self.notices;
+        holds.add_notice(HoldCause::MissingSecret, &notices.missing_secret);
+        holds.add_notice(HoldCause::Probing, self.quarantine.search_notice());
+        if !self.membership.has_nodes_of_other_groups(state) {
+            holds.add_notice(HoldCause::SmallGroup, &notices.too_small.confirmed());
         }
-        let mut holds = vec![
-            (HoldCause::StoreFailed, self.disk_error.clone()),
-            (HoldCause::StoreFailed, store_error),
-            (HoldCause::StoreSlow, slow),
-            (HoldCause::Restored, restored),
-            (HoldCause::MissingSecret, notices.lack.clone()),
-            (HoldCause::Probing, notices.probing.clone()),
-            (
-                HoldCause::SmallGroup,
-                notices
-                    .small
-                    .clone()
-                    .filter(|_| notices.stays_small && !self.has_company()),
-            ),
-            (HoldCause::NameClash, notices.clash.clone()),
-        ];
-        holds.extend(
-            self.decided_holds(model.since)
-                .map(|(cause, reason, since)| (cause, Some((reason, since)))),
-        );
-        holds.sort_by_key(|(cause, _)| *cause);
-        let hold = |(cause, notice): (_, Option<_>)| {
-            notice.map(|(reason, since)| Hold {
-                group: name.to_owned(),
-                cause,
-                reason,
-                since,
-            })
-        };
-        holds.into_iter().filter_map(hold).collect()
+        holds.add_notice(HoldCause::NameClash, &notices.name_clash);
+        holds.add_phase(state, model.since);
+        for suspect in &state.decisions().quarantine.0 {
+            if !self.quarantine.protected_clients(state, suspect).is_empty() {
+                let since = suspect.since.or_else(|| state.decisions().since());
+                let reason = describe_quarantine(state, suspect);
+                holds.add(HoldCause::Quarantine, reason, since.unwrap_or(model.since));
+            }
+        }
+        holds.list.sort_by_key(|hold| hold.cause);
+        holds.list
     }
 
-    /// Only a rollback until a release is sure to last. The source may have ended other holds, but the group is not translated.
-    fn hold_without_nodes(&self, name: &str) -> Option<Hold> {
-        let rollback = self.decisions().rollback();
-        rollback.filter(|(until, _)| *until == Until::Released)?;
-        let mut holds = self.decided_holds(self.archive.model()?.since);
-        let (cause, reason, since) = holds.find(|(cause, ..)| *cause == HoldCause::Rollback)?;
-        Some(Hold {
-            group: name.to_owned(),
-            cause,
-            reason,
-            since,
-        })
+    fn add_store_holds(&self, holds: &mut Holds<'_>) {
+        let state = &self.state;
+        let clock = &state.settings.clock;
+        holds.add_notice(HoldCause::StoreFailed, &self.disk_error);
+        if let Some((mut reason, since)) = state.store_error.clone() {
+            if !state.knows_decisions() {
+                reason.push_str("; reconnected nodes keep their configuration until the store works or the group is released");
+            }
+            holds.add(HoldCause::StoreFailed, reason, since);
+        }
+        if let Some(since) = self.staging.slow_since(clock.elapsed()) {
+            let reason = format!(
+                "a write to the disk takes more than {:?}; endpoints and secrets go ahead",
+                self.staging.wait()
+            );
+            holds.add(HoldCause::StoreSlow, reason, clock.time_at(since));
+        }
+        // The model source has a model, which the group gets with its first node.
+        let awaits_node = state.origin == Origin::DiskUntilTranslated && state.streams.is_empty();
+        if self.is_restored() && !awaits_node {
+            let reason =
+                "no model has been published since the start; new nodes get the stored one";
+            let start = clock.time_at(Duration::ZERO);
+            holds.add(HoldCause::Restored, reason.to_owned(), start);
+        }
     }
 
     /// Another group key has this name. Returns a warning once.
@@ -92,96 +92,134 @@ impl Group {
         let text = format!(
             "another group key has the name {name:?}; give the keys distinct names with `with_group_names`"
         );
-        notice(
-            &mut self.notices.clash,
-            Some(text),
-            self.settings.clock.time(),
-        )
+        let now = self.state.settings.clock.time();
+        update_notice(&mut self.notices.name_clash, Some(text), now)
     }
 
-    /// The client versions of the voters from which a suspect is withheld.
-    pub(super) fn protected_clients(&self, suspect: &Suspect) -> BTreeSet<String> {
-        let applies = |client: &&String| {
-            let quarantine = &self.decisions().quarantine;
-            quarantine.applies_to(suspect, client, self.settings.quorum)
-                && !self.corrected.contains(&suspect.finding)
-        };
-        suspect.voters.values().filter(applies).cloned().collect()
-    }
-
-    fn decided_holds(
-        &self,
-        model_since: SystemTime,
-    ) -> impl Iterator<Item = (HoldCause, String, SystemTime)> {
-        let decisions = self.decisions();
-        let (since, mut holds) = (decisions.since().unwrap_or(model_since), Vec::new());
-        if let Some((model, served)) = self.archive.model().zip(self.served()) {
-            let is_unknown = served == ConfigId::UNKNOWN;
-            if !is_unknown && self.archive.config(served).is_none() {
-                // During a rollout, new nodes get its target instead.
-                let effect = match decisions.rollout() {
-                    Some(_) => "",
-                    None => ", so new nodes get no configuration",
-                };
-                let text = format!(
-                    "cannot read the stored decisions: their configuration {served} is lost{effect}; correct the model, and then release the group"
-                );
-                holds.push((HoldCause::StoreFailed, text, since));
+    /// The snapshots that nodes have instead of the model, for the status of a translator's parts. `None` without a hold, because a
+    /// node then only lags behind the model.
+    pub(crate) fn withheld(&self) -> Option<Withheld> {
+        let mut holds = self.holds("");
+        holds.retain(|hold| {
+            !matches!(
+                hold.cause,
+                HoldCause::StoreDamaged | HoldCause::SmallGroup | HoldCause::NameClash
+            )
+        });
+        // The problems of a store come first, but a decision is the more likely reason.
+        let reason = with_cause(holds.last()?);
+        let mut nodes = Vec::new();
+        for stream in self.state.streams.open() {
+            if let Some(loaded) = &stream.loaded {
+                nodes.push((stream.node.clone(), loaded.snapshot.clone()));
             }
-            if let Some((_, reason)) = decisions.rollback().filter(|_| is_unknown) {
+        }
+        let mut quarantined = Vec::new();
+        for suspect in &self.state.decisions().quarantine.0 {
+            let piece = &suspect.finding.piece;
+            let title = piece.to_string();
+            let Some(hold) = holds.iter().find(|hold| hold.reason.starts_with(&title)) else {
+                continue;
+            };
+            let host = match suspect.tied_to {
+                // The error of tied hosts can belong to another tenant, so only the whole route configuration gets it.
+                Some(_) => None,
+                None => piece.host.as_deref().map(Into::into),
+            };
+            let name = piece.name.as_str().into();
+            quarantined.push((piece.url(), name, host, with_cause(hold)));
+        }
+        Some(Withheld {
+            reason,
+            quarantined,
+            nodes,
+        })
+    }
+}
+
+impl Holds<'_> {
+    fn add(&mut self, cause: HoldCause, reason: String, since: SystemTime) {
+        self.list.push(Hold {
+            group: self.group.to_owned(),
+            cause,
+            reason,
+            since,
+        });
+    }
+
+    fn add_notice(&mut self, cause: HoldCause, notice: &Notice) {
+        if let Some((reason, since)) = notice {
+            self.add(cause, reason.clone(), *since);
+        }
+    }
+
+    /// Adds the holds that follow from a rollback, a rollout, or the model of another replica.
+    fn add_phase(&mut self, state: &GroupState, model_since: SystemTime) {
+        let (Some(model), Some(served)) = (state.model_id(), state.served()) else {
+            return;
+        };
+        let decisions = state.decisions();
+        let since = decisions.since().unwrap_or(model_since);
+        if served != ConfigId::UNKNOWN && state.archive.config(served).is_none() {
+            // During a rollout, new nodes get its target instead.
+            let effect = match decisions.rollout() {
+                Some(_) => "",
+                None => ", so new nodes get no configuration",
+            };
+            let text = format!(
+                "cannot read the stored decisions: their configuration {served} is lost{effect}; correct the model, and then release the group"
+            );
+            self.add(HoldCause::StoreFailed, text, since);
+        }
+        if let Some((until, reason)) = decisions.rollback() {
+            if served == ConfigId::UNKNOWN {
                 let text = format!(
                     "this replica has no earlier configuration of the group, so running nodes keep theirs and new nodes wait: {reason}"
                 );
-                holds.push((HoldCause::NoEarlierConfig, text, since));
-            } else if let Some((until, reason)) = decisions.rollback() {
-                let end = if until == Until::Released {
-                    "it is released"
-                } else {
-                    "the model changes"
-                };
-                let mut text = format!("to {served} until {end}: {reason}");
-                let left_alone = self.streams_left_alone();
-                if left_alone > 0 {
-                    text.push_str(&format!(
-                        "; {left_alone} streams keep the configuration that they connected with, until a rollback command"
-                    ));
-                }
-                holds.push((HoldCause::Rollback, text, since));
-            } else if let Some(rollout) = decisions.rollout() {
-                holds.push((
-                    HoldCause::Rollout,
-                    format!("rollout of {} in step {}", rollout.to, rollout.step + 1),
-                    since,
-                ));
-            } else if served != model.id {
-                let text = format!(
-                    "the model of this replica is {}, but the nodes get {served}",
-                    model.id
-                );
-                holds.push((HoldCause::ReplicasDiffer, text, since.max(model_since)));
+                self.add(HoldCause::NoEarlierConfig, text, since);
+                return;
             }
-        }
-        let suspects = decisions
-            .quarantine
-            .0
-            .iter()
-            .filter(|suspect| !self.protected_clients(suspect).is_empty());
-        holds.into_iter().chain(suspects.map(move |suspect| {
-            let Finding { part, version, .. } = &suspect.finding;
-            // A rollback keeps a part in use after its correction.
-            let model = self
-                .archive
-                .model()
-                .filter(|_| self.is_live() && decisions.rollback().is_some());
-            let note = match model.is_some_and(|it| part.version(&it.snapshot) != Some(*version)) {
-                true => " in a version that the source no longer has",
-                false => "",
+            let end = match until {
+                Until::Released => "it is released",
+                Until::ModelChanges => "the model changes",
             };
-            let tie = (suspect.tied_to.as_ref())
-                .map(|host| format!(", together with {host:?}, which can be the cause instead"));
-            let (tie, error) = (tie.unwrap_or_default(), &suspect.error);
-            let text = format!("{part} is quarantined{note}{tie}: {error}");
-            (HoldCause::Quarantine, text, suspect.since.unwrap_or(since))
-        }))
+            let mut text = format!("to {served} until {end}: {reason}");
+            let left_alone = arrivals::streams_left_alone(state);
+            if left_alone > 0 {
+                text.push_str(&format!(
+                    "; {left_alone} streams keep the configuration that they connected with, until a rollback command"
+                ));
+            }
+            self.add(HoldCause::Rollback, text, since);
+        } else if let Some(rollout) = decisions.rollout() {
+            let text = format!("rollout of {} in step {}", rollout.to, rollout.step + 1);
+            self.add(HoldCause::Rollout, text, since);
+        } else if served != model {
+            let text = format!("the model of this replica is {model}, but the nodes get {served}");
+            self.add(HoldCause::ReplicasDiffer, text, since.max(model_since));
+        }
     }
+}
+
+fn describe_quarantine(state: &GroupState, suspect: &Suspect) -> String {
+    let piece = &suspect.finding.piece;
+    let mut text = format!("{piece} is quarantined");
+    // A rollback keeps a piece in use after its correction.
+    if state.is_live()
+        && state.decisions().rollback().is_some()
+        && let Some(model) = state.archive.model()
+        && piece.version(&model.snapshot) != Some(suspect.finding.version)
+    {
+        text.push_str(" in a version that the source no longer has");
+    }
+    if let Some(host) = &suspect.tied_to {
+        text.push_str(&format!(
+            ", together with {host:?}, which can be the cause instead"
+        ));
+    }
+    format!("{text}: {}", suspect.error)
+}
+
+fn with_cause(hold: &Hold) -> String {
+    format!("{}: {}", hold.cause.name(), hold.reason)
 }

@@ -8,43 +8,45 @@ use portolan_core::Snapshot;
 use portolan_references::pieces::Piece;
 
 use super::claims::AtClient;
-use super::state::Group;
+use super::state::GroupState;
 use super::stream::Stream;
 use super::variants::{LeftOut, Variant};
 use crate::archive::Archive;
 use crate::config::{ConfigId, set_of};
 
-impl Group {
-    /// The variant of a configuration for one stream, or `None` if this replica does not have the configuration.
-    pub(super) fn variant_for_stream(&mut self, id: u64, config: ConfigId) -> Option<Variant> {
-        let stream = self.streams.get_mut(&id)?;
-        let archive = &self.archive;
-        let variants = &mut self.variants;
-        let settings = &self.settings;
-        let variant = variants.get(config, &stream.client, LeftOut::Withheld, archive, settings)?;
-        if variant.left_out.is_empty() {
-            return Some(variant);
-        }
-        let uses_left_out = match stream.uses_left_out {
-            Some((content, uses)) if content == variant.content => uses,
-            _ => {
-                let mut pieces = variant.left_out.iter();
-                pieces.any(|piece| may_use(stream, piece, &variant.snapshot, archive))
-            }
-        };
-        stream.uses_left_out = Some((variant.content, uses_left_out));
-        if uses_left_out {
-            return variants.get(config, &stream.client, LeftOut::Sent, archive, settings);
-        }
-        Some(variant)
+/// The variant of a configuration for one stream, or `None` if this replica does not have the configuration.
+pub(super) fn variant_for_stream(
+    state: &mut GroupState,
+    id: u64,
+    config: ConfigId,
+) -> Option<Variant> {
+    let stream = state.streams.get_mut(id)?;
+    let archive = &state.archive;
+    let variants = &mut state.variants;
+    let settings = &state.settings;
+    let variant = variants.get(config, &stream.client, LeftOut::Withheld, archive, settings)?;
+    if variant.left_out.is_empty() {
+        return Some(variant);
     }
+    let uses_left_out = match stream.uses_left_out {
+        Some((content, uses)) if content == variant.content => uses,
+        _ => {
+            let mut pieces = variant.left_out.iter();
+            pieces.any(|piece| may_use(stream, piece, &variant.snapshot, archive))
+        }
+    };
+    stream.uses_left_out = Some((variant.content, uses_left_out));
+    if uses_left_out {
+        return variants.get(config, &stream.client, LeftOut::Sent, archive, settings);
+    }
+    Some(variant)
 }
 
 /// Whether a client may have some version of a piece that the snapshot `without` lacks.
 fn may_use(stream: &Stream, piece: &Piece, without: &Snapshot, archive: &Archive) -> bool {
     let url = &piece.type_url;
     // An ACK on this stream is newer than the claim.
-    if let Some(acked) = &stream.acked
+    if let Some(acked) = stream.acks.last()
         && acked.subscriptions.has_type(url)
     {
         let at_client = AtClient::in_set(&set_of(&acked.snapshot, url), &piece.name);

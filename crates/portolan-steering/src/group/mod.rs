@@ -1,36 +1,75 @@
-//! The state of a node group on one replica. It has no I/O: the [driver](crate::driver) connects it with the stores, the cache
-//! and the streams.
+//! One node group on one replica: which snapshot each of its streams gets, and why.
+//!
+//! The module has no I/O. The [driver](crate::driver) locks a [`Group`], passes an event to it, and then publishes the result.
+//!
+//! # Example
+//!
+//! Six Envoys have the configuration `v1`. The plan starts with three labelled canaries, and the quarantine is on. The publisher sets
+//! the model `v2`, which changes the virtual hosts `shop` and `blog`. The new `blog` is invalid.
+//!
+//! 1. [`Group::set_model`] waits until the disk has `v2`, and then adds it to the archive. That starts a rollout.
+//! 2. [`Group::outdated`] wakes the canaries, and [`Group::load`] gives them `v2`. The other streams keep `v1`.
+//! 3. The canaries NACK. [`Group::turn_ended`] notes each answer in its stream.
+//! 4. In the next pass of the driver, [`Group::roll_out`] counts three NACKs and decides on a rollback to `v1`.
+//! 5. [`Group::isolate`] sends probes to the canaries. Each one ACKs the new `shop`, NACKs the new `blog`, and votes against it.
+//! 6. Three votes quarantine `blog`. After 5 s the rollout starts again, with a *variant* of `v2` that has the `blog` of `v1`.
+//!
+//! All six Envoys end with the new `shop` and the old `blog`, and [`Group::holds`] reports the quarantine.
+//!
+//! Steps 1, 4 and 6 are *decisions*. The group obeys most of its decisions at once, and the driver exchanges them with the other replicas
+//! through the store.
+//!
+//! # Files
+//!
+//! [`Group`] only routes events. The rules are in the types that it owns, which work on one [`GroupState`](state::GroupState).
+//!
+//! | subject | files |
+//! |---|---|
+//! | the events | `node_group` (passes), `models` (publisher and disk), `exchange` (store and operators), `connections` (streams) |
+//! | the reports | `status`, `holds`, `placement` |
+//! | the data that all rules read | `state`, `streams`, `variants` |
+//! | one stream | `stream`, `subscriptions`, `claims`, `answer`, `acks`, `probing` |
+//! | the snapshot of a stream | `offers`, `arrivals`, `recognition`, `left_out`, `waking` |
+//! | the rollout | `canaries` |
+//! | the quarantine | `quarantine`, `searches`, `votes`, `second_try`, `corrections` |
+//! | the group in the fleet | `membership`, `following`, `summary` |
+//! | slow disks, groups without nodes, warnings | `staging`, `retention`, `notices` |
 
+mod acks;
 mod answer;
 mod arrivals;
 mod canaries;
 mod claims;
+mod connections;
 mod corrections;
+mod exchange;
 mod following;
 mod holds;
-mod isolation;
-mod kept;
 mod left_out;
 mod membership;
+mod models;
+mod node_group;
+mod notices;
 mod offers;
-mod parking;
 mod placement;
 mod probing;
+mod quarantine;
 mod recognition;
+mod retention;
+mod searches;
 mod second_try;
-mod sharing;
 mod staging;
 mod state;
 mod status;
 mod stream;
 mod streams;
 mod subscriptions;
-mod times;
+mod summary;
 mod variants;
+mod votes;
 mod waking;
-mod withheld;
 
+pub(crate) use self::node_group::Group;
 pub use self::placement::{PlacedNode, Placement, PlannedStep, Reception};
-pub(crate) use self::sharing::Standing;
-pub(crate) use self::state::Group;
 pub(crate) use self::stream::Stream;
+pub(crate) use self::summary::GroupSummary;

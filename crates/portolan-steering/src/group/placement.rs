@@ -1,13 +1,18 @@
 //! Which nodes get which configuration, and which configurations nodes have had.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::Snapshot;
 
-use super::state::Group;
-use crate::config::{Config, ConfigId};
+use super::arrivals;
+use super::node_group::Group;
+use super::state::GroupState;
+use super::stream::Stream;
+use crate::config::ConfigId;
 use crate::decisions::Until;
-use crate::plan::Step;
+use crate::plan::{RolloutPlan, Step};
+use crate::rollout::Rollout;
 
 /// The configurations that a group assigns to its nodes.
 #[derive(Clone, Copy, Debug)]
@@ -65,106 +70,109 @@ pub struct Reception {
 
 impl Group {
     pub(crate) fn placement(&self) -> Option<Placement> {
-        let (served, decisions) = (self.served()?, self.decisions());
-        let period = self.archive.timeline.last();
+        let state = &self.state;
+        let served = state.served()?;
+        let since = match state.archive.timeline.last() {
+            Some(period) if period.config == served => Some(period.since),
+            _ => None,
+        };
         Some(Placement {
             served,
-            since: period.filter(|it| it.config == served).map(|it| it.since),
-            canaries: decisions.rollout().map(|rollout| rollout.to),
-            until: decisions.rollback().map(|(until, _)| until),
+            since,
+            canaries: state.rollout_target(),
+            until: state.decisions().rollback().map(|(until, _)| until),
         })
     }
 
     /// Empty without a rollout. A node has an entry for each of its streams.
     pub(crate) fn placed_nodes(&self) -> Vec<PlacedNode> {
-        let Some((rollout, plan)) = self.decisions().rollout().zip(self.settings.plan.as_ref())
+        let state = &self.state;
+        let (Some(rollout), Some(plan)) = (state.decisions().rollout(), &state.settings.plan)
         else {
             return Vec::new();
         };
-        let streams = self.streams.values().filter(|it| it.ended.is_none());
-        let nodes = streams.filter_map(|stream| {
-            // A stream loads no whole configuration while the model is from the disk, but a canary remains one.
-            let loaded = stream.loaded.as_ref().map(|it| it.origin);
-            let assigned = || rollout.config_of(plan, &stream.node, stream.chosen_in);
-            let config = loaded.or_else(assigned).or_else(|| self.served())?;
-            let rank = rollout.rank(&stream.node);
-            let selects = |step: &Step| step.share().is_some_and(|share| rank < share.into());
-            let by_share = plan.steps.iter().position(selects);
-            // A step can draft a node ahead of the plan.
-            let reached = (config == rollout.to).then_some(rollout.step);
-            let step = [by_share, stream.chosen_in, reached].into_iter().flatten();
-            Some(PlacedNode {
-                id: stream.node.clone(),
-                config,
-                step: step.min()? + 1,
-            })
-        });
-        nodes.collect()
+        let streams = state.streams.open();
+        streams
+            .filter_map(|stream| place(state, stream, rollout, plan))
+            .collect()
+    }
+
+    /// Counts the streams by the configuration that they have unless a rollout reaches them. `None` is an unknown configuration.
+    pub(crate) fn kept_configs(&self) -> BTreeMap<Option<ConfigId>, usize> {
+        arrivals::kept_configs(&self.state)
     }
 
     pub(crate) fn receptions(&mut self) -> Vec<Reception> {
-        let ids = Vec::from_iter(self.archive.configs().map(|config| config.id));
-        let receptions = ids.into_iter().map(|id| {
-            let (stand_in, answers) = (self.stand_in(id), self.archive.answers_to(id));
-            let mut periods = self.archive.timeline.iter().rev().map(|it| it.config);
-            // A rollback to the configuration has a period of its stand-in.
-            let is_listed = |id| self.archive.history.iter().any(|it| it.id == id);
-            let alias = stand_in.filter(|it| !is_listed(*it));
-            let periods_ago = periods.position(|it| it == id || Some(it) == alias);
-            Reception {
-                id,
-                periods_ago,
-                // Earlier releases stored no answers.
-                has_ack: answers.map_or_else(|| periods_ago.is_some(), |it| it.has_ack),
-                has_nack: answers.is_some_and(|it| it.is_nacked()),
-                stand_in,
-                had_no_nodes: answers.is_some_and(|answers| {
-                    answers.had_no_nodes && !answers.has_ack && !answers.has_nack
-                }),
-            }
-        });
-        receptions.collect()
+        let state = &mut self.state;
+        let ids = Vec::from_iter(state.archive.configs().map(|config| config.id));
+        ids.into_iter().map(|id| reception(state, id)).collect()
     }
 
-    /// The earlier replacement of a configuration, if nodes would now get something else for it. The end of a quarantine forgets the
-    /// replacements. A return to the invalid parts would be NACKed, and the nodes would keep the newer parts that they should lose.
-    pub(crate) fn stand_in(&mut self, id: ConfigId) -> Option<ConfigId> {
-        let had = self.archive.answers_to(id)?.stand_in?;
-        self.archive.config(had)?;
-        let is_in_use = self.served() == Some(id) || self.variant_of(id, "")?.content == had;
-        (!is_in_use).then_some(had)
-    }
-
+    /// A configuration without its quarantined pieces. `None` if it has none.
     pub(crate) fn without_quarantined(&mut self, id: ConfigId) -> Option<Snapshot> {
-        self.decisions().quarantine.fallbacks().next()?;
-        let variant = self.variant_of(id, "")?;
-        (variant.content != id).then_some(variant.snapshot)
+        if !self.state.has_quarantine() {
+            return None;
+        }
+        let variant = self.state.default_variant(id)?;
+        if variant.content == id {
+            return None;
+        }
+        Some(variant.snapshot)
     }
+}
 
-    /// Keeps the served configuration without its quarantined parts for a later rollback.
-    pub(super) fn note_stand_in(&mut self, served: ConfigId) -> Option<()> {
-        let known = self.archive.answers_to(served)?.stand_in;
-        let has_quarantine = self.decisions().quarantine.fallbacks().next().is_some();
-        let variant = match has_quarantine {
-            true => Some(self.variant_of(served, "")?).filter(|it| it.content != served),
-            false => None,
-        };
-        if variant.as_ref().map(|it| it.content) == known {
-            return None;
-        }
-        // The content also differs if a store left resources out.
-        let (types, whole) = (&self.settings.types, self.archive.filled(served)?);
-        if variant.is_some() && types.id(&whole) != served {
-            return None;
-        }
-        let since = self.archive.config(served)?.since;
-        let stand_in = variant.map(|it| Config {
-            label: None,
-            ..types.config(it.snapshot, since)
-        });
-        self.is_unsaved |= self.archive.note_stand_in(served, stand_in);
-        Some(())
+fn place(
+    state: &GroupState,
+    stream: &Stream,
+    rollout: &Rollout,
+    plan: &RolloutPlan,
+) -> Option<PlacedNode> {
+    let config = match stream.loaded_config() {
+        Some(loaded) => loaded,
+        // A stream loads no whole configuration while the model is from the disk, but a canary remains one.
+        None => match rollout.config_of(plan, &stream.node, stream.chosen_in) {
+            Some(assigned) => assigned,
+            None => state.served()?,
+        },
+    };
+    let rank = rollout.rank(&stream.node);
+    let mut shares = plan.steps.iter().map(Step::share);
+    let by_share = shares.position(|share| share.is_some_and(|share| rank < share.into()));
+    // A step can draft a node ahead of the plan.
+    let by_draft = (config == rollout.to).then_some(rollout.step);
+    let steps = [by_share, stream.chosen_in, by_draft];
+    Some(PlacedNode {
+        id: stream.node.clone(),
+        config,
+        step: steps.into_iter().flatten().min()? + 1,
+    })
+}
+
+fn reception(state: &mut GroupState, id: ConfigId) -> Reception {
+    let sent_instead = state.sent_instead_of(id);
+    let archive = &state.archive;
+    // A rollback to the configuration has a period of the one that is sent instead, unless that one has its own entry.
+    let alias = match sent_instead {
+        Some(sent) if !archive.history.iter().any(|config| config.id == sent) => sent,
+        _ => id,
+    };
+    let mut periods = archive.timeline.iter().rev();
+    let periods_ago = periods.position(|period| period.config == id || period.config == alias);
+    let mut reception = Reception {
+        id,
+        periods_ago,
+        // Earlier releases stored no answers.
+        has_ack: periods_ago.is_some(),
+        has_nack: false,
+        stand_in: sent_instead,
+        had_no_nodes: false,
+    };
+    if let Some(answers) = archive.answers_to(id) {
+        reception.has_ack = answers.has_ack;
+        reception.has_nack = answers.is_nacked();
+        reception.had_no_nodes = answers.had_no_nodes && !answers.has_ack && !answers.has_nack;
     }
+    reception
 }
 
 impl PlannedStep {

@@ -15,30 +15,33 @@ use crate::settings::Settings;
 #[derive(Debug)]
 pub(super) struct Probing {
     pub(super) probe: Probe,
-    /// The last whole configuration that the client ACKed before the search. Its votes propose the replacements from it.
-    pub(super) fallback: Snapshot,
-    /// The resources of the fallback that the client received.
-    received: Arc<Subscriptions>,
+    fallback: Fallback,
     /// The variant that the stream gets after the search.
     assigned: Variant,
     /// The current probe.
     variant: Option<Variant>,
 }
 
+/// The last whole configuration that a client ACKed before its search. Its votes propose the replacements from it.
+#[derive(Debug)]
+pub(super) struct Fallback {
+    pub(super) snapshot: Snapshot,
+    /// The resources of the snapshot that the client received.
+    pub(super) received: Arc<Subscriptions>,
+}
+
 impl Probing {
-    pub(super) fn new(
-        probe: Probe,
-        fallback: Snapshot,
-        received: Arc<Subscriptions>,
-        assigned: Variant,
-    ) -> Self {
+    pub(super) fn new(probe: Probe, fallback: Fallback, assigned: Variant) -> Self {
         Self {
             probe,
             fallback,
-            received,
             assigned,
             variant: None,
         }
+    }
+
+    pub(super) fn fallback(&self) -> &Snapshot {
+        &self.fallback.snapshot
     }
 
     /// The snapshot for the stream, or `None` if the search has failed, or if its next probe would fail requests.
@@ -57,6 +60,7 @@ impl Probing {
         } else if before.snapshot.id() != assigned.snapshot.id()
             && let Some(variant) = &mut self.variant
         {
+            // Only endpoints or secrets have changed, so the probe and its answer remain.
             variant.update(archive, settings);
         }
         if self.probe.state() == SearchState::Failed {
@@ -65,7 +69,7 @@ impl Probing {
         if self.variant.is_none() {
             let config = self.probe.config(&assigned.snapshot, references);
             let withholding = Withholding {
-                fallback: &self.fallback,
+                fallback: &self.fallback.snapshot,
                 target: &assigned.snapshot,
                 result: &config,
                 nacked: &self.probe.url,
@@ -88,14 +92,14 @@ impl Probing {
         let url = self.probe.url.clone();
         self.probe.acked = with_acks(&self.probe.acked, &url, answer, subscriptions);
         self.probe
-            .answered(error, |part| answer.rejects(&url, &part.name));
+            .answered(error, |piece| answer.rejects(&url, &piece.name));
         self.variant = None;
     }
 
     /// Whether the fallback has a version of this resource that the client never got.
     pub(super) fn is_unreceived(&self, url: &TypeUrl, name: &str) -> bool {
-        let old = self.fallback.lookup(url, name).present();
-        old.is_some_and(|old| !self.received.includes(old))
+        let old = self.fallback.snapshot.lookup(url, name).present();
+        old.is_some_and(|old| !self.fallback.received.includes(old))
     }
 
     /// A client must not obtain a replaced version by subscribing to it and NACKing. It gets no response for such a name.
@@ -103,24 +107,25 @@ impl Probing {
     /// A route configuration that the fallback lacks only has current virtual hosts. The client must get it, because a hidden probe
     /// looks like an ACKed one, and the search would blame the last virtual host.
     fn hide_unreceived(&self, config: &Snapshot) -> Snapshot {
-        config.with_sets(STEERED.iter().filter_map(|url| {
-            let set = config.set(url)?;
+        let mut sets = Vec::new();
+        for url in STEERED.iter() {
+            let Some(set) = config.set(url) else {
+                continue;
+            };
             let reverted = set.diff_from(&set_of(&self.assigned.snapshot, url));
-            let mut unreceived = reverted
-                .upserts()
-                .iter()
-                .filter(|old| self.is_unreceived(url, old.name()))
-                .peekable();
-            unreceived.peek()?;
-            let mut edit = set.edit();
-            for old in unreceived {
-                edit.upsert(
-                    Resource::pending(url, old.name().clone())
-                        .expect("the name is that of a resource"),
-                );
+            let mut edit = None;
+            for old in reverted.upserts() {
+                if self.is_unreceived(url, old.name()) {
+                    let pending = Resource::pending(url, old.name().clone())
+                        .expect("the name is that of a resource");
+                    edit.get_or_insert_with(|| set.edit()).upsert(pending);
+                }
             }
-            Some((url.clone(), edit.finish()))
-        }))
+            if let Some(edit) = edit {
+                sets.push((url.clone(), edit.finish()));
+            }
+        }
+        config.with_sets(sets)
     }
 }
 
@@ -135,14 +140,20 @@ pub(super) fn with_acks(
     subscriptions: &Subscriptions,
 ) -> Snapshot {
     let is_half_applied = answer.nacked.contains(&CLUSTER) || answer.nacked.contains(&LISTENER);
-    let types = STEERED
-        .iter()
-        .filter(|url| !is_half_applied || *url == searched);
-    acked.with_sets(types.filter_map(|url| {
-        let (sent, old) = (answer.permitted.set(url)?, set_of(acked, url));
-        let (diff, mut edit) = (sent.diff_from(&old), old.edit());
-        for new in diff.upserts().iter().filter(|it| it.is_resource()) {
-            if subscriptions.includes(new) && !answer.rejects(url, new.name()) {
+    let mut sets = Vec::new();
+    for url in STEERED.iter() {
+        if is_half_applied && url != searched {
+            continue;
+        }
+        let Some(sent) = answer.permitted.set(url) else {
+            continue;
+        };
+        let old = set_of(acked, url);
+        let diff = sent.diff_from(&old);
+        let mut edit = old.edit();
+        for new in diff.upserts() {
+            if new.is_resource() && subscriptions.includes(new) && !answer.rejects(url, new.name())
+            {
                 edit.upsert(new.clone());
             }
         }
@@ -152,6 +163,7 @@ pub(super) fn with_acks(
                 edit.remove(name);
             }
         }
-        Some((url.clone(), edit.finish()))
-    }))
+        sets.push((url.clone(), edit.finish()));
+    }
+    acked.with_sets(sets)
 }

@@ -7,7 +7,8 @@
 use portolan_core::{ResourceSet, Snapshot, TypeUrl};
 
 use super::claims::Claim;
-use super::state::Group;
+use super::left_out::variant_for_stream;
+use super::state::GroupState;
 use crate::archive::Archive;
 use crate::config::{ConfigId, set_of};
 
@@ -26,95 +27,96 @@ struct Candidate {
     snapshot: Snapshot,
     /// Whether each claim so far fits.
     fits: bool,
-    /// The number of types of which the client has exactly the set. A delta client can also have a part of a larger one.
+    /// The number of types of which the client has exactly the set. A delta client can also have a subset of a larger one.
     equal_types: usize,
 }
 
-impl Group {
-    /// `None` if the stream has ended.
-    pub(super) fn recognize(&mut self, id: u64) -> Option<Recognized> {
-        let mut candidates = self.candidates(id)?;
-        let mut is_ambiguous = false;
-        for (url, claim) in self.streams.get(&id)?.claims.iter() {
-            let labelled = sets_with_label(claim, url, &self.archive);
-            let by_label;
-            let claim = match &labelled[..] {
-                [] => claim,
-                [set] => {
-                    by_label = Claim::Set(set.clone());
-                    &by_label
-                }
-                _ => {
-                    is_ambiguous = true;
-                    continue;
-                }
-            };
-            // A set from a store can lack resources with secrets, and then contradicts no claim.
-            let fits = |set: &ResourceSet| {
-                set.has_pending() || claim.is_all_of(set) || claim.is_part_of(set)
-            };
-            let mut sets = candidates
-                .iter()
-                .map(|candidate| set_of(&candidate.snapshot, url));
-            if sets.any(|set| fits(&set)) {
-                for candidate in &mut candidates {
-                    let set = set_of(&candidate.snapshot, url);
-                    candidate.fits &= fits(&set);
-                    candidate.equal_types += usize::from(claim.is_all_of(&set));
-                }
-            } else if self.archive.sets(url).iter().any(fits) {
-                // A transition or a probe of this replica has sent the set, so the other types decide.
-            } else if matches!(claim, Claim::Version(_)) && self.has_labels(url) {
-                is_ambiguous = true;
-            } else {
-                return Some(Recognized::Unknown);
+/// `None` if the stream has ended.
+pub(super) fn recognize(state: &mut GroupState, id: u64) -> Option<Recognized> {
+    let mut candidates = candidates(state, id)?;
+    let archive = &state.archive;
+    let mut is_ambiguous = false;
+    for (url, claim) in state.streams.get(id)?.claims.iter() {
+        let by_label;
+        let claim = match &sets_with_label(claim, url, archive)[..] {
+            [] => claim,
+            [set] => {
+                by_label = Claim::Set(set.clone());
+                &by_label
             }
-        }
-        // The first one wins among equals.
-        let fitting = candidates.iter().rev().filter(|candidate| candidate.fits);
-        match fitting.max_by_key(|candidate| candidate.equal_types) {
-            Some(candidate) if !is_ambiguous => Some(Recognized::Config(candidate.id)),
-            _ => Some(Recognized::Ambiguous),
-        }
-    }
-
-    /// The served configuration, and then the others from the newest to the oldest, as this stream would get them.
-    fn candidates(&mut self, id: u64) -> Option<Vec<Candidate>> {
-        let decisions = self.decisions();
-        let has_quarantine = decisions.quarantine.fallbacks().next().is_some();
-        let mut configs = vec![self.served()?];
-        configs.extend(self.archive.history.iter().rev().map(|config| config.id));
-        if let Some(rollout) = decisions.rollout() {
-            configs.extend(rollout.overtaken());
-        }
-        configs.extend(decisions.base());
-        let mut candidates = Vec::<Candidate>::new();
-        for config in configs {
-            if candidates.iter().any(|known| known.id == config) {
+            // The publisher has used the label for different contents.
+            _ => {
+                is_ambiguous = true;
                 continue;
             }
-            let snapshot = if has_quarantine {
-                let variant = self.variant_for_stream(id, config);
-                variant.map(|variant| variant.snapshot)
-            } else {
-                self.archive.filled(config)
-            };
-            if let Some(snapshot) = snapshot {
-                candidates.push(Candidate {
-                    id: config,
-                    snapshot,
-                    fits: true,
-                    equal_types: 0,
-                });
+        };
+        let fits_candidate = candidates
+            .iter()
+            .any(|candidate| fits(claim, &set_of(&candidate.snapshot, url)));
+        if fits_candidate {
+            for candidate in &mut candidates {
+                let set = set_of(&candidate.snapshot, url);
+                candidate.fits &= fits(claim, &set);
+                candidate.equal_types += usize::from(claim.is_all_of(&set));
             }
+        } else if archive.sets(url).iter().any(|sent| fits(claim, sent)) {
+            // A transition or a probe of this replica has sent the set, so the other types decide.
+        } else if matches!(claim, Claim::Version(_)) && has_labels(archive, url) {
+            // An unknown label can belong to a known content.
+            is_ambiguous = true;
+        } else {
+            return Some(Recognized::Unknown);
         }
-        Some(candidates)
     }
+    // `max_by_key` returns the last one among equals, which is the first candidate after `rev`.
+    let fitting = candidates.iter().rev().filter(|candidate| candidate.fits);
+    match fitting.max_by_key(|candidate| candidate.equal_types) {
+        Some(candidate) if !is_ambiguous => Some(Recognized::Config(candidate.id)),
+        _ => Some(Recognized::Ambiguous),
+    }
+}
 
-    fn has_labels(&self, url: &TypeUrl) -> bool {
-        let mut configs = self.archive.configs();
-        configs.any(|config| config.snapshot.label(url).is_some())
+fn fits(claim: &Claim, set: &ResourceSet) -> bool {
+    // A set from a store can lack resources with secrets, and then contradicts no claim.
+    set.has_pending() || claim.is_all_of(set) || claim.is_subset_of(set)
+}
+
+/// The served configuration, and then the others from the newest to the oldest, as this stream would get them.
+fn candidates(state: &mut GroupState, id: u64) -> Option<Vec<Candidate>> {
+    let decisions = state.decisions();
+    let mut configs = vec![state.served()?];
+    configs.extend(state.archive.history.iter().rev().map(|config| config.id));
+    if let Some(rollout) = decisions.rollout() {
+        configs.extend(rollout.overtaken());
     }
+    configs.extend(decisions.base());
+
+    let has_quarantine = state.has_quarantine();
+    let mut candidates = Vec::<Candidate>::new();
+    for config in configs {
+        if candidates.iter().any(|known| known.id == config) {
+            continue;
+        }
+        let snapshot = if has_quarantine {
+            variant_for_stream(state, id, config).map(|variant| variant.snapshot)
+        } else {
+            state.archive.filled(config)
+        };
+        if let Some(snapshot) = snapshot {
+            candidates.push(Candidate {
+                id: config,
+                snapshot,
+                fits: true,
+                equal_types: 0,
+            });
+        }
+    }
+    Some(candidates)
+}
+
+fn has_labels(archive: &Archive, url: &TypeUrl) -> bool {
+    let mut configs = archive.configs();
+    configs.any(|config| config.snapshot.label(url).is_some())
 }
 
 /// The distinct sets of a type that were published with the label that a SotW client claims.

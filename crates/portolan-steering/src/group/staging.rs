@@ -11,8 +11,10 @@ const MAX_STAGED: usize = 64;
 const CONFIG_WAITS: u32 = 20;
 
 /// The writes of a group that the disk has not finished. They are numbered, and each one includes all earlier ones.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Staging {
+    /// The time after which a write counts as slow.
+    wait: Duration,
     /// The models that nodes do not have yet, oldest first, each with its first write.
     models: VecDeque<(u64, Config)>,
     last: u64,
@@ -30,12 +32,32 @@ pub(super) enum Hurry {
 }
 
 impl Staging {
+    pub(super) fn new(wait: Duration) -> Self {
+        Self {
+            wait,
+            models: VecDeque::new(),
+            last: 0,
+            waits_since: None,
+            has_gone_ahead: false,
+        }
+    }
+
+    pub(super) fn wait(&self) -> Duration {
+        self.wait
+    }
+
     pub(super) fn newest(&self) -> Option<&Config> {
         Some(&self.models.back()?.1)
     }
 
-    pub(super) fn waits_since(&self) -> Option<Duration> {
+    pub(super) fn is_writing(&self) -> bool {
+        self.waits_since.is_some()
+    }
+
+    /// The time of the last progress, if a write has become slow.
+    pub(super) fn slow_since(&self, now: Duration) -> Option<Duration> {
         self.waits_since
+            .filter(|since| now.saturating_sub(*since) >= self.wait)
     }
 
     /// Adds a model, which the next write includes.
@@ -64,31 +86,36 @@ impl Staging {
     }
 
     /// The time at which [`hurry`](Self::hurry) has a result.
-    pub(super) fn deadline(&self, wait: Duration) -> Option<Duration> {
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        if self.models.is_empty() {
+            return None;
+        }
         let wait = if self.has_gone_ahead {
-            wait.saturating_mul(CONFIG_WAITS)
+            self.config_wait()
         } else {
-            wait
+            self.wait
         };
-        self.newest().and(self.waits_since)?.checked_add(wait)
+        self.waits_since?.checked_add(wait)
     }
 
     /// `current` is the model that the nodes have from the model source.
-    pub(super) fn hurry(
-        &mut self,
-        current: Option<&Config>,
-        wait: Duration,
-        now: Duration,
-    ) -> Option<Hurry> {
-        self.deadline(wait).filter(|deadline| *deadline <= now)?;
+    pub(super) fn hurry(&mut self, current: Option<&Config>, now: Duration) -> Option<Hurry> {
+        if now < self.deadline()? {
+            return None;
+        }
         let newest = self.newest()?.clone();
-        let is_overdue = now.saturating_sub(self.waits_since?) >= wait.saturating_mul(CONFIG_WAITS);
-        if is_overdue || current.is_none_or(|current| current.id == newest.id) {
+        let is_overdue = now.saturating_sub(self.waits_since?) >= self.config_wait();
+        let replaces_config = current.is_some_and(|current| current.id != newest.id);
+        if is_overdue || !replaces_config {
             self.discard();
             return Some(Hurry::Everything(newest));
         }
         self.has_gone_ahead = true;
         Some(Hurry::Endpoints(newest))
+    }
+
+    fn config_wait(&self) -> Duration {
+        self.wait.saturating_mul(CONFIG_WAITS)
     }
 }
 
@@ -110,7 +137,7 @@ mod tests {
     }
 
     fn staged(clusters: &[&str]) -> Staging {
-        let mut staging = Staging::default();
+        let mut staging = Staging::new(WAIT);
         for cluster in clusters {
             staging.add(model(cluster));
             staging.begin(Duration::ZERO);
@@ -122,15 +149,15 @@ mod tests {
     fn a_write_only_releases_the_models_that_it_included() {
         let mut staging = staged(&["a", "b", "c"]);
         assert_eq!(staging.ended(2, WAIT).unwrap().id, model("b").id);
-        assert_eq!(staging.deadline(WAIT), Some(2 * WAIT));
+        assert_eq!(staging.deadline(), Some(2 * WAIT));
         assert_eq!(staging.ended(3, WAIT).unwrap().id, model("c").id);
-        assert_eq!(staging.waits_since(), None);
+        assert!(!staging.is_writing());
     }
 
     #[test]
     fn endpoints_pass_a_slow_write_first_and_the_configuration_later() {
         let (mut staging, current) = (staged(&["b"]), model("a"));
-        let mut hurry = |now| staging.hurry(Some(&current), WAIT, now);
+        let mut hurry = |now| staging.hurry(Some(&current), now);
         assert!(hurry(WAIT / 2).is_none());
         assert!(matches!(hurry(WAIT), Some(Hurry::Endpoints(_))));
         assert!(hurry(19 * WAIT).is_none());

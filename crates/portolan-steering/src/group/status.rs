@@ -1,6 +1,9 @@
+//! The status of a group, for operators.
+
 use std::collections::BTreeSet;
 
-use super::state::Group;
+use super::node_group::Group;
+use super::state::GroupState;
 use crate::config::Config;
 use crate::event::StoredEvent;
 use crate::hold::HoldCause;
@@ -13,19 +16,34 @@ const MAX_LISTED: usize = 16;
 impl Group {
     /// `None` if the group has no model.
     pub(crate) fn status(&mut self, name: &str) -> Option<GroupStatus> {
-        self.follow_clock();
-        let decisions = self.decisions();
-        let served = self.served()?;
-        let mut history: Vec<_> = self.archive.history.iter().rev().collect();
-        if history.iter().all(|config| config.id != served) {
-            history.extend(self.archive.config(served));
+        self.state.follow_clock();
+        let state = &self.state;
+        let decisions = state.decisions();
+        let served = state.served()?;
+        let mut history = Vec::new();
+        for config in state.archive.history.iter().rev() {
+            history.push(past_config(state, config));
+        }
+        // The served configuration can be older than the history, or come from another replica.
+        if !history.iter().any(|config| config.id == served)
+            && let Some(config) = state.archive.config(served)
+        {
+            history.push(past_config(state, config));
         }
         let holds = self.holds(name);
+        let mut errors = Vec::new();
+        for hold in &holds {
+            if hold.cause == HoldCause::StoreFailed {
+                errors.push(hold.reason.clone());
+            }
+        }
+        let suspects = decisions.quarantine.0.iter();
+        let events = decisions.events.iter().rev();
         Some(GroupStatus {
             name: name.to_owned(),
-            model: self.archive.model()?.id,
+            model: state.model_id()?,
             served,
-            is_restored: !self.is_live(),
+            is_restored: !state.is_live(),
             rollback: decisions.rollback().map(|(until, reason)| RollbackStatus {
                 until,
                 reason: reason.to_owned(),
@@ -34,99 +52,107 @@ impl Group {
             rollout: decisions
                 .rollout()
                 .map(|rollout| self.rollout_status(rollout)),
-            quarantine: decisions
-                .quarantine
-                .0
-                .iter()
+            quarantine: suspects
                 .filter_map(|suspect| self.quarantine_status(suspect))
                 .collect(),
-            history: history
-                .into_iter()
-                .map(|config| self.past_config(config))
-                .collect(),
-            events: decisions
-                .events
-                .iter()
-                .rev()
-                .map(StoredEvent::event)
-                .collect(),
-            errors: holds
-                .iter()
-                .filter(|hold| hold.cause == HoldCause::StoreFailed)
-                .map(|hold| hold.reason.clone())
-                .collect(),
+            history,
+            events: events.map(StoredEvent::event).collect(),
+            errors,
             holds,
         })
     }
 
     fn rollout_status(&self, rollout: &Rollout) -> RolloutStatus {
-        let (judge, view) = (self.judge.as_ref(), self.fleet.view());
-        let total = judge.map(|it| it.total.clone()).unwrap_or_default();
-        let own = judge.map(|it| it.outlook(&self.settings.clock));
-        let own = own.unwrap_or_default();
-        let cohort = view.state.cohort_of(rollout.to);
-        let cohort = cohort.filter(|it| it.verdict.is_none() && self.shares_rollout(&view));
-        let shared = cohort.and_then(|it| self.fleet.rollout(it));
-        let shared = shared.as_ref();
-        RolloutStatus {
+        let state = &self.state;
+        let mut status = RolloutStatus {
             to: rollout.to,
             step: rollout.step + 1,
-            steps: self.settings.steps(),
-            acked: shared.map_or(total.acked, |it| it.acked),
-            nacked: shared.map_or(total.nacked.len(), |it| it.nacked),
-            waiting: shared.map_or(total.waiting, |it| it.waiting),
-            shared: cohort.map(|cohort| cohort.id),
-            is_joining: cohort.is_none() && self.shares_rollout(&view),
-            soak_ends: shared.map_or(own.soak_ends, |it| it.soak_ends),
-            waits_for: shared.map_or(own.waits_for, |it| it.waits_for.clone()),
+            steps: state.settings.steps(),
+            acked: 0,
+            nacked: 0,
+            waiting: 0,
+            shared: None,
+            is_joining: false,
+            soak_ends: None,
+            waits_for: None,
             overtaken: rollout.overtaken().collect(),
+        };
+        if let Some(judge) = self.rollout.judge() {
+            let outlook = judge.outlook(&state.settings.clock);
+            status.acked = judge.total.acked;
+            status.nacked = judge.total.nacked.len();
+            status.waiting = judge.total.waiting;
+            status.soak_ends = outlook.soak_ends;
+            status.waits_for = outlook.waits_for;
         }
+        let view = state.fleet.view();
+        if !self.shares_rollout(&view) {
+            return status;
+        }
+        match view.state.cohort_of(rollout.to) {
+            Some(cohort) if cohort.verdict.is_none() => {
+                status.shared = Some(cohort.id);
+                if let Some(shared) = state.fleet.rollout(cohort) {
+                    status.acked = shared.acked;
+                    status.nacked = shared.nacked;
+                    status.waiting = shared.waiting;
+                    status.soak_ends = shared.soak_ends;
+                    status.waits_for = shared.waits_for;
+                }
+            }
+            _ => status.is_joining = true,
+        }
+        status
     }
 
     /// `None` if the suspect is not withheld from any client.
     fn quarantine_status(&self, suspect: &Suspect) -> Option<QuarantineStatus> {
-        let clients = self.protected_clients(suspect);
-        let part = &suspect.finding.part;
-        let others = suspect.shared.iter().flat_map(|quorum| &quorum.voters);
-        let voters: BTreeSet<_> = suspect.voters.keys().chain(others).collect();
-        (!clients.is_empty()).then(|| QuarantineStatus {
-            type_url: part.url(),
-            name: part.name.clone(),
-            virtual_host: part.host.clone(),
+        let protected = self.quarantine.protected_clients(&self.state, suspect);
+        if protected.is_empty() {
+            return None;
+        }
+        let mut voters = BTreeSet::from_iter(suspect.voters.keys());
+        if let Some(quorum) = &suspect.shared {
+            voters.extend(&quorum.voters);
+        }
+        // Without an ACK, the quarantine applies to all client versions.
+        let clients = if suspect.acked.is_empty() {
+            None
+        } else {
+            Some(protected.into_iter().collect())
+        };
+        let piece = &suspect.finding.piece;
+        Some(QuarantineStatus {
+            type_url: piece.url(),
+            name: piece.name.clone(),
+            virtual_host: piece.host.clone(),
             is_left_out: suspect.finding.replacement.is_none(),
             error: suspect.error.clone(),
             nacked_by: voters.into_iter().cloned().collect(),
-            clients: (!suspect.acked.is_empty()).then(|| clients.into_iter().collect()),
-            withheld_with: self.withheld_with(suspect).unwrap_or_default(),
+            clients,
+            withheld_with: withheld_with(&self.state, suspect).unwrap_or_default(),
         })
     }
+}
 
-    fn withheld_with(&self, suspect: &Suspect) -> Option<Vec<String>> {
-        let [served, fallback] =
-            [self.served()?, suspect.fallback?].map(|id| self.archive.filled(id));
-        let part = &suspect.finding.part;
-        let members = Units::new(&served?, &fallback?, &*self.settings.references)
-            .changed_members(vec![part.clone()]);
-        let others = members.iter().filter(|member| !member.overlaps(part));
-        Some(others.take(MAX_LISTED).map(ToString::to_string).collect())
-    }
+/// The other changed pieces of the suspect's unit.
+fn withheld_with(state: &GroupState, suspect: &Suspect) -> Option<Vec<String>> {
+    let served = state.archive.filled(state.served()?)?;
+    let fallback = state.archive.filled(suspect.fallback?)?;
+    let piece = &suspect.finding.piece;
+    let units = Units::new(&served, &fallback, &*state.settings.references);
+    let members = units.changed_members(vec![piece.clone()]);
+    let others = members.iter().filter(|member| !member.overlaps(piece));
+    Some(others.take(MAX_LISTED).map(ToString::to_string).collect())
+}
 
-    fn past_config(
-        &self,
-        Config {
-            id,
-            snapshot,
-            since,
-            label,
-            ..
-        }: &Config,
-    ) -> PastConfig {
-        PastConfig {
-            id: *id,
-            since: *since,
-            label: label.clone(),
-            is_denied: self.decisions().denied.contains(id),
-            omitted: snapshot.sets().map(|(_, set)| set.pending().count()).sum(),
-        }
+fn past_config(state: &GroupState, config: &Config) -> PastConfig {
+    let sets = config.snapshot.sets();
+    PastConfig {
+        id: config.id,
+        since: config.since,
+        label: config.label.clone(),
+        is_denied: state.decisions().denied.contains(&config.id),
+        omitted: sets.map(|(_, set)| set.pending().count()).sum(),
     }
 }

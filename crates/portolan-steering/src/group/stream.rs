@@ -1,20 +1,29 @@
+//! One stream: the configuration that it has loaded, and the answer of its client.
+//!
+//! A stream [loads](Stream::load) `v2`, which clears its answer. The engine sends the clusters and the routes, and the client ACKs
+//! the first and NACKs the second. When no response is in flight, the [turn ends](Stream::turn_ended) with an [`Answer`] that lists the
+//! routes as NACKed. The [outcome](Stream::outcome) of `v2` on this stream is then a NACK, and that of any other configuration is open.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use portolan_core::internal::ReportedVersions;
 use portolan_core::internal::text::cut;
-use portolan_core::well_known::{CLUSTER, SECRET};
+use portolan_core::well_known::SECRET;
 use portolan_core::{Name, Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
 
-use super::answer::Answer;
+use super::acks::{Acked, Acks};
+use super::answer::{Answer, BrokenSecret};
 use super::claims::Claims;
-use super::kept::Kept;
 use super::probing::Probing;
 use super::subscriptions::Subscriptions;
 use super::variants::Variant;
 use crate::config::{ConfigId, digest, set_of};
 use crate::config_types::ConfigTypes;
+use crate::quarantine::StoredPiece;
+use crate::rollout::Outcome;
 use crate::settings::Settings;
 
 /// Limits for texts from clients that reach the store, in bytes.
@@ -23,59 +32,84 @@ const MAX_ERROR: usize = 512;
 /// Further types of a stream get no stored resources, and their NACKs have no effect.
 const MAX_TYPES: usize = 64;
 
-/// The state of one stream.
 #[derive(Debug)]
 pub(crate) struct Stream {
+    // The client.
     pub(super) node: String,
+    /// Streams with the same voter count once towards a quorum.
     pub(super) voter: String,
     /// The name and the version of the client.
     pub(super) client: String,
+    /// The first step of the plan that selects the node by its attributes, such as a label.
     pub(super) chosen_in: Option<usize>,
     pub(super) waker: Waker,
-    /// The start of the stream, and the time since when it has its configuration.
     pub(super) opened: Duration,
-    pub(super) loaded_since: Duration,
+    /// Whether the stream is one request of a polling client, and when that request ended.
+    pub(super) is_poll: bool,
+    pub(super) ended: Option<Duration>,
+
+    // Its requests.
     steered: ConfigTypes,
     /// The requested types, each with the error of its last NACK.
     pub(super) types: BTreeMap<TypeUrl, String>,
-    /// Whether the client has resources from an earlier stream.
+    /// Empty without a plan or a quarantine.
+    pub(super) subscriptions: Arc<Subscriptions>,
+    /// Valid until the subscriptions change.
+    pub(super) subscribed_changes: Option<SubscribedChanges>,
+
+    // The resources that it has from an earlier stream.
     pub(super) is_resumed: bool,
     /// Empty without a plan or a quarantine.
     pub(super) claims: Claims,
-    /// Whether the client has left a rolled-back configuration, and has not ACKed a whole one since.
-    pub(super) has_rolled_back_parts: bool,
     /// See [`arrivals`](super::arrivals).
     pub(super) kept: Option<Kept>,
     /// Whether the client may use a piece that the variant with this content [leaves out](super::left_out).
     pub(super) uses_left_out: Option<(ConfigId, bool)>,
-    /// Whether the client may have resources that this replica lacks.
-    pub(super) has_resources: bool,
-    /// Empty without a plan or a quarantine.
-    pub(super) subscriptions: Arc<Subscriptions>,
-    /// The changed resources of a rollout to which the client subscribes, with the ids of the change.
-    pub(super) interest: Option<([ConfigId; 2], u64)>,
+
+    // The last offer.
     /// The snapshot of the last offer that the stream loaded.
     pub(super) offered: Option<ValueId>,
     /// Set if that offer was the snapshot of the cache, see [`waking`](super::waking).
     pub(super) cache_epoch: Option<u64>,
     /// The last offer, if it was a whole variant.
     pub(super) loaded: Option<Variant>,
-    /// Whether `loaded` is a probe, whose ACK is none of its origin.
+    /// The time since when the stream has variants of the same configuration.
+    pub(super) loaded_since: Duration,
+    /// Whether `loaded` is a probe. The ACK of a probe is no ACK of its configuration.
     pub(super) has_probe: bool,
+    /// Whether the client may have resources that this replica lacks.
+    pub(super) has_resources: bool,
+
+    // Its answers.
     /// The last answer to the loaded configuration.
     pub(super) answer: Option<Answer>,
+    pub(super) acks: Acks,
     pub(super) missing_secrets: MissingSecrets,
-    /// The last configuration that the client ACKed, and the one before.
-    pub(super) acked: Option<Acked>,
-    acked_before: Option<Acked>,
     /// Whether a configuration was replaced before the client had answered it.
     was_overtaken: bool,
+    /// Whether the client has left a rolled-back configuration, and has not ACKed a whole one since.
+    pub(super) has_rolled_back_pieces: bool,
+
+    // Its search for invalid pieces.
     pub(super) probing: Option<Box<Probing>>,
-    /// Whether the stream is one request of a polling client, and when it ended.
-    pub(super) is_poll: bool,
-    pub(super) ended: Option<Duration>,
-    /// The configuration of the last search. A client gets one search for each configuration.
+    /// The content of the last search. A client gets one search for each configuration.
     pub(super) searched: Option<ConfigId>,
+}
+
+/// The configuration of a node that no rollout has reached, if the node need not have the served one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kept {
+    Config(ConfigId),
+    /// This replica cannot send the configuration, so the node only gets endpoints, secrets and runtime layers.
+    Unsendable,
+}
+
+/// The changed resources of a rollout to which a client subscribes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SubscribedChanges {
+    /// Identifies the change, and the meaning of the bits.
+    pub(super) key: [ConfigId; 2],
+    pub(super) bits: u64,
 }
 
 /// The secrets that a client has requested in vain.
@@ -85,23 +119,6 @@ pub(super) struct MissingSecrets {
     now: Vec<Name>,
     /// With the configuration before it.
     pub(super) before: Vec<Name>,
-}
-
-/// A stream that ended during a rollout.
-#[derive(Debug)]
-pub(super) struct Ended {
-    pub(super) node: String,
-    pub(super) chosen_in: Option<usize>,
-    pub(super) opened: Duration,
-    pub(super) had_change: bool,
-}
-
-/// A configuration as a client ACKed it. The client only received the subscribed resources.
-#[derive(Clone, Debug)]
-pub(super) struct Acked {
-    content: ConfigId,
-    pub(super) snapshot: Snapshot,
-    pub(super) subscriptions: Arc<Subscriptions>,
 }
 
 impl Stream {
@@ -115,109 +132,156 @@ impl Stream {
             chosen_in: settings.plan.as_ref().and_then(|plan| plan.chosen_in(node)),
             waker,
             opened: settings.clock.elapsed(),
-            loaded_since: Duration::ZERO,
+            is_poll: false,
+            ended: None,
             steered: settings.types.clone(),
             types: BTreeMap::new(),
+            subscriptions: Arc::default(),
+            subscribed_changes: None,
             is_resumed: false,
             claims: Claims::default(),
-            has_rolled_back_parts: false,
             kept: None,
             uses_left_out: None,
-            has_resources: false,
-            subscriptions: Arc::default(),
-            interest: None,
             offered: None,
             cache_epoch: None,
             loaded: None,
+            loaded_since: Duration::ZERO,
             has_probe: false,
+            has_resources: false,
             answer: None,
+            acks: Acks::default(),
             missing_secrets: MissingSecrets::default(),
-            acked: None,
-            acked_before: None,
             was_overtaken: false,
+            has_rolled_back_pieces: false,
             probing: None,
-            is_poll: false,
-            ended: None,
             searched: None,
         }
     }
 
-    pub(super) fn requested(&mut self, url: &str, has_versions: bool) {
+    /// Notes the first request for a type. `versions` is `None` if the request has some, but they are unknown.
+    pub(super) fn requested(
+        &mut self,
+        url: &str,
+        versions: Option<ReportedVersions<'_>>,
+        settings: &Settings,
+    ) {
         if self.types.contains_key(url) {
             return;
         }
+        let has_versions = versions.is_none_or(|versions| !versions.is_empty());
         if has_versions && !self.is_resumed {
+            self.is_resumed = true;
+            self.has_resources = true;
             // The stream may have loaded the snapshot of a new node, which does not apply to this client.
-            (self.is_resumed, self.has_resources, self.loaded) = (true, true, None);
+            self.loaded = None;
         }
-        if url.len() <= MAX_ERROR && self.types.len() < MAX_TYPES {
-            self.types.insert(url.into(), String::new());
-            self.answer = None;
+        // Each request for a type above the limits looks like the first one, so such a type gets no claim either.
+        if url.len() > MAX_ERROR || self.types.len() >= MAX_TYPES {
+            return;
         }
+        let url = TypeUrl::from(url);
+        if has_versions && settings.counts_nodes() && settings.types.contains(&url) {
+            self.claims.add(url.clone(), versions);
+            self.uses_left_out = None;
+        }
+        self.types.insert(url, String::new());
+        self.answer = None;
     }
 
     pub(super) fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
         Arc::make_mut(&mut self.subscriptions).change(change);
-        self.interest = None;
-        // The client has not answered for the added names yet.
-        self.answer
-            .take_if(|answer| answer.nacked.is_empty() && !change.added.is_empty());
+        self.subscribed_changes = None;
+        // An ACK does not cover the added names. A NACK remains one.
+        if !change.added.is_empty() && !self.is_nacking() {
+            self.answer = None;
+        }
     }
 
-    pub(crate) fn nacked(&mut self, url: &TypeUrl, error: &str) {
+    /// Whether the client subscribes to the resource of a piece in this snapshot.
+    pub(super) fn subscribes_to(&self, piece: &StoredPiece, snapshot: &Snapshot) -> bool {
+        let resource = piece.resource(snapshot);
+        resource.is_some_and(|resource| self.subscriptions.includes(resource))
+    }
+
+    /// Whether the client has requested a type of the configuration.
+    pub(super) fn is_steered(&self) -> bool {
+        self.steered.iter().any(|url| self.types.contains_key(url))
+    }
+
+    /// Equal for the successive requests of a polling client.
+    pub(super) fn poll_key(&self) -> u64 {
+        self.subscriptions.digest(&self.node)
+    }
+
+    /// Takes over the NACK of the previous request of a polling client. Such a client NACKs only once, and then repeats its old version.
+    pub(super) fn inherit_nack(&mut self, previous: Self) {
+        let Some(loaded) = &self.loaded else {
+            return;
+        };
+        if previous.answer_to(loaded).is_some() && previous.is_nacking() {
+            self.answer = previous.answer;
+            self.types = previous.types;
+        }
+    }
+
+    pub(super) fn load(&mut self, variant: Variant, now: Duration) {
+        if self.loaded_config() != Some(variant.origin) {
+            self.loaded_since = now;
+            self.missing_secrets.before = std::mem::take(&mut self.missing_secrets.now);
+        }
+        if let Some(loaded) = &self.loaded
+            && loaded.content != variant.content
+        {
+            match &self.answer {
+                None => self.was_overtaken = true,
+                Some(answer) if !answer.nacked.is_empty() => self.acks.add_acked_types(
+                    &loaded.snapshot,
+                    answer,
+                    &self.subscriptions,
+                    &self.steered,
+                ),
+                Some(_) => {}
+            }
+        }
+        // The answer outlasts a change of endpoints or secrets, which leaves the content as it is.
+        if self.answer_to(&variant).is_none() {
+            self.answer = None;
+        }
+        self.has_resources |= variant.missing_secret.is_none();
+        self.has_probe = self.probing.is_some();
+        // A probe has another content than the searched configuration, but must not permit a second search.
+        if !self.has_probe && self.searched != Some(variant.content) {
+            self.searched = None;
+        }
+        self.loaded = Some(variant);
+    }
+
+    /// The stream has got less than a whole configuration, so its answers judge none.
+    pub(super) fn unload(&mut self) {
+        self.loaded = None;
+        self.answer = None;
+    }
+
+    /// The configuration from which the loaded variant was made.
+    pub(super) fn loaded_config(&self) -> Option<ConfigId> {
+        Some(self.loaded.as_ref()?.origin)
+    }
+
+    pub(super) fn nacked(&mut self, url: &TypeUrl, error: &str) {
         if let Some(last) = self.types.get_mut(url) {
             error.clone_into(last);
         }
     }
 
-    /// The error of the last NACK of a type, short enough for the store.
-    pub(super) fn error(&self, url: &TypeUrl) -> String {
-        shorten(self.types.get(url).map_or("", String::as_str), MAX_ERROR)
-    }
-
-    pub(super) fn is_steered(&self) -> bool {
-        self.steered.iter().any(|url| self.types.contains_key(url))
-    }
-
-    /// Whether the client may use resources although it has not ACKed a whole configuration on this stream.
-    pub(super) fn may_use_unknown(&self) -> bool {
-        self.is_resumed || self.was_overtaken
-    }
-
-    pub(super) fn load(&mut self, variant: Variant, now: Duration) {
-        let loaded = self.loaded.as_ref();
-        if loaded.is_none_or(|it| it.origin != variant.origin) {
-            self.loaded_since = now;
-            self.missing_secrets.before = std::mem::take(&mut self.missing_secrets.now);
-        }
-        self.has_probe = self.probing.is_some();
-        self.was_overtaken |=
-            self.answer.is_none() && loaded.is_some_and(|it| it.content != variant.content);
-        if self.answer_to(&variant).is_none() {
-            self.keep_acked_types();
-            self.answer = None;
-        }
-        self.has_resources |= variant.lack.is_none();
-        if self.probing.is_none() {
-            self.searched
-                .take_if(|searched| *searched != variant.content);
-        }
-        self.loaded = Some(variant);
-    }
-
-    pub(super) fn answer_to(&self, variant: &Variant) -> Option<&Answer> {
-        let is_loaded = self.loaded.as_ref()?.content == variant.content;
-        self.answer.as_ref().filter(|_| is_loaded)
-    }
-
-    /// Returns the answer, if the turn ended with one.
-    pub(super) fn turn_ended(&mut self, turn: &TurnEnd<'_>) -> Option<&Answer> {
-        let loaded = self.loaded.as_ref()?;
-        if loaded.snapshot.id() != turn.loaded.id() {
-            return None;
-        }
-        let content = loaded.content;
-        let nacked = self.nacked_types(turn)?;
+    /// Returns whether the turn ended with an answer to the loaded variant.
+    pub(super) fn turn_ended(&mut self, turn: &TurnEnd<'_>) -> bool {
+        let content = match &self.loaded {
+            Some(loaded) if loaded.snapshot.id() == turn.loaded.id() => loaded.content,
+            _ => return false,
+        };
+        let Some(nacked) = self.nacked_types(turn) else {
+            return false;
+        };
         let mut delayed = Vec::new();
         let mut rejected = BTreeMap::<_, BTreeSet<_>>::new();
         // A polling client has no record, and no transitions.
@@ -230,51 +294,47 @@ impl Stream {
             }
             for resource in &record.rejected {
                 if nacked.contains(&resource.type_url) {
-                    let of_type = rejected.entry(resource.type_url.clone()).or_default();
-                    of_type.insert(resource.name.clone());
+                    let names = rejected.entry(resource.type_url.clone()).or_default();
+                    names.insert(resource.name.clone());
                 }
             }
             let missing = record.missing_secrets.iter();
             self.missing_secrets.now = missing.map(|secret| secret.name.clone()).collect();
         }
         if !nacked.is_empty() {
-            // A client ACKs a listener before it subscribes to the routes that it then NACKs.
-            let was_acked = self.acked.as_ref().map(|acked| acked.content) == Some(content);
-            if was_acked {
-                self.acked = self.acked_before.take();
-            }
-        } else if delayed.is_empty() && !self.subscriptions.is_empty() {
-            let before = self.acked.replace(Acked {
-                content,
-                snapshot: turn.loaded.clone(),
-                subscriptions: Arc::clone(&self.subscriptions),
-            });
-            if let Some(before) = before.filter(|before| before.content != content) {
-                self.acked_before = Some(before);
+            self.acks.withdraw(content);
+        } else if delayed.is_empty() {
+            self.has_rolled_back_pieces = false;
+            if !self.subscriptions.is_empty() {
+                self.acks.add(Acked {
+                    content,
+                    snapshot: turn.loaded.clone(),
+                    subscriptions: Arc::clone(&self.subscriptions),
+                });
             }
         }
-        Some(self.answer.insert(Answer {
+        self.answer = Some(Answer {
             permitted: turn.permitted.clone(),
             nacked,
             rejected,
             delayed,
             replacing_secret: None,
-        }))
+        });
+        true
     }
 
     /// The steered types that the client NACKed, or `None` until it has answered.
-    ///
-    /// A secret can stay pending for as long as its source is invalid. A client that only waits for such secrets has answered, or one
-    /// tenant's mistake would stop all searches and rollouts.
     fn nacked_types(&self, turn: &TurnEnd<'_>) -> Option<Vec<TypeUrl>> {
-        let has_pending = |url: &TypeUrl| set_of(turn.permitted, url).has_pending();
         let mut nacked = if let Some(nacked) = turn.nacked {
             nacked.to_vec()
         } else {
+            // A secret can stay pending for as long as its source is invalid. A client that only waits for such secrets has answered,
+            // or one tenant's mistake would stop all searches and rollouts.
             let record = turn.record?;
+            let mut steered = self.steered.iter();
             let waits_only_for_secrets = record.unanswered.is_empty()
-                && has_pending(&SECRET)
-                && !self.steered.iter().any(has_pending);
+                && set_of(turn.permitted, &SECRET).has_pending()
+                && !steered.any(|url| set_of(turn.permitted, url).has_pending());
             if !waits_only_for_secrets {
                 return None;
             }
@@ -286,52 +346,67 @@ impl Stream {
         Some(nacked)
     }
 
-    /// Frees the snapshots that only a search needs.
-    pub(super) fn forget_acks(&mut self) {
-        (self.acked, self.acked_before) = (None, None);
+    /// The answer, if the stream has loaded a variant with the same content.
+    pub(super) fn answer_to(&self, variant: &Variant) -> Option<&Answer> {
+        if self.loaded.as_ref()?.content != variant.content {
+            return None;
+        }
+        self.answer.as_ref()
     }
 
-    /// The client moves on from a configuration of which it NACKed some types. It uses the other types, so a later probe must not
-    /// return to their older versions.
-    fn keep_acked_types(&mut self) {
-        let (Some(answer), Some(loaded), Some(acked)) =
-            (&self.answer, &self.loaded, &mut self.acked)
-        else {
-            return;
-        };
-        if answer.nacked.is_empty() {
-            return;
+    pub(super) fn is_nacking(&self) -> bool {
+        let answer = self.answer.as_ref();
+        answer.is_some_and(|answer| !answer.nacked.is_empty())
+    }
+
+    /// The answer to a configuration, as a rollout counts it.
+    pub(super) fn outcome(&self, config: ConfigId) -> Outcome {
+        if self.has_probe || self.loaded_config() != Some(config) {
+            return Outcome::Waiting;
         }
-        let is_taken = |url: &&TypeUrl| {
-            self.subscriptions.has_type(url)
-                && !answer.nacked.contains(url)
-                && !answer.delayed.contains(url)
+        let Some(answer) = &self.answer else {
+            return Outcome::Waiting;
         };
-        let mut sets = Vec::new();
-        for url in self.steered.iter().filter(is_taken) {
-            let (mut set, old) = (set_of(&loaded.snapshot, url), set_of(&acked.snapshot, url));
-            if *url == CLUSTER {
-                // The NACKed types still use the removed clusters.
-                let mut all = old.edit();
-                set.diff_from(&old)
-                    .upserts()
-                    .iter()
-                    .for_each(|cluster| _ = all.upsert(cluster.clone()));
-                set = all.finish();
-            }
-            Arc::make_mut(&mut acked.subscriptions).copy_type(url, &self.subscriptions);
-            sets.push((url.clone(), set));
+        if let Some(url) = answer.first_nacked() {
+            return Outcome::Nacked(self.error(url));
         }
-        acked.snapshot = acked.snapshot.with_sets(sets);
-        acked.content = self.steered.id(&acked.snapshot);
+        match &answer.replacing_secret {
+            Some(BrokenSecret::Missing(name)) => Outcome::Nacked(format!(
+                "the secret {:?} is not published; publish it, and then release the group",
+                cut(name, MAX_NAME)
+            )),
+            Some(BrokenSecret::Nacked(name)) => Outcome::Nacked(format!(
+                "the secret {:?}, whose correction needs a release of the group: {}",
+                cut(name, MAX_NAME),
+                self.error(&SECRET)
+            )),
+            None if answer.delayed.is_empty() => Outcome::Acked,
+            // A transition has not sent all updates yet.
+            None => Outcome::Waiting,
+        }
+    }
+
+    pub(super) fn nacks(&self, config: ConfigId) -> bool {
+        matches!(self.outcome(config), Outcome::Nacked(_))
+    }
+
+    /// The error of the last NACK of a type, short enough for the store.
+    pub(super) fn error(&self, url: &TypeUrl) -> String {
+        shorten(self.types.get(url).map_or("", String::as_str), MAX_ERROR)
+    }
+
+    /// Whether the client may use resources although it has not ACKed a whole configuration on this stream.
+    pub(super) fn may_use_unknown(&self) -> bool {
+        self.is_resumed || self.was_overtaken
     }
 }
 
 /// Limits the length of a text and removes control characters. Distinct texts stay distinct.
 fn shorten(text: &str, max: usize) -> String {
     let head = cut(text, max).split(char::is_control).next().unwrap_or("");
-    match head.len() == text.len() {
-        true => head.to_owned(),
-        false => format!("{head}… {:016x}", digest([text])),
+    if head.len() == text.len() {
+        head.to_owned()
+    } else {
+        format!("{head}… {:016x}", digest([text]))
     }
 }

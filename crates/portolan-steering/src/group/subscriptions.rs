@@ -19,20 +19,16 @@ impl Subscriptions {
     pub(super) fn change(&mut self, change: &SubscriptionChange<'_>) {
         let subscription = self.0.entry(change.type_url.clone()).or_default();
         subscription.wildcard = change.wildcard;
-        change
-            .removed
-            .iter()
-            .for_each(|name| _ = subscription.names.remove(name));
+        for name in change.removed {
+            subscription.names.remove(name);
+        }
         subscription.names.extend(change.added.iter().cloned());
     }
 
     pub(super) fn copy_type(&mut self, url: &TypeUrl, other: &Self) {
-        self.0.extend(
-            other
-                .0
-                .get(url)
-                .map(|subscription| (url.clone(), subscription.clone())),
-        );
+        if let Some(subscription) = other.0.get(url) {
+            self.0.insert(url.clone(), subscription.clone());
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -44,38 +40,45 @@ impl Subscriptions {
     }
 
     pub(super) fn includes(&self, resource: &Resource) -> bool {
-        self.0
-            .get(resource.type_url())
-            .is_some_and(|Subscription { wildcard, names }| {
-                let has_prefix = || {
-                    let prefix = resource.name().rfind('/').map(|at| &resource.name()[..=at]);
-                    *resource.type_url() == VIRTUAL_HOST
-                        && prefix.is_some_and(|prefix| names.contains(prefix))
-                };
-                names.contains(resource.name())
-                    || resource
-                        .other_identifiers()
-                        .any(|name| names.contains(name))
-                    || (!resource.on_demand() && (*wildcard || has_prefix()))
-            })
+        let Some(Subscription { wildcard, names }) = self.0.get(resource.type_url()) else {
+            return false;
+        };
+        let name = resource.name();
+        let mut aliases = resource.other_identifiers();
+        if names.contains(name) || aliases.any(|alias| names.contains(alias)) {
+            return true;
+        }
+        // A client only gets an on-demand resource by its name.
+        if resource.on_demand() {
+            return false;
+        }
+        if *wildcard {
+            return true;
+        }
+        // With VHDS, the name `routes/` subscribes to all virtual hosts of this route configuration, such as `routes/shop`.
+        *resource.type_url() == VIRTUAL_HOST
+            && name
+                .rfind('/')
+                .is_some_and(|slash| names.contains(&name[..=slash]))
     }
 
     /// The size of the names, in bytes.
     pub(super) fn size(&self) -> usize {
-        self.0
-            .values()
-            .flat_map(|subscription| &subscription.names)
-            .map(|name| name.len())
-            .sum()
+        let mut bytes = 0;
+        for subscription in self.0.values() {
+            for name in &subscription.names {
+                bytes += name.len();
+            }
+        }
+        bytes
     }
 
-    /// Equal for the successive requests of a polling client.
+    /// A hash of the types, the names and the node.
     pub(super) fn digest(&self, node: &str) -> u64 {
-        let types = self.0.iter().flat_map(|(url, subscription)| {
-            [url.as_str()]
-                .into_iter()
-                .chain(subscription.names.iter().map(Name::as_str))
+        let types_and_names = self.0.iter().flat_map(|(url, subscription)| {
+            let names = subscription.names.iter().map(Name::as_str);
+            std::iter::once(url.as_str()).chain(names)
         });
-        digest(types.chain([node]))
+        digest(types_and_names.chain([node]))
     }
 }

@@ -1,7 +1,13 @@
+//! Builds the snapshots that nodes get from a configuration.
+//!
+//! The group is rolled back to `v1`, the model is `v2`, and the virtual host `blog` of `v1` is quarantined. The *variant* of `v1` has
+//! the listeners, routes and clusters of `v1`, the `blog` that the voters had ACKed before, and the endpoints and secrets of `v2`. Its
+//! `origin` is `v1`. Its `content` is another id, because of `blog`.
+
 use std::sync::{Arc, OnceLock};
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
-use portolan_core::{Resource, ResourceSet, Snapshot};
+use portolan_core::{Resource, Snapshot, TypeUrl, ValueId};
 use portolan_references::pieces::Piece;
 
 use crate::archive::Archive;
@@ -15,16 +21,16 @@ use crate::settings::Settings;
 pub(super) struct Variant {
     /// The configuration that it was made from.
     pub(super) origin: ConfigId,
-    /// Differs from `origin` if parts are withheld.
+    /// Differs from `origin` if pieces are withheld.
     pub(super) content: ConfigId,
     pub(super) snapshot: Snapshot,
     /// Describes a secret that this replica lacks. The variant would break nodes that have it.
-    pub(super) lack: Option<Arc<str>>,
-    /// The pieces that the quarantine leaves out, because its voters had no earlier version of an invalid part.
+    pub(super) missing_secret: Option<Arc<str>>,
+    /// The pieces that the quarantine leaves out, because its voters had no earlier version of an invalid piece.
     pub(super) left_out: Arc<[Piece]>,
     /// The snapshot without the types in which a store left out resources, because a response would delete these.
-    without_gaps: Option<Snapshot>,
-    without_model_source: Arc<OnceLock<Snapshot>>,
+    complete_types: Option<Snapshot>,
+    without_stored_endpoints: Arc<OnceLock<Snapshot>>,
 }
 
 impl Variant {
@@ -37,25 +43,26 @@ impl Variant {
     ) -> Self {
         let snapshots = archive.configs().map(|config| &config.snapshot);
         let snapshots: Vec<_> = snapshots.chain([&config]).collect();
-        let (model, mut lack) = (snapshots[0], None);
-        let snapshot = match model.id() == config.id() {
-            true => config.clone(),
-            false => {
-                let snapshot = compose(&config, model, &snapshots[1..], settings);
-                let mut removed = removed_secrets(&config, model, settings).into_iter();
-                let removed = removed.find(|(_, name)| !has_secret(&snapshot, name));
-                lack = removed.map(|(resource, name)| needs_secret(&resource, &name).into());
-                snapshot
+        let model = snapshots[0];
+        let mut snapshot = config.clone();
+        let mut missing_secret = None;
+        if model.id() != config.id() {
+            snapshot = compose(&config, model, &snapshots[1..], settings);
+            for (resource, name) in removed_secrets(&config, model, settings) {
+                if !has_secret(&snapshot, &name) {
+                    missing_secret = Some(needs_secret(&resource, &name).into());
+                    break;
+                }
             }
-        };
+        }
         Self {
             origin,
             content: archive.types.id(&snapshot),
             snapshot,
-            lack,
+            missing_secret,
             left_out: Arc::default(),
-            without_gaps: None,
-            without_model_source: Arc::default(),
+            complete_types: None,
+            without_stored_endpoints: Arc::default(),
         }
     }
 
@@ -69,75 +76,87 @@ impl Variant {
 
     /// The variant for a node that has resources, or `None` if the node must keep its configuration.
     pub(super) fn for_running_node(mut self) -> Option<Self> {
-        self.snapshot = self.without_gaps.take().unwrap_or(self.snapshot);
-        self.lack.is_none().then_some(self)
+        if self.missing_secret.is_some() {
+            return None;
+        }
+        if let Some(snapshot) = self.complete_types.take() {
+            self.snapshot = snapshot;
+        }
+        Some(self)
     }
 
     /// The snapshot for a node that may have newer endpoints than the stored model. It only has the endpoints of the clusters
     /// that differ from that model, because the node waits for them.
-    pub(super) fn without_model_source(&self, model: &Snapshot, settings: &Settings) -> Snapshot {
-        let references = &*settings.references;
-        let build = || {
-            let (clusters, stored) = (
-                set_of(&self.snapshot, &CLUSTER),
-                set_of(&self.snapshot, &ENDPOINT),
-            );
-            let mut endpoints = stored.edit();
-            let needed = |cluster: &Resource| {
-                Vec::from_iter(cluster.facts(references).references_to(&ENDPOINT).cloned())
-            };
-            for name in clusters.iter().flat_map(needed) {
-                endpoints.upsert(
-                    Resource::pending(&ENDPOINT, name).expect("the name is that of a reference"),
-                );
-            }
-            for name in clusters
-                .diff_from(&set_of(model, &CLUSTER))
-                .upserts()
-                .iter()
-                .flat_map(needed)
-            {
-                stored
-                    .get(&name)
-                    .into_iter()
-                    .for_each(|resource| _ = endpoints.upsert(resource.clone()));
-            }
-            with_types(&self.snapshot, settings.types.iter())
-                .with_sets([(ENDPOINT, endpoints.finish())])
-        };
-        self.without_model_source.get_or_init(build).clone()
+    pub(super) fn without_stored_endpoints(
+        &self,
+        model: &Snapshot,
+        settings: &Settings,
+    ) -> Snapshot {
+        let cached = &self.without_stored_endpoints;
+        cached
+            .get_or_init(|| without_stored_endpoints(&self.snapshot, model, settings))
+            .clone()
     }
 
-    /// Handles the names that stand for resources which a store left out. New nodes start without these resources.
-    fn close_gaps(&mut self, archive: &Archive) {
+    /// Handles the resources that a store left out, whose names are pending. New nodes start without these resources, and running
+    /// nodes get no response for their types.
+    fn drop_omitted_resources(&mut self, archive: &Archive) {
         let (Some(model), Some(config)) = (archive.model(), archive.config(self.origin)) else {
             return;
         };
-        let gaps = archive
-            .types
-            .iter()
-            .filter(|url| set_of(&self.snapshot, url).has_pending());
-        let gaps: Vec<_> = gaps.cloned().collect();
-        for url in &gaps {
+        let mut incomplete_types = Vec::new();
+        let mut sets = Vec::new();
+        for url in archive.types.iter() {
             let set = set_of(&self.snapshot, url);
+            let Some(first_omitted) = set.pending().next() else {
+                continue;
+            };
             // Nodes with the model need no response for a type that is equal in it.
             let is_as_in_model = set.same_content(&set_of(&model.snapshot, url))
                 && config.omitted.get(url) == model.omitted.get(url);
-            if let Some(name) = set.pending().next().filter(|_| !is_as_in_model) {
-                let resource = describe(url.as_str(), name);
-                self.lack =
-                    Some(format!("{resource} has an inline secret, so it was not stored").into());
+            if !is_as_in_model {
+                let resource = describe(url.as_str(), first_omitted);
+                let text = format!("{resource} has an inline secret, so it was not stored");
+                self.missing_secret = Some(text.into());
             }
-        }
-        self.without_gaps = Some(without_types(&self.snapshot, &gaps));
-        self.snapshot = self.snapshot.with_sets(gaps.into_iter().map(|url| {
-            let set = set_of(&self.snapshot, &url);
             let mut edit = set.edit();
-            set.pending().for_each(|name| _ = edit.remove(name));
-            (url, edit.finish())
-        }));
+            for name in set.pending() {
+                edit.remove(name);
+            }
+            incomplete_types.push(url.clone());
+            sets.push((url.clone(), edit.finish()));
+        }
+        self.complete_types = Some(without_types(&self.snapshot, &incomplete_types));
+        self.snapshot = self.snapshot.with_sets(sets);
         self.content = archive.types.id(&self.snapshot);
     }
+}
+
+fn without_stored_endpoints(
+    snapshot: &Snapshot,
+    model: &Snapshot,
+    settings: &Settings,
+) -> Snapshot {
+    let references = &*settings.references;
+    let clusters = set_of(snapshot, &CLUSTER);
+    let stored = set_of(snapshot, &ENDPOINT);
+    let mut endpoints = stored.edit();
+    // A pending name gets no response, so the node keeps its endpoints.
+    for cluster in clusters.iter() {
+        for name in cluster.facts(references).references_to(&ENDPOINT) {
+            let pending = Resource::pending(&ENDPOINT, name.clone());
+            endpoints.upsert(pending.expect("the name is that of a reference"));
+        }
+    }
+    // A changed cluster warms until it gets endpoints.
+    for cluster in clusters.diff_from(&set_of(model, &CLUSTER)).upserts() {
+        for name in cluster.facts(references).references_to(&ENDPOINT) {
+            if let Some(resource) = stored.get(name) {
+                endpoints.upsert(resource.clone());
+            }
+        }
+    }
+    with_types(snapshot, settings.types.iter()).with_sets([(ENDPOINT, endpoints.finish())])
 }
 
 pub(super) fn has_secret(snapshot: &Snapshot, name: &str) -> bool {
@@ -149,7 +168,7 @@ pub(super) fn needs_secret(resource: &Resource, secret: &str) -> String {
     format!("{resource} needs the secret {secret:?}, which the model no longer has")
 }
 
-/// The treatment of the invalid parts that have no replacement.
+/// The treatment of the invalid pieces that have no replacement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LeftOut {
     Withheld,
@@ -161,7 +180,7 @@ pub(super) enum LeftOut {
 #[derive(Debug, Default)]
 pub(super) struct Variants {
     known: Vec<(Vec<(Finding, ConfigId)>, Variant)>,
-    passing: Option<Snapshot>,
+    unsteered: Option<Snapshot>,
 }
 
 impl Variants {
@@ -193,10 +212,10 @@ impl Variants {
     }
 
     /// The types of the model that are not steered. Nodes that get them keep their configuration.
-    pub(super) fn passing(&mut self, archive: &Archive) -> Option<Snapshot> {
+    pub(super) fn unsteered_types(&mut self, archive: &Archive) -> Option<Snapshot> {
         let model = &archive.model()?.snapshot;
         Some(
-            self.passing
+            self.unsteered
                 .get_or_insert_with(|| without_types(model, &archive.types))
                 .clone(),
         )
@@ -210,23 +229,27 @@ impl Variants {
         archive: &Archive,
         settings: &Settings,
     ) {
-        let is_same = archive.types.iter().all(|url| {
-            let id = |snapshot: &Snapshot| {
-                snapshot
-                    .set(url)
-                    .filter(|set| set.entries_len() > 0)
-                    .map(ResourceSet::id)
-            };
-            id(previous) == id(model) && previous.label(url) == model.label(url)
+        let has_same_sets = archive.types.iter().all(|url| {
+            set_id(previous, url) == set_id(model, url) && previous.label(url) == model.label(url)
         });
-        self.passing = None;
+        self.unsteered = None;
+        // Only a variant with withheld pieces is expensive. The others are built again when a stream needs them.
         self.known.retain(|(_, variant)| {
-            is_same && variant.content != variant.origin && variant.without_gaps.is_none()
+            has_same_sets && variant.content != variant.origin && variant.complete_types.is_none()
         });
-        self.known
-            .iter_mut()
-            .for_each(|(_, variant)| variant.update(archive, settings));
+        for (_, variant) in &mut self.known {
+            variant.update(archive, settings);
+        }
     }
+}
+
+/// `None` for an empty set, like for a missing one.
+fn set_id(snapshot: &Snapshot, url: &TypeUrl) -> Option<ValueId> {
+    let set = snapshot.set(url)?;
+    if set.entries_len() == 0 {
+        return None;
+    }
+    Some(set.id())
 }
 
 /// The variant of a configuration without the units of these findings. Each finding comes with the id of its fallback.
@@ -247,32 +270,33 @@ fn build(
             continue;
         };
         let units = Units::new(&origin, &fallback, references);
-        let mut parts = Vec::new();
+        let mut pieces = Vec::new();
         let mut removed = Vec::new();
         for (finding, _) in findings {
-            let part = &finding.part;
-            if part.version(&origin) != Some(finding.version) {
+            let piece = &finding.piece;
+            if piece.version(&origin) != Some(finding.version) {
                 continue;
             }
-            let Some(unit) = units.fingerprint(part) else {
+            let Some(unit) = units.fingerprint(piece) else {
                 continue;
             };
             // A unit that has grown since the votes could revert a change that the nodes have ACKed.
             let is_unit_of_votes = finding.unit.is_none_or(|voted| voted == unit);
-            if !is_unit_of_votes || units.reaches_empty_backend(part, model) {
+            if !is_unit_of_votes || units.reaches_empty_backend(piece, model) {
                 continue;
             }
-            parts.push(part.clone());
+            pieces.push(piece.clone());
             if finding.replacement.is_none() {
-                removed.extend(units.left_out_with(part));
+                removed.extend(units.left_out_with(piece));
             }
         }
-        if parts.is_empty() {
+        if pieces.is_empty() {
             continue;
         }
-        let next = withhold(&config, &fallback, parts, references);
-        let lack = Variant::new(id, next.clone(), archive, settings).lack;
-        if lack.is_none() {
+        let next = withhold(&config, &fallback, pieces, references);
+        // A replacement whose secret the model has removed would break the nodes.
+        let with_replacements = Variant::new(id, next.clone(), archive, settings);
+        if with_replacements.missing_secret.is_none() {
             config = next;
             left_out.append(&mut removed);
         }
@@ -280,7 +304,7 @@ fn build(
     let mut variant = Variant::new(id, config, archive, settings);
     variant.left_out = left_out.into();
     if archive.types.id(&origin) != id {
-        variant.close_gaps(archive);
+        variant.drop_omitted_resources(archive);
     }
     Some(variant)
 }

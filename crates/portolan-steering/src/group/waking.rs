@@ -10,12 +10,22 @@ use crate::config::ConfigId;
 
 #[derive(Debug, Default)]
 pub(super) struct Waking {
-    /// The newest model, the served configuration and its content. `None` if no decision depends on them.
-    configs: Option<[Option<ConfigId>; 3]>,
+    /// `None` if no decision depends on them.
+    configs: Option<Configs>,
     /// Counts the changes of `configs`.
     epoch: u64,
     /// The last snapshot for the cache.
     cached: Option<ValueId>,
+}
+
+/// The configurations whose change wakes all streams.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Configs {
+    /// The newest model.
+    pub(super) model: Option<ConfigId>,
+    pub(super) served: Option<ConfigId>,
+    /// The served configuration without its quarantined pieces.
+    pub(super) content: Option<ConfigId>,
 }
 
 impl Waking {
@@ -25,11 +35,7 @@ impl Waking {
     }
 
     /// Notes the next snapshot of the cache. Returns whether a new epoch starts.
-    pub(super) fn note(
-        &mut self,
-        configs: Option<[Option<ConfigId>; 3]>,
-        cached: Option<&Snapshot>,
-    ) -> bool {
+    pub(super) fn note(&mut self, configs: Option<Configs>, cached: Option<&Snapshot>) -> bool {
         self.cached = cached.map(Snapshot::id);
         let has_changed = std::mem::replace(&mut self.configs, configs) != configs;
         self.epoch += u64::from(has_changed);

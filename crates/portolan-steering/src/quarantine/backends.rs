@@ -10,7 +10,7 @@ use portolan_references::pieces::Pieces;
 
 use crate::config::set_of;
 
-/// A change of which a probe or a quarantine withholds a part.
+/// A change of which a probe or a quarantine withholds a piece.
 pub(crate) struct Withholding<'a> {
     /// The source of the old versions, with the endpoints of its time.
     pub(crate) fallback: &'a Snapshot,

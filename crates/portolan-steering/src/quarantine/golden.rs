@@ -126,7 +126,7 @@ impl Generator {
     }
 }
 
-/// For each changed part: its version, its fingerprint, and the configuration without it.
+/// For each changed piece: its version, its fingerprint, and the configuration without it.
 fn record(seed: u32) -> Vec<String> {
     let [old, new] = [false, true].map(|is_new| Generator::snapshot(seed, is_new));
     let references = EnvoyReferences::default();

@@ -1,21 +1,21 @@
-//! Quarantine of NACKed resources. A [`Probe`] finds the invalid parts on the stream that NACKed, and the node votes against
-//! them. After a quorum of votes, the group gets snapshots that [`withhold`] these parts.
+//! Quarantine of NACKed resources. A [`Probe`] finds the invalid pieces on the stream that NACKed, and the node votes against
+//! them. After a quorum of votes, the group gets snapshots that [`withhold`] these pieces.
 
 mod backends;
 #[cfg(test)]
 mod golden;
-mod part;
 mod probe;
 mod search;
+mod stored_piece;
 mod suspects;
 #[cfg(test)]
 mod tests;
 mod units;
 
 pub(crate) use self::backends::{Withholding, empties_backend};
-pub(crate) use self::part::StoredPiece;
 pub(crate) use self::probe::Probe;
 pub(crate) use self::search::SearchState;
+pub(crate) use self::stored_piece::StoredPiece;
 pub(crate) use self::suspects::{
     Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, SharedQuorum, Suspect, Vote,
 };

@@ -1,28 +1,28 @@
-//! The search for the invalid parts on one stream, as a state machine.
+//! The search for the invalid pieces on one stream, as a state machine.
 //!
 //! A NACK starts the search. In the state `Continues`, the stream gets [`Probe::config`] instead of its target.
 //!
 //! | event in `Continues` | next state |
 //! |---|---|
-//! | ACK, and untried parts remain | `Continues`, with the next batch |
-//! | ACK, and all parts were tried | `Found` |
-//! | NACK of several added parts | `Continues`, with the first half of them |
-//! | NACK of one added part | `Continues`; the part is invalid |
-//! | NACK without an added part, or after 16 invalid parts | `Failed` |
-//! | the target changes an invalid or postponed part, or the fields around a withheld virtual host | `Failed`; the next NACK starts a new search |
-//! | the target changes an untried part | `Continues`; its new version is tried |
+//! | ACK, and untried pieces remain | `Continues`, with the next batch |
+//! | ACK, and all pieces were tried | `Found` |
+//! | NACK of several added pieces | `Continues`, with the first half of them |
+//! | NACK of one added piece | `Continues`; the piece is invalid |
+//! | NACK without an added piece, or after 16 invalid pieces | `Failed` |
+//! | the target changes an invalid or postponed piece, or the fields around a withheld virtual host | `Failed`; the next NACK starts a new search |
+//! | the target changes an untried piece | `Continues`; its new version is tried |
 //! | the target changes a virtual host beside the searched ones | `Continues`; it waits for the end of the search |
-//! | the target changes other parts | `Continues`; the current probe includes them |
+//! | the target changes other pieces | `Continues`; the current probe includes them |
 //! | 3 minutes have passed | `Failed` |
 //!
-//! In `Found`, the node votes against the invalid parts. After `Found` and `Failed`, the stream gets its target again.
+//! In `Found`, the node votes against the invalid pieces. After `Found` and `Failed`, the stream gets its target again.
 
 use std::time::Duration;
 
 use portolan_core::{References, Snapshot, TypeUrl};
 
-use super::part::StoredPiece;
 use super::search::{Search, SearchState};
+use super::stored_piece::StoredPiece;
 use super::units::withhold;
 use crate::config::{STEERED, set_of};
 
@@ -33,7 +33,7 @@ const MAX_SEARCH: Duration = Duration::from_secs(180);
 pub(crate) struct Probe {
     /// The NACKed type.
     pub(crate) url: TypeUrl,
-    /// The resources as this client ACKed them last. A probe only has parts of them, and parts of the target.
+    /// The resources as this client ACKed them last. A probe only has pieces of them, and pieces of the target.
     pub(crate) acked: Snapshot,
     pub(crate) began: Duration,
     state: SearchState,
@@ -43,7 +43,7 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
-    /// Starts a search among the `changed` parts of a type.
+    /// Starts a search among the `changed` pieces of a type.
     pub(crate) fn new(
         url: TypeUrl,
         acked: Snapshot,
@@ -71,7 +71,7 @@ impl Probe {
         withhold(target, &self.acked, self.withheld(), references)
     }
 
-    /// The invalid parts, with the errors of their NACKs.
+    /// The invalid pieces, with the errors of their NACKs.
     pub(crate) fn invalid(&self) -> &[(StoredPiece, String)] {
         &self.search.invalid
     }
@@ -93,11 +93,11 @@ impl Probe {
         let mut replaced = STEERED.iter().flat_map(|url| changed(url, new, old));
         let withheld = self.withheld();
         let ends_search = |replaced: StoredPiece| {
-            let invalid = self.invalid().iter().map(|(part, _)| part);
-            let is_inside = |part: &StoredPiece| *part != replaced && replaced.contains(part);
+            let invalid = self.invalid().iter().map(|(piece, _)| piece);
+            let is_inside = |piece: &StoredPiece| *piece != replaced && replaced.contains(piece);
             invalid
                 .chain(&self.postponed)
-                .any(|part| part.overlaps(&replaced))
+                .any(|piece| piece.overlaps(&replaced))
                 || withheld.iter().any(is_inside)
         };
         if replaced.any(ends_search) {

@@ -1,15 +1,15 @@
 use std::mem;
 
-use super::part::StoredPiece;
+use super::stored_piece::StoredPiece;
 use super::suspects::MAX_PER_NODE;
 
-/// Finds the invalid parts among the changed ones, by halves.
+/// Finds the invalid pieces among the changed ones, by halves.
 ///
-/// Each probe consists of the parts that the client ACKed and some more. One invalid part among n costs about 2·log2(n) probes,
+/// Each probe consists of the pieces that the client ACKed and some more. One invalid piece among n costs about 2·log2(n) probes,
 /// or three if it is among the likely ones.
 #[derive(Debug)]
 pub(super) struct Search {
-    /// The parts that the current probe adds. If there are none, the client must ACK it.
+    /// The pieces that the current probe adds. If there are none, the client must ACK it.
     trying: Vec<StoredPiece>,
     /// The last batch is the next one.
     untried: Vec<Vec<StoredPiece>>,
@@ -23,7 +23,7 @@ pub(super) struct Search {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SearchState {
     Continues,
-    /// The client ACKed all parts except the invalid ones.
+    /// The client ACKed all pieces except the invalid ones.
     Found,
     /// The client NACKs regardless of the changes, or it NACKs too many of them.
     Failed,
@@ -46,9 +46,9 @@ impl Search {
         }
     }
 
-    /// The parts that the current probe does not contain.
+    /// The pieces that the current probe does not contain.
     pub(super) fn withheld(&self) -> Vec<StoredPiece> {
-        let invalid = self.invalid.iter().map(|(part, _)| part);
+        let invalid = self.invalid.iter().map(|(piece, _)| piece);
         invalid
             .chain(self.untried.iter().flatten())
             .chain(&self.late)
@@ -56,16 +56,16 @@ impl Search {
             .collect()
     }
 
-    /// Notes parts that changed during the search. A part that already has a place keeps it, and is tried in its new version.
+    /// Notes pieces that changed during the search. A piece that already has a place keeps it, and is tried in its new version.
     pub(super) fn add(&mut self, mut changed: Vec<StoredPiece>) {
         let withheld = self.withheld();
-        changed.retain(|part| {
-            !self.trying.contains(part) && !withheld.iter().any(|it| it.contains(part))
+        changed.retain(|piece| {
+            !self.trying.contains(piece) && !withheld.iter().any(|it| it.contains(piece))
         });
-        let is_late = |part: &StoredPiece| {
+        let is_late = |piece: &StoredPiece| {
             let open = self.trying.iter().chain(self.untried.iter().flatten());
-            let mut beside = open.filter(|it| it.name == part.name).peekable();
-            part.host.is_some() && beside.peek().is_some() && beside.all(|it| it.host.is_some())
+            let mut beside = open.filter(|it| it.name == piece.name).peekable();
+            piece.host.is_some() && beside.peek().is_some() && beside.all(|it| it.host.is_some())
         };
         let (late, others): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_late);
         self.late.extend(late);
@@ -73,7 +73,7 @@ impl Search {
         self.trying.sort();
     }
 
-    /// Before a NACK is counted, drops the added parts that it does not concern.
+    /// Before a NACK is counted, drops the added pieces that it does not concern.
     pub(super) fn narrow(&mut self, is_nacked: impl Fn(&StoredPiece) -> bool) {
         // Otherwise the NACK concerns another member of their units.
         if self.trying.iter().any(&is_nacked) {

@@ -36,19 +36,19 @@ impl StoredPiece {
         piece
     }
 
-    /// Whether the parts are equal, or one contains the other.
+    /// Whether the pieces are equal, or one contains the other.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.piece().overlaps(&other.piece())
     }
 
-    /// Whether the other part is this one, or one of its virtual hosts.
+    /// Whether the other piece is this one, or one of its virtual hosts.
     pub(super) fn contains(&self, other: &Self) -> bool {
         (&self.type_url, &self.name) == (&other.type_url, &other.name)
             && (self.host.is_none() || self.host == other.host)
     }
 
-    /// The parts that are new or changed in `new`, sorted. If the other fields of a route configuration changed, its virtual hosts
-    /// are no parts of their own, because these fields can have the rules that protect them.
+    /// The pieces that are new or changed in `new`, sorted. If the other fields of a route configuration changed, its virtual hosts
+    /// are no pieces of their own, because these fields can have the rules that protect them.
     pub(crate) fn changed(new: &ResourceSet, old: &ResourceSet) -> Vec<Self> {
         let Some(url) = new.entries().next().map(|first| first.type_url()) else {
             return Vec::new();
@@ -56,7 +56,7 @@ impl StoredPiece {
         let sides = [old, new].map(|set| Snapshot::empty().with_sets([(url.clone(), set.clone())]));
         let references = NoReferences::default();
         let pieces = Pieces::after_nack(&sides[0], &sides[1], &references);
-        let is_part = |(piece, change): &(Piece, PieceChange)| {
+        let is_searchable = |(piece, change): &(Piece, PieceChange)| {
             let is_divisible = || !old.contains(&piece.name) || !pieces.is_rest_changed(piece);
             *change != PieceChange::Removed
                 && match piece.member {
@@ -64,7 +64,7 @@ impl StoredPiece {
                     None => pieces.is_rest_changed(piece),
                 }
         };
-        let changed = pieces.changed(url).into_iter().filter(is_part);
+        let changed = pieces.changed(url).into_iter().filter(is_searchable);
         changed.map(|(piece, _)| Self::of(&piece)).collect()
     }
 
@@ -72,8 +72,8 @@ impl StoredPiece {
         self.type_url.as_str().into()
     }
 
-    /// A hash of the part's content, or `None` if the snapshot does not have the part. It includes the names of other parts with
-    /// the same domain or address, because a change of those can make this part valid.
+    /// A hash of the piece's content, or `None` if the snapshot does not have the piece. It includes the names of other pieces with
+    /// the same domain or address, because a change of those can make this piece valid.
     pub(crate) fn version(&self, snapshot: &Snapshot) -> Option<u64> {
         let (piece, references) = (self.piece(), NoReferences::default());
         let resource = snapshot.lookup(&piece.type_url, &piece.name).present()?;
@@ -109,7 +109,7 @@ impl StoredPiece {
         snapshot.lookup(&self.url(), &self.name).present()
     }
 
-    /// Whether an error message has the name of the part as a word.
+    /// Whether an error message has the name of the piece as a word.
     pub(crate) fn is_named_in(&self, error: &str) -> bool {
         let name = match &self.host {
             Some(host) => host,

@@ -1,32 +1,33 @@
-//! The votes against parts, which the replicas share.
+//! The votes against pieces, which the replicas share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use super::part::StoredPiece;
+use super::stored_piece::StoredPiece;
 use crate::config::ConfigId;
 use crate::event::EventKind;
 
 pub(crate) const MAX_SUSPECTS: usize = 64;
 /// The voters of a suspect in addition to the quorum, and the client versions that ACKed it.
 const MAX_NAMES: usize = 16;
-/// The invalid parts that one search finds, and the suspects that only one voter supports.
+/// The invalid pieces that one search finds, and the suspects that only one voter supports.
 pub(super) const MAX_PER_NODE: usize = 16;
 
 /// The shared state of the quarantine.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Quarantine(pub(crate) Vec<Suspect>);
 
-/// A version of a part that nodes NACK.
+/// A version of a piece that nodes NACK.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Finding {
-    pub(crate) part: StoredPiece,
+    #[serde(rename = "part")]
+    pub(crate) piece: StoredPiece,
     pub(crate) version: u64,
     /// The version that they ACK instead. Voters must agree on it, so that one client cannot choose it for the group.
     pub(crate) replacement: Option<u64>,
-    /// The [fingerprint](super::units::Units::fingerprint) of the parts that are withheld with it. Earlier releases stored none.
+    /// The [fingerprint](super::units::Units::fingerprint) of the pieces that are withheld with it. Earlier releases stored none.
     #[serde(default)]
     pub(crate) unit: Option<u64>,
 }
@@ -35,12 +36,12 @@ pub(crate) struct Finding {
 pub(crate) struct Suspect {
     pub(crate) finding: Finding,
     pub(crate) error: String,
-    /// Another changed virtual host that no probe could separate from the part. The error can belong to either.
+    /// Another changed virtual host that no probe could separate from the piece. The error can belong to either.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tied_to: Option<String>,
     /// The client version of each voter.
     pub(crate) voters: BTreeMap<String, String>,
-    /// The number of nodes that ACKed the part, by client version.
+    /// The number of nodes that ACKed the piece, by client version.
     pub(crate) acked: BTreeMap<String, usize>,
     /// The configuration with the replacement. Set when the voters are a quorum.
     pub(crate) fallback: Option<ConfigId>,
@@ -62,13 +63,14 @@ pub(crate) struct Suspect {
 pub(crate) struct SharedQuorum {
     pub(crate) voters: BTreeSet<String>,
     /// The number of earlier releases of such quorums. The next one ends this quarantine.
-    pub(crate) pardons: u64,
+    #[serde(rename = "pardons")]
+    pub(crate) earlier_releases: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum QuarantineChange {
     Vote(Box<Vote>),
-    /// This many nodes with this client version ACKed the part on one replica.
+    /// This many nodes with this client version ACKed the piece on one replica.
     Acked(Finding, String, usize),
     Release(Finding),
     /// The voters are a quorum together with those of other groups.
@@ -104,10 +106,10 @@ impl Quarantine {
     }
 
     pub(crate) fn applies_to(&self, suspect: &Suspect, client: &str, quorum: usize) -> bool {
-        // New nodes vote to leave a part out. That must not delete the version that another node still uses.
+        // New nodes vote to leave a piece out. That must not delete the version that another node still uses.
         let uses_older = |other: &Suspect| {
             let (own, other) = (&suspect.finding, &other.finding);
-            other.replacement.is_some() && other.version == own.version && other.part == own.part
+            other.replacement.is_some() && other.version == own.version && other.piece == own.piece
         };
         suspect.fallback.is_some()
             && suspect.is_nacked_by(client, quorum)
@@ -135,7 +137,8 @@ impl Quarantine {
                 suspect.filter(|it| it.awaits_quorum()).map(|suspect| {
                     (suspect.fallback, suspect.since) = (suspect.proposed, Some(at));
                     suspect.shared = Some(quorum.clone());
-                    let text = format!("quarantined {}, which other groups NACK too", finding.part);
+                    let text =
+                        format!("quarantined {}, which other groups NACK too", finding.piece);
                     (EventKind::Quarantined, text)
                 })
             }
@@ -146,7 +149,7 @@ impl Quarantine {
                 fallback.map(|_| {
                     (
                         EventKind::QuarantineEnded,
-                        format!("released {}", finding.part),
+                        format!("released {}", finding.piece),
                     )
                 })
             }
@@ -166,8 +169,8 @@ impl Quarantine {
             is_restored: true,
             ..suspect.clone()
         });
-        let part = &finding.part;
-        let text = format!("{part} stays quarantined until all replicas have the correction");
+        let piece = &finding.piece;
+        let text = format!("{piece} stays quarantined until all replicas have the correction");
         Some((EventKind::Quarantined, text))
     }
 
@@ -188,7 +191,7 @@ impl Quarantine {
         (suspect.fallback, suspect.since) = (Some(vote.fallback), Some(time));
         Some((
             EventKind::Quarantined,
-            format!("quarantined {}", vote.finding.part),
+            format!("quarantined {}", vote.finding.piece),
         ))
     }
 

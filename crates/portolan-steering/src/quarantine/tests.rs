@@ -6,8 +6,8 @@ use portolan_resources::{AddTyped, TypedResource, build};
 use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
 use prost::Message;
 
-use super::part::StoredPiece;
 use super::search::{Search, SearchState};
+use super::stored_piece::StoredPiece;
 use super::units::withhold;
 use crate::config::set_of;
 
@@ -109,7 +109,7 @@ fn a_renamed_listener_remains_while_its_successor_is_withheld() {
     assert_withheld(&old, &new, changed.remove(0), &old);
 }
 
-/// Returns the invalid parts and the number of probes.
+/// Returns the invalid pieces and the number of probes.
 fn search(parts: usize, invalid: &[StoredPiece], error: &str) -> (Option<Vec<StoredPiece>>, usize) {
     let mut search = Search::new((0..parts).map(host).collect(), |part| {
         part.is_named_in(error)

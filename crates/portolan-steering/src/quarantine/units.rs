@@ -1,10 +1,10 @@
-//! Withholds parts together with their units, by the rules of [`Pieces::after_nack`].
+//! Withholds pieces together with their units, by the rules of [`Pieces::after_nack`].
 
 use portolan_core::{References, Snapshot};
 use portolan_references::pieces::{Piece, Pieces};
 
 use super::backends::Withholding;
-use super::part::StoredPiece;
+use super::stored_piece::StoredPiece;
 use crate::config::{digest, set_of};
 
 /// The change from a fallback to a target.
@@ -14,18 +14,18 @@ pub(crate) struct Units<'a> {
     references: &'a dyn References,
 }
 
-/// Returns `target` with the units of these parts as in `fallback`, or without the parts that `fallback` does not have. The
-/// resources that the old parts refer to are not removed.
+/// Returns `target` with the units of these pieces as in `fallback`, or without the pieces that `fallback` does not have. The
+/// resources that the old pieces refer to are not removed.
 pub(crate) fn withhold(
     target: &Snapshot,
     fallback: &Snapshot,
-    parts: Vec<StoredPiece>,
+    stored_pieces: Vec<StoredPiece>,
     references: &dyn References,
 ) -> Snapshot {
     let pieces = Pieces::after_nack(fallback, target, references);
     pieces.mix(
         pieces
-            .waiting_with(parts.iter().map(StoredPiece::piece))
+            .waiting_with(stored_pieces.iter().map(StoredPiece::piece))
             .keys(),
     )
 }
@@ -43,58 +43,58 @@ impl<'a> Units<'a> {
         }
     }
 
-    /// The parts that are withheld with these ones, including them, sorted.
-    pub(crate) fn changed_members(&self, parts: Vec<StoredPiece>) -> Vec<StoredPiece> {
-        let members = self.members(&parts).into_iter();
+    /// The pieces that are withheld with these ones, including them, sorted.
+    pub(crate) fn changed_members(&self, stored_pieces: Vec<StoredPiece>) -> Vec<StoredPiece> {
+        let members = self.members(&stored_pieces).into_iter();
         members
-            .filter(|part| self.pieces.is_changed(&part.piece()))
+            .filter(|stored| self.pieces.is_changed(&stored.piece()))
             .collect()
     }
 
-    /// The pieces of a part's unit that the fallback lacks, so that withholding the part removes them.
-    pub(crate) fn left_out_with(&self, part: &StoredPiece) -> Vec<Piece> {
-        let mut pieces = Vec::from_iter(self.pieces.waiting_with([part.piece()]).into_keys());
+    /// The pieces of a piece's unit that the fallback lacks, so that withholding the piece removes them.
+    pub(crate) fn left_out_with(&self, stored: &StoredPiece) -> Vec<Piece> {
+        let mut pieces = Vec::from_iter(self.pieces.waiting_with([stored.piece()]).into_keys());
         pieces.retain(|piece| matches!(self.hashes(piece), [None, Some(_)]));
         pieces
     }
 
-    /// Whether withholding a part would send requests to a backend that has no endpoints in `model`.
-    pub(crate) fn reaches_empty_backend(&self, part: &StoredPiece, model: &Snapshot) -> bool {
+    /// Whether withholding a piece would send requests to a backend that has no endpoints in `model`.
+    pub(crate) fn reaches_empty_backend(&self, stored: &StoredPiece, model: &Snapshot) -> bool {
         let [fallback, target] = self.sides;
-        let unit = self.pieces.waiting_with([part.piece()]);
+        let unit = self.pieces.waiting_with([stored.piece()]);
         let withholding = Withholding {
             fallback,
             target,
             result: &self.pieces.mix(unit.keys()),
-            nacked: &part.url(),
+            nacked: &stored.url(),
         };
         withholding.reaches_empty_backend(model, self.references)
     }
 
     /// Another new or changed virtual host of the same route configuration and unit. A probe has both hosts or neither.
-    pub(crate) fn tied_host(&self, part: &StoredPiece) -> Option<String> {
-        let own = part.host.as_ref()?;
-        let mut members = self.changed_members(vec![part.clone()]).into_iter();
+    pub(crate) fn tied_host(&self, stored: &StoredPiece) -> Option<String> {
+        let own = stored.host.as_ref()?;
+        let mut members = self.changed_members(vec![stored.clone()]).into_iter();
         let is_tied = |it: &StoredPiece| {
-            (&it.type_url, &it.name) == (&part.type_url, &part.name)
+            (&it.type_url, &it.name) == (&stored.type_url, &stored.name)
                 && it.host.as_ref().is_some_and(|host| host != own)
                 && self.hashes(&it.piece())[1].is_some()
         };
         members.find(is_tied)?.host
     }
 
-    /// A hash of the members of a part's unit, their replacements, and the changes that can have caused the NACK.
+    /// A hash of the members of a piece's unit, their replacements, and the changes that can have caused the NACK.
     ///
-    /// Voters must agree on it, and the quarantine ends when it changes. Otherwise a later change could add a part to the unit that
+    /// Voters must agree on it, and the quarantine ends when it changes. Otherwise a later change could add a piece to the unit that
     /// the nodes have already got, and revert it. `None` if a store left out a replacement.
-    pub(crate) fn fingerprint(&self, part: &StoredPiece) -> Option<u64> {
+    pub(crate) fn fingerprint(&self, stored: &StoredPiece) -> Option<u64> {
         let mut fields = Vec::new();
-        for member in self.members(std::slice::from_ref(part)) {
+        for member in self.members(std::slice::from_ref(stored)) {
             if set_of(self.sides[0], &member.url()).is_pending(&member.name) {
                 return None;
             }
             let [old, new] = self.hashes(&member.piece());
-            let changed = new.filter(|_| member.type_url == part.type_url);
+            let changed = new.filter(|_| member.type_url == stored.type_url);
             fields.extend([
                 member.type_url,
                 member.name,
@@ -105,9 +105,11 @@ impl<'a> Units<'a> {
         Some(digest(fields))
     }
 
-    /// Includes the unchanged members. The order is that of parts, on which stored fingerprints depend.
-    fn members(&self, parts: &[StoredPiece]) -> Vec<StoredPiece> {
-        let members = self.pieces.members(parts.iter().map(StoredPiece::piece));
+    /// Includes the unchanged members. The order is that of pieces, on which stored fingerprints depend.
+    fn members(&self, stored_pieces: &[StoredPiece]) -> Vec<StoredPiece> {
+        let members = self
+            .pieces
+            .members(stored_pieces.iter().map(StoredPiece::piece));
         let mut members: Vec<_> = members.keys().map(StoredPiece::of).collect();
         members.sort();
         members

@@ -17,7 +17,7 @@ pub(crate) const EXPIRY: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The soak time lasts this much longer than the wait for a successor, so that the last health check includes the successor.
 const LAST_CHECK: Duration = Duration::from_secs(1);
-/// A judge runs at least every few seconds. After a longer gap, the process was stopped or its machine was suspended.
+/// A judge runs at least every few seconds. After a longer pause, the process was stopped or its machine was suspended.
 const PROCESS_PAUSE: Duration = Duration::from_secs(10);
 
 /// Decides when a step passes or fails. It only uses the clock of its replica, so a restart repeats the times of the step.
@@ -193,10 +193,10 @@ impl Judge {
             });
         }
         // The change may still be on its way to the groups of the chosen canaries.
-        let is_spared = observed.has_unaffected_canaries
+        let are_chosen_unaffected = observed.has_unaffected_canaries
             && self.step.roll.labelled == 0
             && elapsed >= plan.timeout / 4;
-        let has_canaries = acked > 0 || step.share().is_some() || is_spared;
+        let has_canaries = acked > 0 || step.share().is_some() || are_chosen_unaffected;
         let helps = |(resources, _): &(&u64, _)| untested == 0 || *resources & untested != 0;
         let candidates = observed.candidates.iter().filter(helps);
         let candidate = match self.step.missing {
@@ -253,17 +253,17 @@ impl Judge {
 
     /// Takes a pause of the process out of the times of the step. No node could answer meanwhile, and no crash was noticed.
     fn skip_pause(&mut self, now: Duration) {
-        let gap = now.saturating_sub(self.last_run);
+        let pause = now.saturating_sub(self.last_run);
         self.last_run = now;
-        if gap < PROCESS_PAUSE {
+        if pause < PROCESS_PAUSE {
             return;
         }
-        self.step.began += gap;
+        self.step.began += pause;
         if let Some(end) = &mut self.step.soak_end {
-            *end = end.saturating_add(gap);
+            *end = end.saturating_add(pause);
         }
         for (_, arrived) in self.heartbeats.values_mut() {
-            *arrived += gap;
+            *arrived += pause;
         }
         // The pause can have caused a timeout within the health check, so the check runs again.
         self.step.check = None;

@@ -1,0 +1,134 @@
+//! Keeps a group whose nodes are all away.
+//!
+//! A network partition cuts all nodes off, and the publisher clears their group. The group is then *parked*: it serves nothing, but
+//! keeps its archive for a day. Otherwise the partition would erase the history that a rollback needs, and a proxy that reboots during
+//! a rollback would get no configuration.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use super::state::GroupState;
+use crate::config::ConfigId;
+
+/// A group keeps its history for this time after its last node.
+const RETENTION: Duration = Duration::from_secs(24 * 3600);
+/// The time of the last use on the disk may be this much too early. Otherwise each reconnect would cost a write.
+const STORED_PRECISION: Duration = Duration::from_secs(3600);
+
+#[derive(Debug)]
+pub(super) struct Retention {
+    /// The last time at which the group had a stream. The epoch if it never had one.
+    last_used: SystemTime,
+    parked: Option<Parked>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Parked {
+    since: Duration,
+    reason: ParkedBecause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ParkedBecause {
+    /// The publisher has cleared the group, and translates it again for its next node.
+    Unused,
+    /// The model no longer has the group.
+    Ended,
+}
+
+impl Retention {
+    pub(super) fn new(state: &GroupState) -> Self {
+        Self {
+            last_used: state.archive.last_use(state.settings.clock.time()),
+            parked: None,
+        }
+    }
+
+    /// The group has a stream, or its last one has just ended. Returns whether the disk needs the new time.
+    pub(super) fn note_use(&mut self, state: &mut GroupState) -> bool {
+        let now = state.settings.clock.time();
+        self.last_used = now;
+        // A write of a restored group could replace the newer one of another process. The first model is written with the time.
+        if !state.is_live() {
+            return false;
+        }
+        let stored = state.archive.last_used.unwrap_or(UNIX_EPOCH);
+        let is_outdated = now.duration_since(stored).unwrap_or_default() >= STORED_PRECISION;
+        if is_outdated {
+            state.archive.last_used = Some(now);
+            state.is_unsaved = true;
+        }
+        is_outdated
+    }
+
+    /// Puts the exact time of the last use into the archive, which is about to be written anyway.
+    pub(super) fn store_last_use(&mut self, state: &mut GroupState) {
+        if !state.streams.is_empty() {
+            self.last_used = state.settings.clock.time();
+        }
+        state.archive.last_used = Some(self.last_used);
+    }
+
+    /// Whether the group has had a stream within the retention of its history, in this process or an earlier one.
+    pub(super) fn was_used_recently(&self, state: &GroupState) -> bool {
+        let unused_for = state.settings.clock.time().duration_since(self.last_used);
+        !state.streams.is_empty() || unused_for.unwrap_or_default() < RETENTION
+    }
+
+    /// Even a single configuration is the base of the next rollout, and the target of its rollback.
+    pub(super) fn keeps_history(&self, state: &GroupState) -> bool {
+        state.settings.keeps_histories
+            && state.archive.model().is_some()
+            && self.was_used_recently(state)
+    }
+
+    /// Parks the group if it has anything worth keeping, and returns whether it has.
+    pub(super) fn try_park(&mut self, state: &GroupState, reason: ParkedBecause) -> bool {
+        if !has_only_copy(state) && !self.keeps_history(state) {
+            return false;
+        }
+        let since = match self.parked {
+            Some(parked) => parked.since,
+            None => state.settings.clock.elapsed(),
+        };
+        self.parked = Some(Parked { since, reason });
+        true
+    }
+
+    pub(super) fn unpark(&mut self) {
+        self.parked = None;
+    }
+
+    pub(super) fn is_parked(&self) -> bool {
+        self.parked.is_some()
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.parked
+            .is_some_and(|parked| parked.reason == ParkedBecause::Ended)
+    }
+
+    /// Whether a group without nodes is still worth keeping.
+    pub(super) fn stays_parked(&self, state: &GroupState) -> bool {
+        let now = state.settings.clock.elapsed();
+        let is_newly_parked = self
+            .parked
+            .is_some_and(|parked| now < parked.since + RETENTION);
+        (is_newly_parked && has_only_copy(state)) || self.keeps_history(state)
+    }
+}
+
+/// Whether a rollback or a shared rollout needs a configuration that no store has.
+pub(super) fn has_only_copy(state: &GroupState) -> bool {
+    let view = state.fleet.view();
+    let is_in_running_cohort = state
+        .rollout_target()
+        .and_then(|to| view.state.cohort_of(to))
+        .is_some_and(|cohort| cohort.verdict.is_none());
+    let is_held = state.decisions().rollback().is_some() || is_in_running_cohort;
+    let lacks_record = state.archive.ledger.is_local();
+    // A group that starts during a hold has no earlier configuration, so clients cannot fill the memory with parked groups.
+    let has_earlier_config = state
+        .served()
+        .is_some_and(|served| served != ConfigId::UNKNOWN);
+    is_held && lacks_record && has_earlier_config
+}
