@@ -195,10 +195,8 @@ impl Admin {
 
     /// The routes behind their tokens, without the rule for operators. `further` routes only read.
     fn all_routes(&self, further: Router) -> Router {
-        let (name, replicas) = (
-            self.replica.clone(),
-            self.replicas.with_token(self.token.clone()),
-        );
+        let name = self.replica.clone();
+        let replicas = self.replicas.with_token(self.token.clone());
         let fleet = Arc::new(Fleet::new(self.origins.clone(), name, replicas));
         let histories = Histories {
             store: self.origins.groups.clone(),
@@ -300,12 +298,11 @@ async fn only_local(request: Request, next: Next) -> Response {
             .authority()
             .map(|authority| authority.as_str())
     });
-    match host.is_some_and(is_local) {
-        true => next.run(request).await,
-        false => Problem::denied(
-            "the host must be localhost or an IP address, unless the page has a token",
-        )
-        .into_response(),
+    if host.is_some_and(is_local) {
+        next.run(request).await
+    } else {
+        Problem::denied("the host must be localhost or an IP address, unless the page has a token")
+            .into_response()
     }
 }
 

@@ -137,7 +137,8 @@ async fn own_nodes(
         matchers.is_empty() || matchers.iter().any(|matcher| matches(matcher, node.id()))
     };
     let deadline = Instant::now() + PATIENCE;
-    let (mut config, mut len) = (Vec::new(), 0);
+    let mut config = Vec::new();
+    let mut len = 0;
     for node in xds.status().nodes().filter(is_meant) {
         let holdings = timeout_at(deadline, xds.status().holdings(node.id())).await;
         let holdings = holdings.map_err(|_| Status::deadline_exceeded("too many busy streams"))?;
@@ -181,9 +182,12 @@ fn matches(matcher: &NodeMatcher, id: &str) -> bool {
     let Some(matcher) = &matcher.node_id else {
         return false;
     };
-    let lower = |text: &str| match matcher.ignore_case {
-        true => text.to_lowercase(),
-        false => text.to_owned(),
+    let lower = |text: &str| {
+        if matcher.ignore_case {
+            text.to_lowercase()
+        } else {
+            text.to_owned()
+        }
     };
     let id = lower(id);
     match &matcher.match_pattern {
@@ -202,7 +206,8 @@ fn size(holdings: &Holdings) -> usize {
 }
 
 fn describe_node(node: &Node) -> core::Node {
-    let (locality, version) = (node.locality(), node.user_agent_version());
+    let locality = node.locality();
+    let version = node.user_agent_version();
     core::Node {
         id: node.id().to_owned(),
         cluster: node.cluster().to_owned(),

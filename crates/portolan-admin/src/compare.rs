@@ -80,7 +80,8 @@ struct Difference {
 type Resources = BTreeMap<(TypeUrl, String), Value>;
 
 fn compare(types: &[Holdings], dump: &[u8]) -> Result<Comparison, Problem> {
-    let (mut sent, mut has) = (Resources::new(), read(dump)?);
+    let mut sent = Resources::new();
+    let mut has = read(dump)?;
     for (url, held) in types.iter().flat_map(with_type) {
         match held.state {
             HoldingState::Acked => sent.extend(held.resource.iter().map(entry)),
@@ -144,9 +145,10 @@ fn read(dump: &[u8]) -> Result<Resources, Problem> {
 fn entry(resource: &Resource) -> ((TypeUrl, String), Value) {
     let url = resource.type_url();
     let json = Printer::new().json(url.as_str(), &resource.body());
-    let shown = match *url == ENDPOINT {
-        true => addresses(&json),
-        false => json,
+    let shown = if *url == ENDPOINT {
+        addresses(&json)
+    } else {
+        json
     };
     ((url.clone(), resource.name().to_string()), shown)
 }

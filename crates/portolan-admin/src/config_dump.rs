@@ -134,7 +134,8 @@ fn dump(types: &[Holdings]) -> Value {
 impl Section {
     /// The entry of a resource, or `None` if the node has no resource with the name.
     fn describe(&self, held: &HeldResource) -> Option<Value> {
-        let (resource, status) = (held.resource.as_ref()?, status(held.state)?);
+        let resource = held.resource.as_ref()?;
+        let status = status(held.state)?;
         let mut entry = (self.entry)(held, print(resource));
         let version = Value::from(resource.version().as_str());
         match entry.get_mut("active_state") {

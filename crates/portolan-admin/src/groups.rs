@@ -64,9 +64,9 @@ impl StoredGroup {
         &self,
         steering: Option<&Steering>,
     ) -> Option<(ConfigId, &PastPublication)> {
-        let id = |it: &PastPublication| match steering {
-            Some(steering) => steering.config_id(it.snapshot()),
-            None => ConfigId::of(it.snapshot()),
+        let id = |past: &PastPublication| match steering {
+            Some(steering) => steering.config_id(past.snapshot()),
+            None => ConfigId::of(past.snapshot()),
         };
         let first = self.configuration.as_ref()?;
         let later = self
@@ -171,13 +171,15 @@ pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<Group
                 *nodes.entry(group.to_owned()).or_default() += 1;
             }
         }
-        let (gaps, steering) = (groups.origins.gaps(), groups.origins.steering.as_ref());
-        let (problems, mut all) = (titles(&gaps), groups.store.groups());
+        let gaps = groups.origins.gaps();
+        let steering = groups.origins.steering.as_ref();
+        let problems = titles(&gaps);
+        let mut all = groups.store.groups();
         let cached: HashSet<_> = all.iter().map(|group| group.name.clone()).collect();
         // The cache forgets a group without nodes, but steering keeps it.
         let kept = steering.into_iter().flat_map(Steering::group_names);
         all.extend(
-            kept.filter(|it| !cached.contains(it))
+            kept.filter(|name| !cached.contains(name))
                 .map(|name| StoredGroup {
                     name,
                     last: None,
@@ -185,16 +187,19 @@ pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<Group
                 }),
         );
         let describe = |group: &StoredGroup| {
-            let (name, last) = (group.name.as_str(), group.last.as_ref());
+            let name = group.name.as_str();
+            let last = group.last.as_ref();
             let (configuration, first) = group.configuration(steering).unzip();
             // The publications start anew with each process, but a store keeps the time of steering.
             let placement = steering.and_then(|steering| steering.placement(name));
             // The history has no entry for the content of a snapshot without its quarantined parts.
             let served = placement
-                .filter(|it| it.since.is_some())
-                .map(|it| it.served);
+                .filter(|placement| placement.since.is_some())
+                .map(|placement| placement.served);
             let configuration = served.or(configuration);
-            let since = placement.and_then(|it| it.since).map(crate::time::text);
+            let since = placement
+                .and_then(|placement| placement.since)
+                .map(crate::time::text);
             GroupJson {
                 name: name.to_owned(),
                 nodes: nodes.get(name).copied().unwrap_or_default(),
@@ -241,7 +246,7 @@ pub(crate) async fn get(
         // The cache has no group without nodes, but that can have a history, or a problem in its source.
         let is_known = || {
             let steering = groups.origins.steering.as_ref();
-            steering.is_some_and(|it| it.placement(&name).is_some())
+            steering.is_some_and(|steering| steering.placement(&name).is_some())
                 || gaps.iter().any(|gap| gap.group.as_ref() == Some(&name))
         };
         let publications = match groups.publications(&name) {
@@ -411,7 +416,7 @@ pub(crate) async fn diff(
             .last()
             .map_or(0, |last| last.generation().get());
         let to = to.unwrap_or(newest);
-        let numbers = publications.iter().map(|it| it.generation().get());
+        let numbers = publications.iter().map(|past| past.generation().get());
         let from = from.or_else(|| numbers.filter(|number| *number < to).max());
         let from = from.ok_or_else(|| Problem::not_found("no earlier publication is stored"))?;
         publications.extend(groups.store.configurations(&name).into_iter().flatten());
@@ -421,7 +426,7 @@ pub(crate) async fn diff(
             let found = found.map(PastPublication::snapshot);
             found.ok_or_else(|| Problem::not_found(format!("publication {number} is not stored")))
         };
-        let end = |number| find(number).map(|it| (DifferenceEnd::Publication(number), it));
+        let end = |number| find(number).map(|past| (DifferenceEnd::Publication(number), past));
         Ok(DifferenceJson::between([end(from)?, end(to)?], Types::All))
     };
     groups.run(read).await

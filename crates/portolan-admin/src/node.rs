@@ -200,9 +200,12 @@ impl StepAsideJson {
     fn of(ty: &TypeStatus) -> Option<Self> {
         let last = ty.transition().last_step_aside()?;
         let mut text = format!("{} was sent without waiting", last.name());
-        text.extend(last.awaits().map(|it| format!(" for the cluster {it}")));
+        text.extend(
+            last.awaits()
+                .map(|cluster| format!(" for the cluster {cluster}")),
+        );
         text += &format!(": {}", last.reason());
-        text.extend(last.cause().map(|it| format!(" ({it})")));
+        text.extend(last.cause().map(|cause| format!(" ({cause})")));
         Some(Self {
             text,
             count: ty.transition().stepped_aside(),

@@ -38,7 +38,8 @@ impl NamedReasons {
     fn push(&mut self, name: &str, reason: &str) {
         self.count += 1;
         if self.first.len() < MAX_LISTED {
-            let (name, reason) = (LogLimit::cut(name), LogLimit::cut(reason));
+            let name = LogLimit::cut(name);
+            let reason = LogLimit::cut(reason);
             self.first.push(NamedReason { name, reason });
         }
     }
@@ -55,7 +56,8 @@ async fn read(
     headers: HeaderMap,
     uri: Uri,
 ) -> Json<ProgressJson> {
-    let (scope, query) = (Scope::of(&headers), Query::of(&uri));
+    let scope = Scope::of(&headers);
+    let query = Query::of(&uri);
     let [group, node] = ["group", "node"].map(|name| query.get(name).map(String::from));
     let others = fleet.others(scope);
     let path = format!("/api/v1/progress?{}", uri.query().unwrap_or_default());

@@ -30,13 +30,15 @@ pub(crate) enum Operators {
 impl Operators {
     /// Denies the requests of all other clients, on a server of the user.
     pub(crate) fn guard(&self, xds: &XdsServer, routes: Router) -> Router {
-        let (operators, xds) = (self.clone(), xds.clone());
+        let operators = self.clone();
+        let xds = xds.clone();
         routes.route_layer(from_fn(move |request: Request, next: Next| {
             let is_allowed = operators.include(&xds, request.extensions());
             async move {
-                match is_allowed {
-                    true => next.run(request).await,
-                    false => denial(request.headers()),
+                if is_allowed {
+                    next.run(request).await
+                } else {
+                    denial(request.headers())
                 }
             }
         }))

@@ -35,7 +35,7 @@ impl SecretSummary {
         let expires = validities
             .into_iter()
             .flatten()
-            .map(|it| it.not_after)
+            .map(|validity| validity.not_after)
             .min();
         Some(Self {
             kind,
@@ -58,7 +58,7 @@ impl Lifetime {
             Type::TlsCertificate(tls) => Self::of_chain(inline(&tls.certificate_chain?)?),
             // A bundle of authorities often has expired ones, and works until the last one expires.
             Type::ValidationContext(ca) => {
-                Self::all(inline(&ca.trusted_ca?)?).max_by_key(|it| it.end)
+                Self::all(inline(&ca.trusted_ca?)?).max_by_key(|lifetime| lifetime.end)
             }
             _ => None,
         }
@@ -66,13 +66,13 @@ impl Lifetime {
 
     /// A chain ends with the first of its certificates that expires.
     pub(crate) fn of_chain(pem: &[u8]) -> Option<Self> {
-        Self::all(pem).min_by_key(|it| it.end)
+        Self::all(pem).min_by_key(|lifetime| lifetime.end)
     }
 
     fn all(pem: &[u8]) -> impl Iterator<Item = Self> + use<> {
         let ends = validities(pem)
             .into_iter()
-            .map(|it| (it.not_before, it.not_after));
+            .map(|validity| (validity.not_before, validity.not_after));
         ends.map(|(start, end)| Self {
             last_tenth: end - end.duration_since(start).unwrap_or_default() / 10,
             end,

@@ -33,8 +33,11 @@ async fn list(State(steering): State<Option<Steering>>) -> Json<SteeringJson> {
         let mut groups: Vec<_> = statuses.filter(|status| !status.holds.is_empty()).collect();
         // A warning about thousands of groups must not hide a rollback, and their shared rollout must not hide another one.
         groups.sort_by_key(|status| {
-            let rollout = status.rollout.as_ref().and_then(|it| it.shared);
-            let rollback = status.rollback.as_ref().and_then(|it| it.shared);
+            let rollout = status.rollout.as_ref().and_then(|rollout| rollout.shared);
+            let rollback = status
+                .rollback
+                .as_ref()
+                .and_then(|rollback| rollback.shared);
             let is_warning = |hold: &Hold| GapKind::of_hold(hold.cause).is_warning();
             (
                 status.holds.iter().all(is_warning),
@@ -56,7 +59,9 @@ async fn list(State(steering): State<Option<Steering>>) -> Json<SteeringJson> {
             enabled: steering.is_some(),
             groups: listed,
             omitted: groups.count(),
-            fleet: steering.as_ref().map(|it| fleet(&it.fleet_status())),
+            fleet: steering
+                .as_ref()
+                .map(|steering| fleet(&steering.fleet_status())),
             plan: plan.collect(),
         }
     };

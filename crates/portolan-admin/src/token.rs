@@ -54,9 +54,10 @@ impl Token {
     pub fn new(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
         let is_visible = text.bytes().all(|byte| byte.is_ascii_graphic());
-        match is_visible && (MIN_LEN..=MAX_LEN).contains(&text.len()) {
-            true => Ok(Self(text.into())),
-            false => Err(TokenError::Invalid),
+        if is_visible && (MIN_LEN..=MAX_LEN).contains(&text.len()) {
+            Ok(Self(text.into()))
+        } else {
+            Err(TokenError::Invalid)
         }
     }
 
@@ -65,7 +66,8 @@ impl Token {
     /// # Errors
     /// Returns an error if the file cannot be read, or its content is no token.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, TokenError> {
-        let (path, mut bytes) = (path.as_ref(), Vec::new());
+        let path = path.as_ref();
+        let mut bytes = Vec::new();
         let read = |file: File| file.take(2 * MAX_LEN as u64).read_to_end(&mut bytes);
         let read = File::open(path).and_then(read);
         read.map_err(|error| TokenError::Unreadable {

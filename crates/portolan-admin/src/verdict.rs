@@ -36,9 +36,10 @@ impl NodeVerdict {
             NodeState::Latest => other.since > self.since,
             _ => other.since < self.since,
         };
-        match other.state > self.state || (other.state == self.state && is_older) {
-            true => other,
-            false => self,
+        if other.state > self.state || (other.state == self.state && is_older) {
+            other
+        } else {
+            self
         }
     }
 
@@ -67,7 +68,8 @@ impl NodeVerdict {
             .types()
             .iter()
             .find_map(|ty| Self::of_delay(ty, types));
-        if let (Some(reason), Some(delay)) = (&mut worst.reason, delay.and_then(|of| of.reason))
+        if let (Some(reason), Some(delay)) =
+            (&mut worst.reason, delay.and_then(|verdict| verdict.reason))
             && *reason != delay
         {
             *reason += &format!("; {delay}");
@@ -209,7 +211,8 @@ impl NodeVerdict {
     /// The first delayed update of a type.
     fn of_delay(ty: &TypeStatus, types: &ResourceTypes) -> Option<Self> {
         let delayed = ty.transition().delayed_updates().first()?;
-        let (resource, awaits) = (delayed.name(), delayed.awaits());
+        let resource = delayed.name();
+        let awaits = delayed.awaits();
         let name = types.get(ty.type_url().as_str()).short_name().to_owned();
         let mut reason = format!("{name} {resource} waits for the cluster {awaits}");
         if (delayed.unit_type(), delayed.unit()) != (ty.type_url(), resource) {

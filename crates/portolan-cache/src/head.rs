@@ -76,10 +76,14 @@ impl Head {
                     && is_equal_for_clients(held.snapshot(), &snapshot) =>
             {
                 let unchanged = Published::Unchanged(held.generation());
-                let next = (!same_labels(held.snapshot(), &snapshot)).then(|| Self {
-                    publication: Some(Arc::new(held.redecorated(snapshot))),
-                    ..self.confirmed()
-                });
+                let next = if !same_labels(held.snapshot(), &snapshot) {
+                    Some(Self {
+                        publication: Some(Arc::new(held.redecorated(snapshot))),
+                        ..self.confirmed()
+                    })
+                } else {
+                    None
+                };
                 return (next, unchanged);
             }
             Some(held) => (

@@ -47,11 +47,12 @@ impl Subscription {
     pub(crate) fn apply_within(&mut self, change: &SubscriptionChange<'_>, max: usize) -> Watch {
         let was_broad = self.is_broad();
         // The names are only copied if individual subscriptions may end.
-        let before =
-            match !was_broad && (change.wildcard || self.may_exceed(change.added.len(), max)) {
-                true => self.watched(),
-                false => Vec::new(),
-            };
+        let before = if !was_broad && (change.wildcard || self.may_exceed(change.added.len(), max))
+        {
+            self.watched()
+        } else {
+            Vec::new()
+        };
         self.wildcard = change.wildcard;
         let (added, removed) = self.names.apply(change, max);
         match (was_broad, self.is_broad()) {
@@ -103,7 +104,8 @@ impl Names {
         {
             *self = Self::Many(names.len());
         }
-        let (mut added, mut removed) = (Vec::new(), Vec::new());
+        let mut added = Vec::new();
+        let mut removed = Vec::new();
         for name in change.removed {
             match self {
                 Self::Few(names) => removed.extend(names.take(name)),

@@ -102,9 +102,10 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    let bootstrap = match args.grpc {
-        true => for_grpc(args),
-        false => for_envoy(args),
+    let bootstrap = if args.grpc {
+        for_grpc(args)
+    } else {
+        for_envoy(args)
     };
     match bootstrap {
         Ok(bootstrap) => {
@@ -128,7 +129,7 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
     ];
     let group = groups
         .into_iter()
-        .find(|it| !it.is_empty())
+        .find(|name| !name.is_empty())
         .unwrap_or(DEFAULT_CLUSTER);
     let print = |bootstrap| -> Result<String, Box<dyn Error>> {
         Ok(to_yaml(&match &args.from {
@@ -262,9 +263,10 @@ fn label(text: &str) -> Result<(String, String), &'static str> {
 fn host(text: &str) -> Result<String, &'static str> {
     let host = text.trim_matches(['[', ']']);
     let is_name = !host.is_empty() && !host.contains([':', '/', ' ']);
-    match is_name || host.parse::<IpAddr>().is_ok() {
-        true => Ok(host.to_owned()),
-        false => Err("expected a host name or an IP address, without a scheme or a port"),
+    if is_name || host.parse::<IpAddr>().is_ok() {
+        Ok(host.to_owned())
+    } else {
+        Err("expected a host name or an IP address, without a scheme or a port")
     }
 }
 

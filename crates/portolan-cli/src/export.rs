@@ -59,7 +59,8 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
-    let folders = Folders::load(&args.directory, &args.options).map_err(|it| it.to_string())?;
+    let folders =
+        Folders::load(&args.directory, &args.options).map_err(|error| error.to_string())?;
     if is_read_again(&args) {
         return Err(
             "--to is in the directory of the resources, where its files would be read as resources"
@@ -127,23 +128,26 @@ fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
 fn inotify_limit() -> usize {
     let text = std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances");
     text.ok()
-        .and_then(|it| it.trim().parse().ok())
+        .and_then(|text| text.trim().parse().ok())
         .unwrap_or(128)
 }
 
 /// Warns from half the limit, because a changed cluster exists twice while it warms, and so does Envoy during a hot restart.
 fn inotify_warning(subscriptions: usize, limit: usize) -> Option<String> {
     let needed = 2 * subscriptions;
-    let effect = match subscriptions > limit {
-        true => "Envoy aborts when it reads them",
-        false => "Envoy can need twice as many during a change, and aborts at the limit",
+    let effect = if subscriptions > limit {
+        "Envoy aborts when it reads them"
+    } else {
+        "Envoy can need twice as many during a change, and aborts at the limit"
     };
-    (needed > limit).then(|| {
-        format!(
-            "warning: these files need {subscriptions} inotify instances, and a user may have {limit}. {effect}. \
+    if needed <= limit {
+        return None;
+    }
+
+    Some(format!(
+        "warning: these files need {subscriptions} inotify instances, and a user may have {limit}. {effect}. \
              On its machine, set fs.inotify.max_user_instances to more than {needed}, or use `portolan serve`"
-        )
-    })
+    ))
 }
 
 /// Whether the output is the directory of the resources, or a folder of it that is neither hidden nor excluded.
@@ -159,9 +163,10 @@ fn is_read_again(args: &Args) -> bool {
 }
 
 pub(crate) fn file_format(is_binary: bool) -> FileFormat {
-    match is_binary {
-        true => FileFormat::Binary,
-        false => FileFormat::Json,
+    if is_binary {
+        FileFormat::Binary
+    } else {
+        FileFormat::Json
     }
 }
 

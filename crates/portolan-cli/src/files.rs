@@ -34,7 +34,7 @@ pub(crate) struct FileOptions {
     external: Vec<External>,
     /// The bootstrap of the proxies. The checks and --envoy take its static clusters and secrets, and its limit for regular
     /// expressions.
-    #[arg(long, value_name = "FILE", value_parser = |path: &str| read_bootstrap(path).map(|(_, it)| Arc::new(it)))]
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| read_bootstrap(path).map(|(_, bootstrap)| Arc::new(bootstrap)))]
     bootstrap: Option<Arc<Bootstrap>>,
     /// Turn off a check that reports an error for a valid configuration: structure=cipher_suites. KIND is the word in brackets,
     /// and FIELD the last field in the message. Without a field: all checks of this kind.

@@ -143,12 +143,13 @@ pub(crate) fn of_file(content: &Content, proxies: &Proxies) -> Vec<Found> {
         "unread"
     };
     let warnings = content.warnings().iter();
-    let warnings = warnings.map(|it| Found::new(Severity::Warning, kind, it.text()).at(it.place()));
+    let warnings = warnings
+        .map(|warning| Found::new(Severity::Warning, kind, warning.text()).at(warning.place()));
     let is_external = |reference: &LocalReference| {
         let name = reference.name.as_deref();
         reference.target.as_ref().is_some_and(|url| {
             proxies.have(url, name)
-                || *url == CLUSTER && name.is_some_and(|it| proxies.have_static_cluster(it))
+                || *url == CLUSTER && name.is_some_and(|name| proxies.have_static_cluster(name))
         })
     };
     let local = content.local_references().iter();
@@ -156,10 +157,12 @@ pub(crate) fn of_file(content: &Content, proxies: &Proxies) -> Vec<Found> {
     let local = local.map(|(place, reference)| of_local(reference).at(place));
     // A dump has the static clusters too.
     let resources = content.resources().iter().filter(|_| !content.is_dump());
-    let ignored = resources.filter_map(|(place, it)| Some(of_static(it, proxies)?.at(place)));
+    let ignored =
+        resources.filter_map(|(place, resource)| Some(of_static(resource, proxies)?.at(place)));
     let placeholders = content.placeholders().iter();
-    let placeholders =
-        placeholders.map(|it| Found::new(Severity::Warning, "redacted", it.text()).at(it.place()));
+    let placeholders = placeholders.map(|placeholder| {
+        Found::new(Severity::Warning, "redacted", placeholder.text()).at(placeholder.place())
+    });
     warnings
         .chain(local)
         .chain(ignored)
@@ -180,9 +183,10 @@ fn of_static(resource: &Resource, proxies: &Proxies) -> Option<Found> {
     } else if *url == SECRET {
         // `serve` prints a message once, so an edit must change it.
         let own = proxies.static_secret(name)?;
-        let what = match Message::decode(&*resource.body()).ok().as_ref() == Some(own) {
-            true => "a secret",
-            false => "a different secret",
+        let what = if Message::decode(&*resource.body()).ok().as_ref() == Some(own) {
+            "a secret"
+        } else {
+            "a different secret"
         };
         (
             format!(
@@ -277,7 +281,8 @@ pub(crate) fn locate<'c>(found: &mut [Found], content: impl Fn(&Path) -> Option<
 
 /// Lists the existing resources of the type, for a finding about a missing one.
 fn others(url: &TypeUrl, finding: &Finding, snapshot: &Snapshot) -> String {
-    let (kind, name) = (short(url), finding.value());
+    let kind = short(url);
+    let name = finding.value();
     let there = match snapshot.set(url).filter(|set| !set.is_empty()) {
         Some(set) => {
             let names = some_of(set.iter().map(|resource| resource.name()), set.len());
@@ -290,9 +295,13 @@ fn others(url: &TypeUrl, finding: &Finding, snapshot: &Snapshot) -> String {
 
 /// The first of `len` names.
 pub(crate) fn some_of(names: impl Iterator<Item = impl fmt::Debug>, len: usize) -> String {
-    let names: Vec<_> = names.take(MOST_NAMES).map(|it| format!("{it:?}")).collect();
-    match len > MOST_NAMES {
-        true => format!("{len}, among them {}", names.join(", ")),
-        false => names.join(", "),
+    let names: Vec<_> = names
+        .take(MOST_NAMES)
+        .map(|name| format!("{name:?}"))
+        .collect();
+    if len > MOST_NAMES {
+        format!("{len}, among them {}", names.join(", "))
+    } else {
+        names.join(", ")
     }
 }

@@ -36,9 +36,12 @@ pub(crate) struct Proxies {
 
 impl Proxies {
     pub(crate) fn new(mut external: Vec<External>, bootstrap: Option<Arc<Bootstrap>>) -> Self {
-        for own in bootstrap.iter().flat_map(|it| &it.static_resources) {
-            let clusters = own.clusters.iter().map(|it| (CLUSTER, &it.name));
-            let secrets = own.secrets.iter().map(|it| (SECRET, &it.name));
+        for own in bootstrap
+            .iter()
+            .flat_map(|bootstrap| &bootstrap.static_resources)
+        {
+            let clusters = own.clusters.iter().map(|cluster| (CLUSTER, &cluster.name));
+            let secrets = own.secrets.iter().map(|secret| (SECRET, &secret.name));
             external.extend(
                 clusters
                     .chain(secrets)
@@ -64,7 +67,7 @@ impl Proxies {
             self.sections = contents.iter().find_map(Content::bootstrap);
             self.sections
                 .iter_mut()
-                .for_each(|it| it.static_resources = None);
+                .for_each(|sections| sections.static_resources = None);
         }
         self
     }
@@ -87,7 +90,7 @@ impl Proxies {
         let mut clusters = bootstrap
             .static_resources
             .iter()
-            .flat_map(|it| &it.clusters);
+            .flat_map(|resources| &resources.clusters);
         clusters.any(|cluster| cluster.name == name)
     }
 
@@ -120,7 +123,10 @@ impl Proxies {
         // A served file is not the bootstrap of its proxies, so Envoy's default does not follow from it.
         let limit = match &self.bootstrap {
             Some(bootstrap) => regex_limit(bootstrap, Some(RegexLimit::ENVOY_DEFAULT)),
-            None => self.sections.as_ref().and_then(|it| regex_limit(it, None)),
+            None => self
+                .sections
+                .as_ref()
+                .and_then(|sections| regex_limit(sections, None)),
         };
         let mut validator = Validator::new();
         if let Some(limit) = limit {
@@ -164,7 +170,10 @@ pub(crate) fn read_bootstrap(path: &str) -> Result<(Content, Bootstrap), String>
 
 /// The limit in the last layer that has one. `None` if a later layer, which is not in the bootstrap, can have another.
 fn regex_limit(bootstrap: &Bootstrap, default: Option<RegexLimit>) -> Option<RegexLimit> {
-    let layers = bootstrap.layered_runtime.iter().flat_map(|it| &it.layers);
+    let layers = bootstrap
+        .layered_runtime
+        .iter()
+        .flat_map(|runtime| &runtime.layers);
     layers.fold(default, |limit, layer| match &layer.layer_specifier {
         Some(LayerSpecifier::StaticLayer(values)) => {
             number(values, REGEX_LIMIT).map(RegexLimit::new).or(limit)
@@ -179,7 +188,7 @@ fn number(values: &Struct, key: &str) -> Option<u32> {
     values.fields.iter().find_map(|(name, value)| {
         match (key.strip_prefix(name.as_str())?, value.kind.as_ref()?) {
             ("", Kind::NumberValue(number)) => Some(*number as u32),
-            ("", Kind::StringValue(text)) => text.parse::<f64>().ok().map(|it| it as u32),
+            ("", Kind::StringValue(text)) => text.parse::<f64>().ok().map(|number| number as u32),
             (rest, Kind::StructValue(inner)) => number(inner, rest.strip_prefix('.')?),
             _ => None,
         }

@@ -21,9 +21,12 @@ impl StaticConfig {
     pub(crate) fn read(path: &str) -> Result<Self, String> {
         let (content, mut bootstrap) = read_bootstrap(path)?;
         let mut own = bootstrap.static_resources.take().unwrap_or_default();
-        let references = content.local_references().iter().map(|(_, it)| it);
-        let servers = references.filter(|it| it.target == Some(CLUSTER));
-        let mut needed: BTreeSet<_> = servers.filter_map(|it| it.name.clone()).collect();
+        let references = content
+            .local_references()
+            .iter()
+            .map(|(_, reference)| reference);
+        let servers = references.filter(|reference| reference.target == Some(CLUSTER));
+        let mut needed: BTreeSet<_> = servers.filter_map(|server| server.name.clone()).collect();
         let sections = Bootstrap {
             node: None,
             dynamic_resources: None,
@@ -61,7 +64,11 @@ impl StaticConfig {
                 "warning: dynamic_resources of the file is replaced, so Envoy no longer gets what its sources serve",
             );
         }
-        for cluster in all.static_resources.iter().flat_map(|it| &it.clusters) {
+        for cluster in all
+            .static_resources
+            .iter()
+            .flat_map(|resources| &resources.clusters)
+        {
             let name = &cluster.name;
             if name == SERVER {
                 return Err(format!("the file needs its cluster {name:?}, and the bootstrap has one of that name; rename it").into());
@@ -73,14 +80,15 @@ impl StaticConfig {
         if let Some(runtime) = all
             .layered_runtime
             .as_mut()
-            .filter(|it| !it.layers.is_empty())
+            .filter(|runtime| !runtime.layers.is_empty())
         {
             // The first layer has our values, and later layers override it.
             let first = ours
                 .layered_runtime
                 .take()
-                .and_then(|it| it.layers.into_iter().next());
-            let first = first.filter(|first| runtime.layers.iter().all(|it| it.name != first.name));
+                .and_then(|runtime| runtime.layers.into_iter().next());
+            let first =
+                first.filter(|first| runtime.layers.iter().all(|layer| layer.name != first.name));
             runtime.layers.splice(..0, first);
         }
         if let Some((admin, _)) = all.admin.as_mut().zip(ours.admin.as_ref()) {
@@ -97,7 +105,7 @@ fn named_clusters(value: &Value, is_cluster: bool, names: &mut BTreeSet<String>)
         Value::String(name) if is_cluster => drop(names.insert(name.clone())),
         Value::Array(all) => all
             .iter()
-            .for_each(|it| named_clusters(it, is_cluster, names)),
+            .for_each(|element| named_clusters(element, is_cluster, names)),
         Value::Object(fields) => {
             for (key, value) in fields {
                 named_clusters(value, key.contains("cluster"), names);

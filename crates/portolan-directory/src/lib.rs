@@ -84,7 +84,8 @@ impl<M: Send + 'static> ModelSource for DirectorySource<M> {
     type Model = M;
 
     async fn watch(&mut self, feed: &mut Feed<M>) -> Result<Infallible, BoxError> {
-        let (mut previous, mut last_read) = (None, None);
+        let mut previous = None;
+        let mut last_read = None;
         loop {
             let directory = Arc::clone(&self.directory);
             let listing = spawn_blocking(move || directory.list()).await??;

@@ -59,7 +59,8 @@ impl Directory {
             if name.as_encoded_bytes().starts_with(b".") {
                 continue;
             }
-            let (path, relative) = (path.join(&name), folder.join(&name));
+            let path = path.join(&name);
+            let relative = folder.join(&name);
             // A broken link is an error whatever its name, because its target may be a folder.
             let metadata = fs::metadata(&path).map_err(at(&path))?;
             let extension = path.extension().unwrap_or_default();

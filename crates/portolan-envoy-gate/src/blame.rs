@@ -13,7 +13,9 @@ pub(super) fn first(
     parts: &[FoldedResource],
     run: impl Fn(&[FoldedResource]) -> Result<Run, EnvoyGateError>,
 ) -> Option<(String, usize)> {
-    let (mut accepted, mut rejected, mut reason) = (0, parts.len(), None);
+    let mut accepted = 0;
+    let mut rejected = parts.len();
+    let mut reason = None;
     while rejected - accepted > 1 || reason.is_none() {
         // If the last rejected run was not the one that ends with the first invalid part, repeat that one for its
         // message.
@@ -32,9 +34,10 @@ pub(super) fn first(
         }
     }
     let is_alone = rejected == 1 && matches!(run(&[]), Ok(Run::Rejected(_)));
-    match is_alone {
-        true => None,
-        false => Some((reason?, rejected - 1)),
+    if is_alone {
+        None
+    } else {
+        Some((reason?, rejected - 1))
     }
 }
 

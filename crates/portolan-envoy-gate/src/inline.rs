@@ -143,11 +143,11 @@ impl Inliner<'_, '_> {
             .and_then(|name| name.as_str().map(str::to_owned))
             .unwrap_or_default();
         let key = (EXTENSION_CONFIG, name.as_str().into());
-        let found = match self.open.contains(&key) {
-            true => None,
-            false => self
-                .fold
-                .piece::<TypedExtensionConfig>(&EXTENSION_CONFIG, &name)?,
+        let found = if self.open.contains(&key) {
+            None
+        } else {
+            self.fold
+                .piece::<TypedExtensionConfig>(&EXTENSION_CONFIG, &name)?
         };
         let config = found.and_then(|found| found.typed_config);
         let is_accepted = |config: &Any| {
@@ -179,7 +179,11 @@ fn field<M: Message + Name + Default>(message: &DynamicMessage, name: &str) -> O
     let value = message.get_field_by_name(name)?;
     let inner = value.as_message()?;
     let is_meant = inner.descriptor().full_name() == M::full_name();
-    is_meant.then(|| inner.transcode_to().ok()).flatten()
+    if is_meant {
+        inner.transcode_to().ok()
+    } else {
+        None
+    }
 }
 
 fn reflected<M: Message + Name>(message: &M) -> DynamicMessage {

@@ -19,11 +19,13 @@ impl Proxies {
     pub(super) fn take_from(&mut self, bootstrap: &Bootstrap) {
         let own = bootstrap.static_resources.clone().unwrap_or_default();
         self.clusters
-            .extend(own.clusters.into_iter().map(|it| it.name));
+            .extend(own.clusters.into_iter().map(|cluster| cluster.name));
         let mut runtime = bootstrap.layered_runtime.clone();
         if let Some(runtime) = &mut runtime {
             let layers = &mut runtime.layers;
-            layers.retain(|it| matches!(it.layer_specifier, Some(LayerSpecifier::StaticLayer(_))));
+            layers.retain(|layer| {
+                matches!(layer.layer_specifier, Some(LayerSpecifier::StaticLayer(_)))
+            });
         }
         let manager = bootstrap.cluster_manager.as_ref();
         self.base = Bootstrap {
@@ -58,7 +60,7 @@ impl Proxies {
             .take()
             .unwrap_or_default()
             .secrets;
-        secrets.retain(|own| all.secrets.iter().all(|it| it.name != own.name));
+        secrets.retain(|own| all.secrets.iter().all(|secret| secret.name != own.name));
         all.secrets.extend(secrets);
         bootstrap.static_resources = Some(all);
         let node = bootstrap.node.get_or_insert_default();

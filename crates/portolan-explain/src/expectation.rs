@@ -117,22 +117,23 @@ impl Expectation {
         let is_known = actual.outcome != RequestOutcome::Unknown;
         if is_known
             && actual.outcome == self.outcome
-            && self.demands.iter().all(|it| it.is_met(&actual))
+            && self.demands.iter().all(|demand| demand.is_met(&actual))
         {
             return Ok(());
         }
         let mut text = format!("{}: expected {self}; got {actual}", self.request);
-        if let Some(path) = actual
-            .path()
-            .filter(|_| self.demands.iter().any(|it| matches!(it, Demand::Path(_))))
-        {
+        if let Some(path) = actual.path().filter(|_| {
+            self.demands
+                .iter()
+                .any(|demand| matches!(demand, Demand::Path(_)))
+        }) {
             text = format!("{text}, with the path {path}");
         }
         if is_known
             && self
                 .demands
                 .iter()
-                .any(|it| matches!(it, Demand::Filter(_)))
+                .any(|demand| matches!(demand, Demand::Filter(_)))
         {
             text = format!(
                 "{text}, with the filters {:?}",
@@ -166,12 +167,16 @@ impl Demand {
     fn is_met(&self, actual: &Explanation) -> bool {
         match self {
             Self::Clusters(names) => {
-                !actual.clusters.is_empty() && actual.clusters.iter().all(|it| names.contains(it))
+                !actual.clusters.is_empty()
+                    && actual
+                        .clusters
+                        .iter()
+                        .all(|cluster| names.contains(cluster))
             }
             Self::Status(status) => actual.status == Some(*status),
             Self::Location(location) => actual.location() == Some(location),
             Self::Path(path) => actual.path() == Some(path),
-            Self::Filter(name) => filter_names(actual).any(|it| it == name),
+            Self::Filter(name) => filter_names(actual).any(|filter| filter == name),
         }
     }
 }
@@ -181,7 +186,7 @@ fn filter_names(explanation: &Explanation) -> impl Iterator<Item = &str> {
         .connection_filters
         .iter()
         .chain(&explanation.certain_filters);
-    filters.map(|it| it.name.as_str())
+    filters.map(|filter| filter.name.as_str())
 }
 
 /// The message, so that a failed test is readable.
@@ -216,7 +221,7 @@ impl Expectations {
         let own = self
             .all
             .iter()
-            .filter(|it| it.group().is_none_or(|name| name == group));
+            .filter(|expectation| expectation.group().is_none_or(|name| name == group));
         if own.clone().next().is_none() {
             return Ok(());
         }
@@ -224,8 +229,8 @@ impl Expectations {
             .external_clusters
             .iter()
             .fold(Evaluator::new(snapshot), Evaluator::with_external_cluster);
-        let broken = own.filter_map(|it| it.check(&evaluator).err());
-        let broken: Vec<_> = broken.map(|it| it.0).collect();
+        let broken = own.filter_map(|expectation| expectation.check(&evaluator).err());
+        let broken: Vec<_> = broken.map(|error| error.0).collect();
         let shown = broken[..broken.len().min(MAX_SHOWN)].join(" | ");
         match broken.len() {
             0 => Ok(()),

@@ -238,7 +238,7 @@ impl RequestOutcome {
             Self::NoListener,
             Self::Rejected,
         ];
-        known.into_iter().find(|it| it.to_string() == name)
+        known.into_iter().find(|known| known.to_string() == name)
     }
 }
 
@@ -263,5 +263,5 @@ impl Serialize for RequestOutcome {
 }
 
 fn names<S: Serializer>(filters: &[ActiveFilter], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(filters.iter().map(|it| &it.name))
+    serializer.collect_seq(filters.iter().map(|filter| &filter.name))
 }

@@ -77,9 +77,10 @@ impl HttpRequest {
             is_tls,
             host: host.to_owned(),
             url_port: port.transpose()?.filter(|n| *n != default_port(is_tls)),
-            target: match target.starts_with('/') {
-                true => target.to_owned(),
-                false => format!("/{target}"),
+            target: if target.starts_with('/') {
+                target.to_owned()
+            } else {
+                format!("/{target}")
             },
             headers: Vec::new(),
             to_address: None,
@@ -105,7 +106,8 @@ impl HttpRequest {
     /// The name is not a token of HTTP, the value has a control character, or the headers are more than 64 or 16 KiB.
     pub fn with_header(mut self, name: &str, value: &str) -> Result<Self, InvalidHttpRequest> {
         let invalid = |cause| Err(invalid("header", name, cause));
-        let (name, value) = (name.to_ascii_lowercase(), value.trim_matches([' ', '\t']));
+        let name = name.to_ascii_lowercase();
+        let value = value.trim_matches([' ', '\t']);
         let size: usize = self.headers.iter().map(|(n, v)| n.len() + v.len()).sum();
         if !is_token(&name) {
             return invalid("is not a valid name");
@@ -184,9 +186,10 @@ impl HttpRequest {
 
     /// Empty without TLS, and for an IP address.
     pub(crate) fn server_name(&self) -> String {
-        match self.is_tls && parse_address(&self.host).is_none() {
-            true => self.host.trim_end_matches('.').to_ascii_lowercase(),
-            false => String::new(),
+        if self.is_tls && parse_address(&self.host).is_none() {
+            self.host.trim_end_matches('.').to_ascii_lowercase()
+        } else {
+            String::new()
         }
     }
 
@@ -240,9 +243,10 @@ impl fmt::Display for HttpRequest {
             method => write!(f, " -X {}", quote(method))?,
         }
         for (name, value) in &self.headers {
-            match value.is_empty() {
-                true => write!(f, " -H {}", quote(&format!("{name};")))?,
-                false => write!(f, " -H {}", quote(&format!("{name}: {value}")))?,
+            if value.is_empty() {
+                write!(f, " -H {}", quote(&format!("{name};")))?
+            } else {
+                write!(f, " -H {}", quote(&format!("{name}: {value}")))?
             }
         }
         write!(f, " {}", quote(&self.url()))
@@ -277,7 +281,10 @@ pub(crate) fn split_port(authority: &str) -> (&str, Option<&str>) {
 
 pub(crate) fn is_host(host: &str) -> bool {
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);
-    match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+    match host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+    {
         Some(address) => address.parse::<Ipv6Addr>().is_ok(),
         None => !host.is_empty() && host.chars().all(is_name),
     }
@@ -304,8 +311,9 @@ fn invalid(part: &str, text: &str, cause: &str) -> InvalidHttpRequest {
 /// One word for a POSIX shell.
 fn quote(word: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:%@=,+".contains(c);
-    match word.chars().all(is_plain) {
-        true => word.into(),
-        false => format!("'{}'", word.replace('\'', r"'\''")).into(),
+    if word.chars().all(is_plain) {
+        word.into()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''")).into()
     }
 }

@@ -46,10 +46,8 @@ impl ShadowSearch {
         if ![ROUTE, VIRTUAL_HOST, LISTENER].contains(url) {
             return Vec::new();
         }
-        let (budget, place) = (
-            Budget::new(STEPS, &CompiledBytes::default()),
-            FieldPlace::of(resource),
-        );
+        let budget = Budget::new(STEPS, &CompiledBytes::default());
+        let place = FieldPlace::of(resource);
         let mut found = Vec::new();
         if *url == ROUTE {
             let table = EncodedHosts::decode(resource.body()).unwrap_or_default();
@@ -87,7 +85,8 @@ impl ShadowSearch {
         budget: &Budget,
         found: &mut Vec<(String, String)>,
     ) {
-        let (key, before) = (digest(&(&host, ignores_parameters)), found.len());
+        let key = digest(&(&host, ignores_parameters));
+        let before = found.len();
         if self.clean.contains(&key) {
             return;
         }
@@ -110,7 +109,8 @@ fn check_host(host: &HostRoutes, budget: &Budget, found: &mut Vec<(String, Strin
     if host.routes.len() < 2 {
         return;
     }
-    let (index, defaults) = (host.index(), RequestSample::new("x", "http"));
+    let index = host.index();
+    let defaults = RequestSample::new("x", "http");
     let solver = Solver {
         purpose: Purpose::Proof,
         defaults: &defaults,

@@ -332,7 +332,8 @@ impl<'a> Finder<'a> {
                 self.encoder.problems.error(node.at, reason.to_owned());
             }
             Ok(None) => {
-                let (url, wrapper) = (&body.type_url, Wrapper::type_url());
+                let url = &body.type_url;
+                let wrapper = Wrapper::type_url();
                 let reason = format!(
                     "{url} without a name; if the message has no name field, wrap it in a {wrapper} and set `name` there"
                 );

@@ -55,7 +55,8 @@ const MAX_DEPTH: usize = 100;
 /// An extension that the resource marks as `is_optional` is not needed. Malformed parts have no findings.
 #[doc(hidden)]
 pub fn missing_extensions(resource: &Resource, has: &dyn Fn(&str) -> bool) -> BTreeSet<String> {
-    let (url, body) = (resource.type_url(), resource.body());
+    let url = resource.type_url();
+    let body = resource.body();
     let mut search = ExtensionSearch {
         has,
         missing: BTreeSet::new(),
@@ -139,9 +140,10 @@ fn unpack(any: &[u8]) -> (&str, &[u8]) {
         url.rsplit('/').next().unwrap_or(url)
     }
     let value = field(any, 2);
-    match TYPED_STRUCTS.contains(&name(any)) {
-        true => (name(value), &[]),
-        false => (name(any), value),
+    if TYPED_STRUCTS.contains(&name(any)) {
+        (name(value), &[])
+    } else {
+        (name(any), value)
     }
 }
 
@@ -152,8 +154,10 @@ fn field(message: &[u8], number: u32) -> &[u8] {
 
 fn is_optional(message: &MessageDescriptor, bytes: &[u8]) -> bool {
     let flag = message.get_field_by_name("is_optional");
-    let value = flag.and_then(|it| protobuf::last(bytes, it.number(), Wire::Varint).ok()?);
-    value.and_then(Value::varint).is_some_and(|it| it != 0)
+    let value = flag.and_then(|field| protobuf::last(bytes, field.number(), Wire::Varint).ok()?);
+    value
+        .and_then(Value::varint)
+        .is_some_and(|number| number != 0)
 }
 
 #[cfg(test)]

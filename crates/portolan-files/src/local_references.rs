@@ -56,18 +56,18 @@ impl LocalReferences {
                     let target = discovery.map(|discovery| discovery.target.clone());
                     self.add(node.at, target, name, path);
                 }
-                let server = node.field("api_config_source").map(|it| &it.node);
+                let server = node.field("api_config_source").map(|entry| &entry.node);
                 let mut cluster = |node: &Node<'_>| {
                     let target = Some(portolan_core::well_known::CLUSTER);
                     self.add(node.at, target, node.text().map(str::to_owned), None);
                 };
-                if let Some(names) = server.and_then(|it| it.field("cluster_names")) {
+                if let Some(names) = server.and_then(|server| server.field("cluster_names")) {
                     names.node.for_each_element(&mut cluster);
                 }
-                if let Some(services) = server.and_then(|it| it.field("grpc_services")) {
+                if let Some(services) = server.and_then(|server| server.field("grpc_services")) {
                     services.node.for_each_element(&mut |service| {
                         let target = service.field("envoy_grpc");
-                        let name = target.and_then(|it| it.node.field("cluster_name"));
+                        let name = target.and_then(|target| target.node.field("cluster_name"));
                         name.into_iter().for_each(|name| cluster(&name.node));
                     });
                 }

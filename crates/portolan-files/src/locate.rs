@@ -38,7 +38,8 @@ fn find_objects<'n, 't>(node: &'n Node<'t>, wanted: &mut HashMap<Position, Optio
 
 fn descend<'n, 't>(resource: &'n Node<'t>, mut path: &str, lists: &mut Lists<'n, 't>) -> Position {
     let wrapped = resource.get("resource").filter(|inner| inner.is_object());
-    let (mut node, mut at) = (wrapped.unwrap_or(resource), resource.at);
+    let mut node = wrapped.unwrap_or(resource);
+    let mut at = resource.at;
     while let Some((step, rest)) = first_step(path) {
         let next = match step {
             Step::Name(name) => named(node, name),

@@ -34,9 +34,10 @@ impl Placeholders {
                 self.seen.push(value.at);
             }
         };
-        match field.is_map() {
-            true => node.entries().iter().for_each(|entry| see(&entry.node)),
-            false => node.for_each_element(&mut see),
+        if field.is_map() {
+            node.entries().iter().for_each(|entry| see(&entry.node));
+        } else {
+            node.for_each_element(&mut see);
         }
         if self.seen.len() > mark && is_sensitive(field) {
             let named = |at| (at, field.name().to_owned());

@@ -215,8 +215,13 @@ impl Reader {
             return Err(ReadError::Invalid(problems.errors));
         }
         let place = |at| Place::new(&problems.file, at);
-        let resources = found.into_iter().map(|(at, it)| (place(at), it));
-        let local = local.0.into_iter().map(|(it, at)| (place(at), it));
+        let resources = found
+            .into_iter()
+            .map(|(at, resource)| (place(at), resource));
+        let local = local
+            .0
+            .into_iter()
+            .map(|(reference, at)| (place(at), reference));
         let placeholders = placeholders
             .found
             .into_iter()
@@ -293,7 +298,8 @@ impl Content {
         let mut bootstrap = Bootstrap::decode(self.sections.as_deref()?).ok()?;
         let all = bootstrap.static_resources.get_or_insert_default();
         for (_, resource) in &self.resources {
-            let (url, body) = (resource.type_url(), resource.body());
+            let url = resource.type_url();
+            let body = resource.body();
             if *url == LISTENER {
                 all.listeners.push(Message::decode(body).ok()?);
             } else if *url == CLUSTER {

@@ -32,9 +32,12 @@ static SUCCESSORS: LazyLock<HashMap<String, String>> = LazyLock::new(|| {
 
 /// The reason for a key that is no field of its message.
 pub(crate) fn field(message: &MessageDescriptor, key: &str) -> String {
-    let edits = |name: &str| match is_same_name(name, &key.replace('-', "_")) {
-        true => Some(0),
-        false => edits(name, key).filter(|edits| 2 * edits < name.len()),
+    let edits = |name: &str| {
+        if is_same_name(name, &key.replace('-', "_")) {
+            Some(0)
+        } else {
+            edits(name, key).filter(|edits| 2 * edits < name.len())
+        }
     };
     let fields = message.fields();
     let near = fields.filter_map(|field| Some((edits(field.name())?, field.name().to_owned())));
@@ -77,17 +80,25 @@ impl UnknownTypes {
         let package = package.rsplit_once('.').map_or("", |(package, _)| package);
         let is_v2 = name.starts_with("envoy.") && name.contains(".v2");
         let may_search = self.0.len() < MAX_SEARCHES;
-        let nearest = may_search.then(|| nearest(schema, name)).flatten();
+        let nearest = if may_search {
+            nearest(schema, name)
+        } else {
+            None
+        };
         let reason = match nearest {
             Some(nearest) => Some(format!("unknown type {name:?}; did you mean {nearest:?}?")),
             None if is_v2 => Some(format!(
                 "{name:?} is a type of the API v2, which Envoy no longer reads"
             )),
-            None => (package.is_empty() || schema.has_package(package)).then(|| {
-                format!(
-                    "unknown type {name:?}; if it is from a newer API, --descriptors can add it"
-                )
-            }),
+            None => {
+                if package.is_empty() || schema.has_package(package) {
+                    Some(format!(
+                        "unknown type {name:?}; if it is from a newer API, --descriptors can add it"
+                    ))
+                } else {
+                    None
+                }
+            }
         };
         if may_search {
             self.0.insert(name.to_owned(), reason.clone());

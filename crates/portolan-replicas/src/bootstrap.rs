@@ -32,9 +32,10 @@ pub fn bootstrap_cluster(name: &str, replicas: &[Replica], group: &str) -> Clust
         .map(|(locality, priority)| locality.with_priority(priority));
     // Envoy would query its name server for an address of the family that it does not prefer.
     let is_address = |replica: &Replica| replica.host().parse::<IpAddr>().is_ok();
-    let without_endpoints = match replicas.iter().all(is_address) {
-        true => build::static_cluster(name, []),
-        false => build::strict_dns_cluster(name, "", 0),
+    let without_endpoints = if replicas.iter().all(is_address) {
+        build::static_cluster(name, [])
+    } else {
+        build::strict_dns_cluster(name, "", 0)
     };
     let check = build::grpc_health_check();
     Cluster {

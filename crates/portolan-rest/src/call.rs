@@ -55,10 +55,12 @@ fn frame(request: DiscoveryRequest) -> Bytes {
 
 /// The only message of a response.
 fn message(mut body: Bytes) -> Option<Bytes> {
-    (body.len() >= HEADER).then(|| {
-        body.advance(HEADER);
-        body
-    })
+    if body.len() < HEADER {
+        return None;
+    }
+
+    body.advance(HEADER);
+    Some(body)
 }
 
 /// The status of a call that the server rejected is in the headers.

@@ -44,7 +44,8 @@ impl RequestReader {
             let permit = self.0.try_acquire_many(len as u32);
             permit.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
         };
-        let (mut json, mut memory) = (Vec::new(), reserve(0)?);
+        let mut json = Vec::new();
+        let mut memory = reserve(0)?;
         while let Some(frame) = body.frame().await {
             let data = frame.map_err(invalid)?.into_data().unwrap_or_default();
             if json.len() + data.len() > MAX_REQUEST {

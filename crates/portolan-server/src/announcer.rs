@@ -63,7 +63,8 @@ impl Drop for Announcer {
 async fn announce(source: Arc<dyn Source>, notices: Arc<NoticeTimes>) -> Infallible {
     let panics = Panics::default();
     let smallest = PER_WORKER * Handle::current().metrics().num_workers();
-    let (waker, mut pause) = (notices.waker(), Duration::ZERO);
+    let waker = notices.waker();
+    let mut pause = Duration::ZERO;
     loop {
         notices.begin_round();
         let announced = panics.contain("a source that announces", || {

@@ -11,9 +11,6 @@ pub(crate) enum Condition {
 
 impl Condition {
     pub(crate) const fn of(ready: bool) -> Self {
-        match ready {
-            true => Self::Ready,
-            false => Self::NotReady,
-        }
+        if ready { Self::Ready } else { Self::NotReady }
     }
 }

@@ -79,9 +79,10 @@ impl Watch {
     async fn next(&mut self) -> Option<ServingStatus> {
         loop {
             let condition = *self.condition.borrow_and_update();
-            let status = match self.known {
-                true => status_of(condition),
-                false => ServingStatus::ServiceUnknown,
+            let status = if self.known {
+                status_of(condition)
+            } else {
+                ServingStatus::ServiceUnknown
             };
             if self.reported.replace(status) != Some(status) {
                 return Some(status);

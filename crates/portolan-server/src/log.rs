@@ -42,7 +42,9 @@ impl ClientLog {
     /// configuration.
     pub(crate) fn denied(&self, peer: &Peer, reason: &CloseReason) {
         let status = reason.status();
-        let (reason, code, text) = (reason.name(), status.code(), status.message());
+        let reason = reason.name();
+        let code = status.code();
+        let text = status.message();
         let address = peer.address().map(|address| address.ip());
         self.denied.write((address, text), |suppressed| {
             tracing::warn!(reason, ?code, text, suppressed, "client denied")

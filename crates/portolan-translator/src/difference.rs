@@ -100,9 +100,10 @@ impl Difference {
             }
             Some((before, _)) => {
                 for name in self.upserts().map(Resource::name) {
-                    match before.contains(name) {
-                        true => diff.changed.count(name, limit),
-                        false => diff.added.count(name, limit),
+                    if before.contains(name) {
+                        diff.changed.count(name, limit)
+                    } else {
+                        diff.added.count(name, limit)
                     }
                 }
                 let lost = self.lost();

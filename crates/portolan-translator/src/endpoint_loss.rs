@@ -67,7 +67,8 @@ impl EndpointLoss {
     }
 
     pub(crate) fn summary(&self) -> String {
-        let (left, held) = (self.left(), self.held);
+        let left = self.left();
+        let held = self.held;
         format!("the snapshot leaves {left} of {held} endpoints")
     }
 }

@@ -113,7 +113,9 @@ impl<G: GroupKey> WatchedGroups<G> {
             let Some(entry) = state.entries.get_mut(&group) else {
                 continue;
             };
-            let (announced, served, peer) = (entry.announced, entry.served(), entry.peer);
+            let announced = entry.announced;
+            let served = entry.served();
+            let peer = entry.peer;
             entry.announced = served;
             if entry.is_idle() {
                 state.entries.remove(&group);

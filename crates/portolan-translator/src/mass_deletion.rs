@@ -131,9 +131,10 @@ impl MassDeletionGuard {
         Loss::sort_by_type(&mut losses);
         let endpoint_loss = self.endpoint_loss(proposal);
         let counts_endpoints = endpoint_loss.is_some();
-        let error = match losses.is_empty() {
-            true => GateError::new(endpoint_loss?),
-            false => GateError::new(MassDeletion { losses }),
+        let error = if losses.is_empty() {
+            GateError::new(endpoint_loss?)
+        } else {
+            GateError::new(MassDeletion { losses })
         };
         for difference in differences {
             // Single endpoints come and go while an operator decides, so they count only if they are the reason.
@@ -193,7 +194,7 @@ impl MassDeletionGuard {
         let protected = removed.chain(changed).filter(|(name, next)| {
             before
                 .get(name)
-                .is_some_and(|it| protection.forbids(group, it, *next))
+                .is_some_and(|old| protection.forbids(group, old, *next))
         });
         protected.map(|(name, _)| name).collect()
     }
@@ -223,17 +224,22 @@ impl MassDeletionGuard {
 
     fn loss(&self, difference: &Difference) -> Option<Loss> {
         let (before, _) = difference.before.as_ref()?;
-        let (held, gone) = (before.len(), difference.lost());
+        let held = before.len();
+        let gone = difference.lost();
         let lost = gone.len();
         let is_emptied = lost > 0 && difference.after.is_empty();
         let emptied = is_emptied && self.never_empty.contains(&difference.type_url);
         let most = held >= self.floor && self.is_most(lost, held);
-        (emptied || most).then(|| Loss {
-            type_url: difference.type_url.clone(),
-            held,
-            lost: Names::of(lost, gone.into_iter().take(NAMES_SHOWN)),
-            has_replacements: false,
-        })
+        if emptied || most {
+            Some(Loss {
+                type_url: difference.type_url.clone(),
+                held,
+                lost: Names::of(lost, gone.into_iter().take(NAMES_SHOWN)),
+                has_replacements: false,
+            })
+        } else {
+            None
+        }
     }
 }
 
@@ -277,9 +283,10 @@ impl MassDeletion {
 
     pub(crate) fn summary(&self) -> String {
         let losses: Vec<_> = self.losses.iter().map(ToString::to_string).collect();
-        let verb = match self.losses.iter().any(|loss| loss.has_replacements) {
-            true => "deletes or replaces",
-            false => "deletes",
+        let verb = if self.losses.iter().any(|loss| loss.has_replacements) {
+            "deletes or replaces"
+        } else {
+            "deletes"
         };
         format!("the snapshot {verb} {}", losses.join("; "))
     }
@@ -334,7 +341,8 @@ impl Loss {
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (lost, held) = (self.lost.total(), self.held);
+        let lost = self.lost.total();
+        let held = self.held;
         let name = self.type_url.message_name();
         write!(f, "{lost} of {held} {name} ({})", self.lost.list())
     }

@@ -42,9 +42,12 @@ impl MemberKind {
         for difference in proposal
             .differences()
             .iter()
-            .filter(|it| self.is_in(&it.type_url))
+            .filter(|difference| self.is_in(&difference.type_url))
         {
-            for name in difference.upserts().flat_map(|it| self.names(it)) {
+            for name in difference
+                .upserts()
+                .flat_map(|resource| self.names(resource))
+            {
                 *balance.entry(name).or_default() -= 1;
             }
             let Some((before, _)) = &difference.before else {
@@ -55,7 +58,7 @@ impl MemberKind {
                 .map(Resource::name)
                 .chain(difference.lost());
             let replaced = replaced.filter_map(|name| before.get(name));
-            for name in replaced.flat_map(|it| self.names(it)) {
+            for name in replaced.flat_map(|resource| self.names(resource)) {
                 *balance.entry(name).or_default() += 1;
             }
         }
@@ -66,10 +69,13 @@ impl MemberKind {
 
     /// The number of members in each published resource.
     pub(crate) fn published<G>(self, proposal: &Proposal<'_, G>) -> impl Iterator<Item = usize> {
-        let sets = proposal.previous().into_iter().flat_map(|it| it.sets());
+        let sets = proposal
+            .previous()
+            .into_iter()
+            .flat_map(|snapshot| snapshot.sets());
         let sets = sets.filter(move |(url, _)| self.is_in(url));
         sets.flat_map(|(_, set)| set.iter())
-            .map(move |it| self.names(it).len())
+            .map(move |resource| self.names(resource).len())
     }
 
     fn is_in(self, url: &TypeUrl) -> bool {

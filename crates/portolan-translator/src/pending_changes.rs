@@ -170,7 +170,8 @@ impl<G: GroupKey, D> PendingChanges<G, D> {
 
     fn drop_details(&mut self) {
         for (groups, detail) in self.details.drain(..) {
-            let (lane, revision) = (detail.lane, detail.revision);
+            let lane = detail.lane;
+            let revision = detail.revision;
             match groups {
                 None => self.all_groups.note_without_detail(lane, revision),
                 Some(groups) => {

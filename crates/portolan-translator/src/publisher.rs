@@ -130,7 +130,8 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         if self.inbox.is_closed() {
             return Err(Closed);
         }
-        let (mut replaced, mut revision) = (None, Revision::NONE);
+        let mut replaced = None;
+        let mut revision = Revision::NONE;
         self.inbox.send_modify(|inbox| {
             revision = inbox.next_revision();
             inbox.changes().add(change, revision, self.max_details);
@@ -271,7 +272,9 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
             let publishing = match self.reports.publication(group, revision) {
                 Some(published) => {
                     // Nodes may have ACKed the model before a rollback took it away.
-                    let later = self.stages().and_then(|it| it.writer.withheld_until(group));
+                    let later = self
+                        .stages()
+                        .and_then(|stages| stages.writer.withheld_until(group));
                     let generation = later.map_or(published, |later| later.max(published));
                     wait.set_target(group, generation);
                     Publishing::Published(generation)

@@ -242,9 +242,10 @@ impl<G: GroupKey> Reports<G> {
     /// An error if any group [failed](Self::failed).
     pub(crate) fn into_result(self) -> Result<Self, PublishError<G>> {
         let failed = self.failed().next().is_some();
-        match failed {
-            false => Ok(self),
-            true => Err(PublishError::NotPublished(self)),
+        if failed {
+            Err(PublishError::NotPublished(self))
+        } else {
+            Ok(self)
         }
     }
 

@@ -43,13 +43,16 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: 'static> Publisher<M, G, D> {
         model: impl Into<Arc<M>>,
         groups: impl IntoIterator<Item = G>,
     ) -> Result<Reports<G>, PublishError<G>> {
-        let (stages, model) = (self.stages().ok_or(Closed)?, model.into());
+        let stages = self.stages().ok_or(Closed)?;
+        let model = model.into();
         let groups: Vec<_> = groups.into_iter().collect();
-        let (mut reports, mut hangs) = (BTreeMap::new(), false);
+        let mut reports = BTreeMap::new();
+        let mut hangs = false;
         for group in groups {
-            let report = match hangs {
-                true => PublishReport::new(Revision::NONE, Outcome::NotTried),
-                false => try_group(&stages, &model, &group).await,
+            let report = if hangs {
+                PublishReport::new(Revision::NONE, Outcome::NotTried)
+            } else {
+                try_group(&stages, &model, &group).await
             };
             hangs |= matches!(report.outcome, Outcome::TimedOut { .. });
             reports.insert(group, Arc::new(report));
@@ -63,9 +66,12 @@ async fn try_group<M: Send + Sync + 'static, G: GroupKey, D: 'static>(
     model: &Arc<M>,
     group: &G,
 ) -> PublishReport {
-    let (began, deadline) = (Instant::now(), stages.deadline);
+    let began = Instant::now();
+    let deadline = stages.deadline;
     let progress = Arc::new(TranslationProgress::default());
-    let (stages, model, group) = (Arc::clone(stages), Arc::clone(model), group.clone());
+    let stages = Arc::clone(stages);
+    let model = Arc::clone(model);
+    let group = group.clone();
     let watched = Arc::clone(&progress);
     let run = move || catch_panic(|| stages.dry_run(&model, &group, &watched));
     let ended = timeout(deadline, spawn_blocking(run)).await;

@@ -60,7 +60,9 @@ impl Sources {
             .collect();
         let mut external = Vec::new();
         for (url, (role, at)) in self.routes {
-            external.extend((role == Role::Alone).then(|| url.clone()));
+            if role == Role::Alone {
+                external.push(url.clone());
+            }
             let before = (role == Role::AfterTranslator).then_some(first);
             mux.route(url, before.into_iter().chain([parts[at]]));
         }

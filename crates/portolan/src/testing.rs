@@ -146,7 +146,8 @@ impl Translation {
 }
 
 fn decode<R: TypedResource + Default>(resource: &Resource) -> Result<R, BoxError> {
-    let (kind, name) = (resource.type_url().message_name(), resource.name());
+    let kind = resource.type_url().message_name();
+    let name = resource.name();
     R::decode(resource.body()).map_err(|error| format!("{kind} {name:?}: {error}").into())
 }
 
@@ -155,7 +156,8 @@ fn describe(resource: &Resource) -> Value {
     if let Some(failure) = resource.failure() {
         return json!({ "@error": failure.to_string() });
     }
-    let (url, body) = (resource.type_url(), resource.body());
+    let url = resource.type_url();
+    let body = resource.body();
     let Value::Object(mut fields) = Printer::new().json(url.as_str(), &body) else {
         return json!({ "@version": resource.version().as_str() });
     };

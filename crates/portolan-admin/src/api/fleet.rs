@@ -57,7 +57,7 @@ impl NodeCounts {
         match state {
             NodeState::Latest => {
                 self.latest += 1;
-                match assigned.map(|it| it.role) {
+                match assigned.map(|placement| placement.role) {
                     Some(NodeRole::Canary) => self.canaries += 1,
                     Some(_) => self.earlier += 1,
                     None => {}

@@ -45,11 +45,12 @@ impl Access {
             .split(';')
             .next()
             .unwrap_or_default();
-        match media_type.trim().eq_ignore_ascii_case("application/json") {
-            true => Ok(()),
-            false => Err(Problem::invalid(
+        if media_type.trim().eq_ignore_ascii_case("application/json") {
+            Ok(())
+        } else {
+            Err(Problem::invalid(
                 "the content type must be application/json",
-            )),
+            ))
         }
     }
 

@@ -78,7 +78,8 @@ impl Desk {
         let confirm = confirm.ok_or_else(|| {
             Problem::unsupported("the commands of this control plane have no publisher")
         })?;
-        let (mut deletions, mut groups) = (Vec::new(), Vec::new());
+        let mut deletions = Vec::new();
+        let mut groups = Vec::new();
         for problem in self
             .fleet
             .origins

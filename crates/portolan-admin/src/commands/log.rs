@@ -29,7 +29,9 @@ impl Log {
         peer: &Peer,
         result: &Result<CommandReport, Problem>,
     ) {
-        let (command, client, succeeded) = (command.name(), client(peer), result.is_ok());
+        let command = command.name();
+        let client = client(peer);
+        let succeeded = result.is_ok();
         let result = LogLimit::cut(match result {
             Ok(report) => &report.summary,
             Err(problem) => problem.text(),
@@ -65,8 +67,11 @@ impl Log {
         let line = limit.next_line(self.start.elapsed());
         drop(limit);
         if let Some(suppressed) = line {
-            let (command, client) = (LogLimit::cut(command), client(peer));
-            let (command, client, reason) = (command.as_str(), client.as_deref(), problem.text());
+            let command = LogLimit::cut(command);
+            let client = client(peer);
+            let command = command.as_str();
+            let client = client.as_deref();
+            let reason = problem.text();
             tracing::warn!(command, client, reason, suppressed, "command denied");
         }
     }

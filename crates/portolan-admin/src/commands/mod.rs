@@ -161,9 +161,10 @@ impl Desk {
     ) -> Result<CommandReport, Problem> {
         let blocking = self.histories.blocking.clone();
         let expected = arguments.expect.clone();
-        let unread = match arguments.read_source {
-            true => self.read_source().await,
-            false => None,
+        let unread = if arguments.read_source {
+            self.read_source().await
+        } else {
+            None
         };
         let mut plan = blocking.run(move || self.plan(command, &arguments)).await?;
         plan.report.warnings.extend(unread);

@@ -62,12 +62,14 @@ impl Desk {
     pub(super) fn only_this_replica(&self) -> Option<String> {
         let others = self.fleet.others(Scope::Fleet);
         let names: Vec<_> = others.iter().map(|replica| replica.name()).collect();
-        (!names.is_empty()).then(|| {
-            format!(
-                "this command acts on one replica; repeat it on {}",
-                names.join(", ")
-            )
-        })
+        if names.is_empty() {
+            return None;
+        }
+
+        Some(format!(
+            "this command acts on one replica; repeat it on {}",
+            names.join(", ")
+        ))
     }
 }
 
@@ -78,7 +80,8 @@ impl Plan {
         let Some(expected) = expected.filter(|expected| Some(*expected) != found) else {
             return Ok(());
         };
-        let (found, expected) = (found.unwrap_or("none"), LogLimit::cut(expected));
+        let found = found.unwrap_or("none");
+        let expected = LogLimit::cut(expected);
         let text = format!(
             "nothing happened, because the id of the model, rollout, quarantine or deletion is now {found}, and not {expected:?}; look at the new one first"
         );

@@ -149,11 +149,12 @@ impl Signature {
     pub(super) fn new(verified: Option<String>, arguments: &Arguments) -> Result<Self, Problem> {
         let checked = |field: &str, text: &Option<String>, max: usize| {
             let text = text.as_deref().unwrap_or_default().trim();
-            match (1..=max).contains(&text.chars().count()) {
-                true => Ok(text.to_owned()),
-                false => Err(Problem::invalid(format!(
+            if (1..=max).contains(&text.chars().count()) {
+                Ok(text.to_owned())
+            } else {
+                Err(Problem::invalid(format!(
                     "the {field} must have 1 to {max} characters"
-                ))),
+                )))
             }
         };
         Ok(Self {

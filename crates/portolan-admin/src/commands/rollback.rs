@@ -17,14 +17,14 @@ impl Desk {
         let Some(group) = arguments.group.clone() else {
             return self.plan_rollback_of_fleet(arguments);
         };
-        let (steering, history) = (self.steering()?, self.histories.of(&group)?);
+        let steering = self.steering()?;
+        let history = self.histories.of(&group)?;
         let named = history.find(arguments.to.as_deref().unwrap_or("previous"))?;
         let stand_in = named.as_nodes_had_it();
-        let (target, name) = (
-            stand_in.as_ref().unwrap_or(named),
-            arguments.describe_target(),
-        );
-        let (to, title) = (target.json.id, title(named, target));
+        let target = stand_in.as_ref().unwrap_or(named);
+        let name = arguments.describe_target();
+        let to = target.json.id;
+        let title = title(named, target);
         let status = steering
             .status(&group)
             .ok_or_else(|| Problem::unknown_group(&group))?;
@@ -171,26 +171,32 @@ impl Desk {
 }
 
 fn title(named: &Entry, sent: &Entry) -> String {
-    match named.json.id == sent.json.id {
-        true => named.title(),
-        false => format!(
+    if named.json.id == sent.json.id {
+        named.title()
+    } else {
+        format!(
             "{}, which is {} without the changes that were quarantined",
             sent.json.id,
             named.title()
-        ),
+        )
     }
 }
 
 fn not_previewed(history: &History, from: ConfigId, to: ConfigId) -> Option<String> {
     let streams = history.streams_without(&[from, to]);
-    (streams > 0).then(|| {
-        format!("streams that have another configuration than this preview shows, and get {to} too: {streams}")
-    })
+    if streams > 0 {
+        Some(format!(
+            "streams that have another configuration than this preview shows, and get {to} too: {streams}"
+        ))
+    } else {
+        None
+    }
 }
 
 /// The reason why a target may not work on all nodes.
 fn doubt(target: &Entry, streams_with_it: usize) -> Option<String> {
-    let (to, reception) = (target.json.id, target.reception?);
+    let to = target.json.id;
+    let reception = target.reception?;
     match (reception.has_ack, reception.has_nack) {
         (_, true) => Some(format!("nodes have NACKed {to}")),
         (false, _) if streams_with_it == 0 => {

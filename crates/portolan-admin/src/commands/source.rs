@@ -21,12 +21,18 @@ impl Desk {
         if let Some(status) = &self.fleet.origins.publishing {
             is_late |= timeout(MAX_READ, status.sources_read()).await.is_err();
         }
-        if let Some(publisher) = self.commands.as_ref().and_then(|it| it.confirm.as_ref()) {
+        if let Some(publisher) = self
+            .commands
+            .as_ref()
+            .and_then(|commands| commands.confirm.as_ref())
+        {
             is_late |= timeout(MAX_TRANSLATION, publisher.flush()).await.is_err();
         }
-        is_late.then(|| {
-            "the source was not read in time, so its last changes may be missing".to_owned()
-        })
+        if !is_late {
+            return None;
+        }
+
+        Some("the source was not read in time, so its last changes may be missing".to_owned())
     }
 
     /// Refuses a command if the model of one of its groups is older than the source. Otherwise returns the warnings.
@@ -52,16 +58,24 @@ impl Desk {
         let outdated = groups.iter().find_map(|group| {
             let name = &group.name;
             if let Some(gap) = gaps.iter().find(|gap| gap.concerns(name)) {
-                let (title, reason) = (gap.kind.advice().0, &gap.reason);
+                let title = gap.kind.advice().0;
+                let reason = &gap.reason;
                 return Some(format!(
                     "group {name:?} lacks the last change of the source. {title}: {reason}"
                 ));
             }
             // The loop does not translate a group without nodes. With --all, such a group must not block the others.
-            let is_awaited = group.holds.iter().any(|it| it.cause == HoldCause::Restored);
-            (group.is_restored && !is_awaited && !arguments.all).then(|| {
-                format!("group {name:?} has no nodes, so its model may be older than the source")
-            })
+            let is_awaited = group
+                .holds
+                .iter()
+                .any(|hold| hold.cause == HoldCause::Restored);
+            if group.is_restored && !is_awaited && !arguments.all {
+                Some(format!(
+                    "group {name:?} has no nodes, so its model may be older than the source"
+                ))
+            } else {
+                None
+            }
         });
         match outdated {
             Some(reason) if arguments.read_source && !arguments.force => {

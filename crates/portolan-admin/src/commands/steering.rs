@@ -65,19 +65,22 @@ impl Desk {
                 .filter_map(|status| Some(status.rollout.as_ref()?.to))
         };
         plan.report.expect = fingerprint(targets());
-        let warning = match completes {
-            true => "the remaining steps and their checks are skipped",
-            false => {
-                "the change stays in the source, so the next commit brings it back; `portolan rollback` lasts until you release it"
-            }
+        let warning = if completes {
+            "the remaining steps and their checks are skipped"
+        } else {
+            "the change stays in the source, so the next commit brings it back; `portolan rollback` lasts until you release it"
         };
         plan.report.warnings.push(warning.to_owned());
         if let ([status], Some(target)) = (&statuses[..], targets().next()) {
             let history = self.histories.of(&status.name)?;
-            let (base, target) = (history.served(), history.find(&target.to_string()).ok());
-            plan.report.diff = target.map(|target| match completes {
-                true => base.preview_to(target),
-                false => target.preview_to(base),
+            let base = history.served();
+            let target = history.find(&target.to_string()).ok();
+            plan.report.diff = target.map(|target| {
+                if completes {
+                    base.preview_to(target)
+                } else {
+                    target.preview_to(base)
+                }
             });
             let sent = target.filter(|_| completes);
             plan.report.warnings.extend(sent.and_then(withheld));
@@ -95,25 +98,33 @@ impl Desk {
         );
         let (mut plan, statuses) =
             self.plan_each(Command::ReleaseQuarantine, arguments, summary)?;
-        let (mut sent, mut warnings) = (Vec::new(), Vec::new());
+        let mut sent = Vec::new();
+        let mut warnings = Vec::new();
         for status in &statuses {
             let history = self.histories.of(&status.name)?;
             // The command sends the parts of the configurations that the nodes have, and these need not be the model.
-            let ids = [Some(status.served), status.rollout.as_ref().map(|it| it.to)];
+            let ids = [
+                Some(status.served),
+                status.rollout.as_ref().map(|rollout| rollout.to),
+            ];
             let ids = ids.into_iter().flatten();
             let entries: Vec<_> = ids
                 .filter_map(|id| history.find(&id.to_string()).ok())
                 .collect();
             for part in &status.quarantine {
-                let versions = Vec::from_iter(entries.iter().map(|it| it.version_of(part)));
-                let (url, name, host) = (&part.type_url, &part.name, &part.virtual_host);
+                let versions = Vec::from_iter(entries.iter().map(|entry| entry.version_of(part)));
+                let url = &part.type_url;
+                let name = &part.name;
+                let host = &part.virtual_host;
                 sent.push(format!("{:?}", (&status.name, url, name, host, versions)));
             }
-            let mut origins = (entries.into_iter()).filter(|it| it.without_quarantined().is_some());
+            let mut origins =
+                (entries.into_iter()).filter(|entry| entry.without_quarantined().is_some());
             let origin = origins.next();
             warnings.extend(origins.next().map(|target| of_canaries(status, target)));
-            warnings.extend(origin.and_then(|it| not_from_source(status, it, history.model())));
-            if status.quarantine.iter().any(|it| it.clients.is_some()) {
+            warnings
+                .extend(origin.and_then(|entry| not_from_source(status, entry, history.model())));
+            if status.quarantine.iter().any(|held| held.clients.is_some()) {
                 warnings.push(format!(
                     "group {:?} withholds resources from some client versions only; the command sends these too, but no difference shows them",
                     status.name
@@ -143,7 +154,8 @@ impl Desk {
         arguments: &Arguments,
         summary: String,
     ) -> Result<(Plan, Vec<GroupStatus>), Problem> {
-        let (steering, is_for_all) = (self.steering()?, arguments.all);
+        let steering = self.steering()?;
+        let is_for_all = arguments.all;
         let statuses = match &arguments.group {
             Some(group) => vec![
                 steering
@@ -153,7 +165,8 @@ impl Desk {
             None => steering.statuses().collect(),
         };
         let selected = statuses.into_iter().filter_map(|status| {
-            let (name, effect) = (status.name.clone(), effect(command, &status)?);
+            let name = status.name.clone();
+            let effect = effect(command, &status)?;
             Some((status, AffectedGroup { name, effect }))
         });
         let (statuses, mut groups): (Vec<_>, Vec<_>) = selected.unzip();
@@ -184,14 +197,16 @@ impl Desk {
             .iter()
             .find(|rollout| Some(rollout.id) == shared && rollout.groups > 1);
         let warning = shared.filter(|_| !is_for_all).map(|rollout| {
-            let (groups, names) = (rollout.groups, LogLimit::cut(rollout.names.join(", ")));
+            let groups = rollout.groups;
+            let names = LogLimit::cut(rollout.names.join(", "));
             format!(
                 "{groups} groups share this rollout, and the command acts on all of them: {names}"
             )
         });
-        let outdated = match command.sends_model() {
-            true => self.check_models(arguments, &statuses)?,
-            false => Vec::new(),
+        let outdated = if command.sends_model() {
+            self.check_models(arguments, &statuses)?
+        } else {
+            Vec::new()
         };
         // The model can also change between the check of `expect` and the command.
         let sent = |status: &GroupStatus| match command {
@@ -200,12 +215,14 @@ impl Desk {
             Command::CompleteRollout => status.rollout.as_ref().map(|rollout| rollout.to),
             _ => None,
         };
-        let names = statuses.iter().map(|it| (it.name.clone(), sent(it)));
+        let names = statuses
+            .iter()
+            .map(|status| (status.name.clone(), sent(status)));
         let names: Vec<_> = names.collect();
         let action = move |signature: Signature| async move {
             let has_effect =
                 give_all(signature.sign(&steering), command, names, is_for_all).await?;
-            has_effect.then_some(()).ok_or(nothing)
+            if has_effect { Ok(()) } else { Err(nothing) }
         };
         let mut plan = self.new_plan(summary, groups, action);
         plan.report
@@ -225,14 +242,21 @@ fn withheld(sent: &Entry) -> Option<String> {
 
 /// The warning if the release of a quarantine sends the parts of another configuration than the model.
 fn not_from_source(status: &GroupStatus, origin: &Entry, model: &Entry) -> Option<String> {
-    let (group, id) = (&status.name, origin.json.id);
-    (id != status.model).then(|| {
-        let source = match model.without_quarantined() {
-            Some(_) => "the source may no longer have all of them",
-            None => "the source no longer has them, and the quarantine ends when the nodes get the source",
-        };
-        format!("group {group:?} gets the quarantined changes of the earlier configuration {id}; {source}")
-    })
+    let group = &status.name;
+    let id = origin.json.id;
+    if id == status.model {
+        return None;
+    }
+
+    let source = match model.without_quarantined() {
+        Some(_) => "the source may no longer have all of them",
+        None => {
+            "the source no longer has them, and the quarantine ends when the nodes get the source"
+        }
+    };
+    Some(format!(
+        "group {group:?} gets the quarantined changes of the earlier configuration {id}; {source}"
+    ))
 }
 
 /// The warning if the target of a rollout has quarantined changes too. A preview has only one difference.
@@ -262,19 +286,26 @@ fn effect(command: Command, status: &GroupStatus) -> Option<String> {
             let mut reasons: Vec<_> = holds.map(|hold| hold.reason.as_str()).collect();
             // The resources of one change are held for the same reason.
             reasons.dedup();
-            (!reasons.is_empty()).then(|| LogLimit::cut(reasons.join("; ")))
+            if !reasons.is_empty() {
+                Some(LogLimit::cut(reasons.join("; ")))
+            } else {
+                None
+            }
         }
         _ => {
             let rollout = status.rollout.as_ref()?;
-            let effect = match command == Command::CompleteRollout {
-                true => format!("all nodes get {}", rollout.to),
-                false => format!(
+            let effect = if command == Command::CompleteRollout {
+                format!("all nodes get {}", rollout.to)
+            } else {
+                format!(
                     "the canaries return from {} to {}",
                     rollout.to, status.served
-                ),
+                )
             };
-            let (step, steps, acked, nacked) =
-                (rollout.step, rollout.steps, rollout.acked, rollout.nacked);
+            let step = rollout.step;
+            let steps = rollout.steps;
+            let acked = rollout.acked;
+            let nacked = rollout.nacked;
             Some(format!(
                 "{effect}; now in step {step} of {steps}, {acked} ACKed, {nacked} NACKed"
             ))
@@ -296,12 +327,14 @@ fn companions(steering: &Steering, command: Command, own: &GroupStatus) -> Vec<A
     let Some(id) = shared(command, own) else {
         return Vec::new();
     };
-    let is_companion = |it: &GroupStatus| it.name != own.name && shared(command, it) == Some(id);
+    let is_companion =
+        |other: &GroupStatus| other.name != own.name && shared(command, other) == Some(id);
     let groups = steering
         .statuses()
         .filter(is_companion)
         .filter_map(|status| {
-            let (effect, name) = (effect(command, &status)?, status.name);
+            let effect = effect(command, &status)?;
+            let name = status.name;
             Some(AffectedGroup { name, effect })
         });
     groups.collect()

@@ -18,18 +18,21 @@ impl Desk {
         arguments: &Arguments,
     ) -> Result<Plan, Problem> {
         let ends_delays = command == Command::EndDelays;
-        let (xds, target) = (self.fleet.xds.clone(), arguments.describe_target());
+        let xds = self.fleet.xds.clone();
+        let target = arguments.describe_target();
         let is_meant = |node: &NodeStatus| match &arguments.node {
             Some(id) => id == node.id(),
             None => arguments.covers(group_of(node).unwrap_or_default()),
         };
-        let is_affected = |(_, ty): (&StreamStatus, &TypeStatus)| match ends_delays {
-            true => {
+        let is_affected = |(_, ty): (&StreamStatus, &TypeStatus)| {
+            if ends_delays {
                 ty.transition().delayed_updates_len() + ty.transition().delayed_removals_len() > 0
+            } else {
+                ty.is_rejecting()
             }
-            false => ty.is_rejecting(),
         };
-        let (mut ids, mut groups) = (HashSet::new(), BTreeMap::<String, usize>::new());
+        let mut ids = HashSet::new();
+        let mut groups = BTreeMap::<String, usize>::new();
         for node in xds.status().nodes() {
             if is_meant(&node) && node.types().any(is_affected) {
                 ids.insert(node.id().to_owned());
@@ -38,12 +41,13 @@ impl Desk {
                     .or_default() += 1;
             }
         }
-        let (lack, summary) = match ends_delays {
-            true => (
+        let (lack, summary) = if ends_delays {
+            (
                 "delayed update or removal",
                 "End the delays of safe transitions for",
-            ),
-            false => ("NACK", "Re-send the NACKed resources to"),
+            )
+        } else {
+            ("NACK", "Re-send the NACKed resources to")
         };
         let nothing = nothing_to_do(format!("{target} has no {lack} on this replica"));
         if ids.is_empty() {
@@ -65,24 +69,26 @@ impl Desk {
             name,
             effect: format!("nodes with a {lack}: {nodes}"),
         });
-        let (nodes, group) = (ids.len(), arguments.group.clone());
+        let nodes = ids.len();
+        let group = arguments.group.clone();
         let action = move |_| async move {
-            let streams = match ends_delays {
+            let streams = if ends_delays {
                 // Clients choose their ids, so a stream of another group can have the same one.
-                true => xds.end_delays(|stream| {
+                xds.end_delays(|stream| {
                     stream.node().is_some_and(|node| ids.contains(node.id()))
                         && (group.is_none() || stream.group() == group.as_deref())
-                }),
-                false => xds.resend_nacked(|node| ids.contains(node.id())),
+                })
+            } else {
+                xds.resend_nacked(|node| ids.contains(node.id()))
             };
             if streams == 0 { Err(nothing) } else { Ok(()) }
         };
         let mut plan = self.new_plan(format!("{summary} {target}"), groups.collect(), action);
         plan.report.nodes = nodes;
         let risk = "requests can fail, because routes no longer wait for their clusters";
-        plan.report
-            .warnings
-            .extend(ends_delays.then(|| risk.to_owned()));
+        if ends_delays {
+            plan.report.warnings.push(risk.to_owned());
+        }
         plan.report.warnings.extend(self.only_this_replica());
         Ok(plan)
     }

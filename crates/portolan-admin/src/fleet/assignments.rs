@@ -31,9 +31,10 @@ impl<'a> Assignments<'a> {
             };
             let assignment = |configuration, step| AssignmentJson {
                 configuration,
-                role: match Some(configuration) == placement.canaries {
-                    true => NodeRole::Canary,
-                    false => others,
+                role: if Some(configuration) == placement.canaries {
+                    NodeRole::Canary
+                } else {
+                    others
                 },
                 step,
             };

@@ -144,7 +144,8 @@ impl<'a> NodeDescription<'a> {
         let node = status.node();
         let groups = status.streams().iter().rev();
         let mut groups = groups.filter_map(|stream| stream.info().group());
-        let (name, version) = (node.user_agent_name(), node.user_agent_version());
+        let name = node.user_agent_name();
+        let version = node.user_agent_version();
         let separator = if name.is_empty() || version.is_empty() {
             ""
         } else {

@@ -222,15 +222,20 @@ fn encode(fleet: &FleetJson, nodes: &[&ListedNode], assignments: &Assignments<'_
 
 /// The gap of a fleet that had nodes, and has had none for a while.
 fn lost_nodes(fleet: &Fleet, nodes: &[&ListedNode], now: SystemTime) -> Option<Gap> {
-    if nodes.iter().any(|it| it.state != NodeState::Disconnected) {
+    if nodes
+        .iter()
+        .any(|node| node.state != NodeState::Disconnected)
+    {
         return None;
     }
     // The list forgets a node after some minutes, but the fleet is still without it.
     let ended = fleet.xds.status().all_ended_streams();
-    let ended = ended.iter().filter(|it| it.group().is_some());
-    let elsewhere = nodes.iter().filter(|it| it.replica.is_some());
-    let ends = ended.map(|it| (it.ended(), it.node()));
-    let last = ends.chain(elsewhere.map(|it| (it.since, &*it.id))).max();
+    let ended = ended.iter().filter(|stream| stream.group().is_some());
+    let elsewhere = nodes.iter().filter(|node| node.replica.is_some());
+    let ends = ended.map(|stream| (stream.ended(), stream.node()));
+    let last = ends
+        .chain(elsewhere.map(|node| (node.since, &*node.id)))
+        .max();
     let (since, reason) = match last {
         Some((since, node)) => (since, format!("the last one was {node:?}")),
         None => {
@@ -242,5 +247,9 @@ fn lost_nodes(fleet: &Fleet, nodes: &[&ListedNode], now: SystemTime) -> Option<G
             )
         }
     };
-    (age(since, now) > PATIENCE).then(|| Gap::new(GapKind::NoNodes, "no_nodes", &reason, since))
+    if age(since, now) > PATIENCE {
+        Some(Gap::new(GapKind::NoNodes, "no_nodes", &reason, since))
+    } else {
+        None
+    }
 }

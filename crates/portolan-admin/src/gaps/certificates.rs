@@ -21,13 +21,17 @@ impl Certificates {
         let own = origins.xds.own_certificates();
         let own = own.iter().filter_map(|chain| Lifetime::of_chain(chain));
         let subject = || "the certificate of the control plane".to_owned();
-        let mut gaps: Vec<_> = own.filter_map(|it| gap(it, now, subject)).collect();
-        let (known, mut seen) = (lock(&self.0).clone(), HashMap::new());
+        let mut gaps: Vec<_> = own
+            .filter_map(|certificate| gap(certificate, now, subject))
+            .collect();
+        let known = lock(&self.0).clone();
+        let mut seen = HashMap::new();
         for (group, set) in origins.groups.iter().flat_map(|store| store.secrets()) {
             let read = || {
                 let secrets = set.iter();
-                let lifetimes = secrets
-                    .filter_map(|it| Some((it.name().to_string(), Lifetime::of_secret(it)?)));
+                let lifetimes = secrets.filter_map(|secret| {
+                    Some((secret.name().to_string(), Lifetime::of_secret(secret)?))
+                });
                 lifetimes.collect()
             };
             let lifetimes = seen

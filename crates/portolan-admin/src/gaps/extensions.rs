@@ -32,18 +32,19 @@ impl ExtensionGaps {
             return Vec::new();
         };
         let snapshots: HashMap<_, _> = store.snapshots().into_iter().collect();
-        let (known, mut seen) = (lock(&self.0).clone(), HashMap::new());
+        let known = lock(&self.0).clone();
+        let mut seen = HashMap::new();
         let mut gaps = Vec::new();
         for cohort in &cohorts {
             let snapshot = snapshots.get(&*cohort.group);
-            let sets = snapshot.iter().flat_map(|it| it.sets());
+            let sets = snapshot.iter().flat_map(|snapshot| snapshot.sets());
             for (url, set) in sets.filter(|(url, _)| !WITHOUT_EXTENSIONS.contains(url)) {
                 let key = (set.id(), cohort.types.id());
                 let search = || search(set, &cohort.types);
                 let lacks = seen
                     .entry(key)
                     .or_insert_with(|| known.get(&key).cloned().unwrap_or_else(search));
-                gaps.extend(lacks.iter().map(|it| gap(origins, cohort, url, it)));
+                gaps.extend(lacks.iter().map(|lack| gap(origins, cohort, url, lack)));
             }
         }
         *lock(&self.0) = seen;
@@ -56,7 +57,7 @@ impl ExtensionGaps {
             let times: HashMap<_, _> = times.collect();
             for gap in &mut gaps {
                 let published = gap.group.as_deref().and_then(|group| times.get(group));
-                gap.since = published.map_or(gap.since, |it| gap.since.max(*it));
+                gap.since = published.map_or(gap.since, |published| gap.since.max(*published));
             }
         }
         gaps
@@ -81,15 +82,19 @@ fn gap(
     (extension, resource): &(String, Name),
 ) -> Gap {
     let status = origins.xds.status().node(&cohort.first_node);
-    let version = status.as_ref().map(|it| it.node().user_agent_version());
-    let version = version.filter(|it| !it.is_empty());
-    let version = version.map_or_else(String::new, |it| format!(" (version {it})"));
+    let version = status
+        .as_ref()
+        .map(|status| status.node().user_agent_version());
+    let version = version.filter(|version| !version.is_empty());
+    let version = version.map_or_else(String::new, |version| format!(" (version {version})"));
     let lack = match cohort.nodes - 1 {
         0 => "lacks".to_owned(),
         1 => "and 1 more node lack".to_owned(),
         more => format!("and {more} more nodes lack"),
     };
-    let (node, kind, resource) = (&cohort.first_node, type_name(url), resource.as_str());
+    let node = &cohort.first_node;
+    let kind = type_name(url);
+    let resource = resource.as_str();
     let reason = format!("{node:?}{version} {lack} {extension}, which {kind} {resource:?} uses");
     let kind = GapKind::MissingExtension;
     Gap::new(kind, "missing_extension", &reason, cohort.since).in_group(&cohort.group)

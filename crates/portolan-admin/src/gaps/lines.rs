@@ -48,7 +48,7 @@ fn line(first: &Gap) -> ProblemJson {
         reason: first.reason.clone(),
         other_reasons: Vec::new(),
         since: first.since,
-        deletion: first.remedy.as_ref().and_then(|it| it.id.clone()),
+        deletion: first.remedy.as_ref().and_then(|remedy| remedy.id.clone()),
         frozen: None,
         withheld: Vec::new(),
         withheld_count: 0,
@@ -61,14 +61,18 @@ fn line(first: &Gap) -> ProblemJson {
 fn add(line: &mut ProblemJson, gap: &Gap) {
     line.frozen = line.frozen.max(gap.frozen);
     let reasons = &mut line.other_reasons;
-    let is_known = line.reason == gap.reason || reasons.iter().any(|it| it.reason == gap.reason);
+    let is_known =
+        line.reason == gap.reason || reasons.iter().any(|known| known.reason == gap.reason);
     if !is_known && reasons.len() < MAX_REASONS {
         reasons.push(NamedReason {
             name: gap.group.clone().unwrap_or_default(),
             reason: gap.reason.clone(),
         });
     }
-    let remedy = gap.remedy.as_ref().filter(|it| !line.commands.contains(it));
+    let remedy = gap
+        .remedy
+        .as_ref()
+        .filter(|remedy| !line.commands.contains(remedy));
     line.commands.extend(remedy.cloned());
     line.commands.truncate(MAX_COMMANDS);
     line.withheld_count += gap.withheld.1;

@@ -77,7 +77,8 @@ impl Gap {
     }
 
     fn of_problem(problem: &Problem) -> Vec<Self> {
-        let (cause, name) = (problem.cause, &*problem.name);
+        let cause = problem.cause;
+        let name = &*problem.name;
         let kind = GapKind::of_problem(cause);
         let mut gap = Self::new(kind, cause.name(), &problem.reason, problem.since);
         let is_local = matches!(cause, Cause::Repaired | Cause::PartOmitted);
@@ -103,7 +104,10 @@ impl Gap {
                 frozen: None,
                 ..gap
             }],
-            Some(groups) => groups.iter().map(|it| gap.clone().in_group(it)).collect(),
+            Some(groups) => groups
+                .iter()
+                .map(|group| gap.clone().in_group(group))
+                .collect(),
         }
     }
 
@@ -161,10 +165,13 @@ impl Origins {
     /// The gaps of this replica, ordered by kind, and then oldest first. The time grows with the groups.
     pub(crate) fn gaps(&self) -> Vec<Gap> {
         let problems = self.publishing.iter().flat_map(PublishStatus::problems);
-        let mut gaps: Vec<_> = problems.flat_map(|it| Gap::of_problem(&it)).collect();
+        let mut gaps: Vec<_> = problems
+            .flat_map(|problem| Gap::of_problem(&problem))
+            .collect();
         // An invalid folder freezes nothing if no group of its name is served.
-        let is_unserved =
-            |name: &str| (self.groups.as_ref()).is_some_and(|it| it.publications(name).is_none());
+        let is_unserved = |name: &str| {
+            (self.groups.as_ref()).is_some_and(|groups| groups.publications(name).is_none())
+        };
         for gap in gaps.iter_mut().filter(|gap| gap.source.is_some()) {
             gap.frozen = gap
                 .frozen

@@ -107,7 +107,8 @@ fn replaced_chains(mut old: Listener, mut new: Listener) -> Option<Vec<String>> 
             listener.default_filter_chain.take(),
         )
     };
-    let ((old_chains, old_default), (new_chains, new_default)) = (split(&mut old), split(&mut new));
+    let (old_chains, old_default) = split(&mut old);
+    let (new_chains, new_default) = split(&mut new);
     let keeps_framing = uses_proxy_protocol(&old_chains) == uses_proxy_protocol(&new_chains);
     if new_chains.is_empty()
         || old.fcds_config.is_some()
@@ -117,9 +118,12 @@ fn replaced_chains(mut old: Listener, mut new: Listener) -> Option<Vec<String>> 
         return None;
     }
     let kept: HashSet<_> = new_chains.iter().map(FilterChain::encode_to_vec).collect();
-    let title = |chain: &FilterChain, place: String| match chain.name.is_empty() {
-        true => place,
-        false => chain.name.clone(),
+    let title = |chain: &FilterChain, place: String| {
+        if chain.name.is_empty() {
+            place
+        } else {
+            chain.name.clone()
+        }
     };
     let replaced = old_chains.iter().enumerate();
     let replaced = replaced.filter(|(_, chain)| !kept.contains(&chain.encode_to_vec()));

@@ -28,12 +28,13 @@ pub(super) async fn get(
     let blocking = histories.blocking.clone();
     let read = move || {
         let request = request(&uri).map_err(|error| Problem::invalid(error.to_string()))?;
-        let (history, chosen) = (histories.of(&name)?, Query::of(&uri).get("configuration"));
+        let history = histories.of(&name)?;
+        let chosen = Query::of(&uri).get("configuration");
         let entry = history.find(chosen.as_deref().unwrap_or("served"))?;
         let is_divided = history
             .entries
             .iter()
-            .any(|it| it.json.on_canaries || it.json.overtaken);
+            .any(|entry| entry.json.on_canaries || entry.json.overtaken);
         let caveat = match chosen {
             None if is_divided => Some("a rollout gives some nodes another configuration"),
             _ if entry.json.omitted > 0 => Some("the stored configuration lacks some resources"),
@@ -47,7 +48,7 @@ pub(super) async fn get(
         let current = publications
             .as_ref()
             .and_then(|all| all.last())
-            .map(|it| it.snapshot());
+            .map(|newest| newest.snapshot());
         let current = current.unwrap_or_else(|| &history.model().snapshot);
         let mut snapshot = entry.snapshot.edit();
         if let Some(endpoints) = current.set(&ENDPOINT) {

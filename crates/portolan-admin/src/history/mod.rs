@@ -78,9 +78,10 @@ impl Histories {
             steered: steered.is_some(),
             entries: steered.unwrap_or_else(|| Entry::all_published(group, &published)),
         };
-        match history.entries.is_empty() {
-            true => Err(Problem::unknown_group(group)),
-            false => Ok(history),
+        if history.entries.is_empty() {
+            Err(Problem::unknown_group(group))
+        } else {
+            Ok(history)
         }
     }
 }
@@ -131,7 +132,8 @@ impl History {
             entry.json.label.as_deref() == Some(name)
                 || (name.len() >= MIN_PREFIX && entry.json.id.to_string().starts_with(name))
         };
-        let (name, group) = (portolan_core::LogLimit::cut(name), &self.name);
+        let name = portolan_core::LogLimit::cut(name);
+        let group = &self.name;
         match self.entries.iter().filter(is_meant).collect::<Vec<_>>()[..] {
             [entry] => Ok(entry),
             [] => Err(Problem::not_found(format!(
@@ -162,10 +164,15 @@ impl History {
         let older = &self.entries[1..];
         let served = older.iter().find(|entry| entry.json.served);
         // A node that NACKs all recent configurations must not send the group back to the time before them.
-        let is_nack_lasting = self.model().reception.is_some_and(|it| it.has_nack);
+        let is_nack_lasting = self
+            .model()
+            .reception
+            .is_some_and(|reception| reception.has_nack);
         // For the nodes, the removal of a quarantined change from the source changes nothing.
         let is_same = |entry: &Entry| entry.stand_in() == Some(self.model().json.id);
-        let candidates = older.iter().filter(|it| !it.json.denied && !is_same(it));
+        let candidates = older
+            .iter()
+            .filter(|entry| !entry.json.denied && !is_same(entry));
         let ranked = candidates.filter_map(|entry| {
             let Some(reception) = entry.reception else {
                 return Some(((false, false, 0), entry));
@@ -200,12 +207,16 @@ impl Entry {
         status: &GroupStatus,
         published: &[PastPublication],
     ) -> Vec<Self> {
-        let (receptions, rollout) = (steering.receptions(&status.name), status.rollout.as_ref());
+        let receptions = steering.receptions(&status.name);
+        let rollout = status.rollout.as_ref();
         let entries = status.history.iter().filter_map(|config| {
             let mut published = published.iter().rev();
             let publication =
                 published.find(|past| steering.config_id(past.snapshot()) == config.id);
-            let reception = receptions.iter().find(|it| it.id == config.id).copied();
+            let reception = receptions
+                .iter()
+                .find(|reception| reception.id == config.id)
+                .copied();
             let json = ConfigurationJson {
                 id: config.id,
                 since: config.since,
@@ -213,13 +224,15 @@ impl Entry {
                 publication: publication.map(|past| past.generation().get()),
                 model: config.id == status.model,
                 served: config.id == status.served,
-                on_canaries: rollout.is_some_and(|it| it.to == config.id),
-                overtaken: rollout.is_some_and(|it| it.overtaken.contains(&config.id)),
+                on_canaries: rollout.is_some_and(|rollout| rollout.to == config.id),
+                overtaken: rollout.is_some_and(|rollout| rollout.overtaken.contains(&config.id)),
                 denied: config.is_denied,
-                reached: reception.map(|it| match (it.has_ack, it.periods_ago) {
-                    (false, _) => Reach::None,
-                    (true, Some(_)) if !it.has_nack => Reach::All,
-                    (true, _) => Reach::Some,
+                reached: reception.map(|reception| {
+                    match (reception.has_ack, reception.periods_ago) {
+                        (false, _) => Reach::None,
+                        (true, Some(_)) if !reception.has_nack => Reach::All,
+                        (true, _) => Reach::Some,
+                    }
                 }),
                 omitted: config.omitted,
                 changes: None,
@@ -239,7 +252,8 @@ impl Entry {
     fn all_published(group: &str, published: &[PastPublication]) -> Vec<Self> {
         let mut entries = Vec::<Self>::new();
         for (age, past) in published.iter().rev().enumerate() {
-            let (id, label) = (ConfigId::of(past.snapshot()), label(past.snapshot()));
+            let id = ConfigId::of(past.snapshot());
+            let label = label(past.snapshot());
             if let Some(later) = entries.iter_mut().find(|entry| entry.json.id == id) {
                 later.json.label = label.or_else(|| later.json.label.take());
                 continue;
@@ -275,7 +289,8 @@ impl Entry {
 
     /// The configuration that a rollback to this entry sends, if the nodes had it without quarantined parts.
     pub(crate) fn as_nodes_had_it(&self) -> Option<Self> {
-        let (id, steering) = (self.stand_in()?, self.steering.clone()?);
+        let id = self.stand_in()?;
+        let steering = self.steering.clone()?;
         Some(Self {
             json: ConfigurationJson {
                 id,
@@ -320,9 +335,10 @@ impl Entry {
 
     /// The change for the nodes. A command sends no quarantined change, and changes no other type.
     pub(crate) fn preview_to(&self, to: &Self) -> DifferenceJson {
-        let [old, new] = [self, to].map(|it| {
-            it.without_quarantined()
-                .unwrap_or_else(|| it.snapshot.clone())
+        let [old, new] = [self, to].map(|entry| {
+            entry
+                .without_quarantined()
+                .unwrap_or_else(|| entry.snapshot.clone())
         });
         DifferenceJson {
             also_changed: None,
@@ -331,7 +347,7 @@ impl Entry {
     }
 
     fn difference(&self, [old, new]: [&Snapshot; 2], to: &Self) -> DifferenceJson {
-        let [from, to] = [self, to].map(|it| DifferenceEnd::Configuration(it.json.id));
+        let [from, to] = [self, to].map(|entry| DifferenceEnd::Configuration(entry.json.id));
         let types = Types::Configuration(self.steering.as_ref());
         DifferenceJson::between([(from, old), (to, new)], types)
     }
@@ -382,7 +398,8 @@ async fn diff(
 ) -> Result<Json<DifferenceJson>, Problem> {
     let blocking = histories.blocking.clone();
     let read = move || {
-        let (history, query) = (histories.of(&name)?, Query::of(&uri));
+        let history = histories.of(&name)?;
+        let query = Query::of(&uri);
         let from = history.find(query.get("from").as_deref().unwrap_or("previous"))?;
         let to = history.find(query.get("to").as_deref().unwrap_or("model"))?;
         Ok(Json(match query.get("as_sent") {

@@ -64,11 +64,16 @@ pub(super) fn describe_updates(
         names.sort_unstable();
         let more = names.len().checked_sub(1)?.saturating_sub(MAX_NAMES - 1);
         let mut text = describe(url, names.into_iter().take(MAX_NAMES));
-        text.extend((more > 0).then(|| format!(" and {more} more")));
+        if more > 0 {
+            text.push_str(&format!(" and {more} more"));
+        }
         Some(text)
     });
     let texts: Vec<_> = texts.collect();
-    (!texts.is_empty()).then(|| LogLimit::cut(texts.join("; ")))
+    if texts.is_empty() {
+        return None;
+    }
+    Some(LogLimit::cut(texts.join("; ")))
 }
 
 fn describe<'a>(url: &TypeUrl, names: impl Iterator<Item = &'a str>) -> String {

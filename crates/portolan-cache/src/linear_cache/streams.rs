@@ -188,9 +188,10 @@ impl Streams {
         let mut state = self.state();
         let last = state.head.last();
         let is_behind = state.seats.get(&view).is_some_and(|seat| seat.seen < last);
-        let waker = match is_behind && state.head.publication().is_some() {
-            true => state.remove_sleeper(view),
-            false => None,
+        let waker = if is_behind && state.head.publication().is_some() {
+            state.remove_sleeper(view)
+        } else {
+            None
         };
         drop(state);
         if let Some(waker) = waker {
@@ -275,9 +276,10 @@ impl State {
                 Kind::Watching if self.watched.has_queued() => {
                     let (view, changed) = self.watched.visit()?;
                     let seat = self.seats.get(&view)?;
-                    return match seat.seen < changed {
-                        true => self.narrow.remove((seat.seen, view)),
-                        false => None,
+                    return if seat.seen < changed {
+                        self.narrow.remove((seat.seen, view))
+                    } else {
+                        None
                     };
                 }
                 _ => {}
@@ -289,7 +291,8 @@ impl State {
     /// Removes a stream from the ones to wake, unless it was already woken since it last loaded.
     fn remove_sleeper(&mut self, view: ViewId) -> Option<Arc<Waker>> {
         let seat = self.seats.get(&view)?;
-        let (key, broad) = ((seat.seen, view), seat.broad);
+        let key = (seat.seen, view);
+        let broad = seat.broad;
         self.sleepers(broad).remove(key)
     }
 
@@ -299,14 +302,17 @@ impl State {
             return;
         };
         change(seat);
-        let (key, broad, waker) = ((seat.seen, view), seat.broad, Arc::clone(&seat.waker));
+        let key = (seat.seen, view);
+        let broad = seat.broad;
+        let waker = Arc::clone(&seat.waker);
         self.sleepers(broad).insert(key, waker);
     }
 
     fn sleepers(&mut self, broad: bool) -> &mut Sleepers {
-        match broad {
-            true => &mut self.broad,
-            false => &mut self.narrow,
+        if broad {
+            &mut self.broad
+        } else {
+            &mut self.narrow
         }
     }
 }

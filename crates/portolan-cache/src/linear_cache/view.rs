@@ -34,7 +34,8 @@ impl View for LinearView {
         if change.type_url != self.store.type_url() {
             return;
         }
-        let (streams, view) = (self.store.streams(), self.view);
+        let streams = self.store.streams();
+        let view = self.view;
         match self.subscription.apply(change) {
             Watch::Names { added, removed } => {
                 streams.unwatch(view, &removed);

@@ -160,9 +160,12 @@ impl Clashes {
             hidden: &self.parts[sides.hidden],
         };
         for observer in &self.observers {
-            contain(|| match begins {
-                true => observer.began(&clash),
-                false => observer.ended(&clash),
+            contain(|| {
+                if begins {
+                    observer.began(&clash)
+                } else {
+                    observer.ended(&clash)
+                }
             });
         }
     }

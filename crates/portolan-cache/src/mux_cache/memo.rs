@@ -90,9 +90,11 @@ impl<K: Eq + Hash, V> Inner<K, V> {
             }
             None => {
                 self.recent.push_front(Arc::clone(value));
-                (self.recent.len() > kept)
-                    .then(|| self.recent.pop_back())
-                    .flatten()
+                if self.recent.len() > kept {
+                    self.recent.pop_back()
+                } else {
+                    None
+                }
             }
         }
     }

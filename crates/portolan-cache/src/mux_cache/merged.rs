@@ -93,7 +93,8 @@ impl Merged {
         let names: BTreeSet<_> = others
             .flat_map(|(_, set)| set.entries().map(Resource::name).chain(set.pending()))
             .collect();
-        let (set, clashes) = (inputs[largest].clone(), Arc::default());
+        let set = inputs[largest].clone();
+        let clashes = Arc::default();
         let (set, clashes) = change(&set, &clashes, names, &inputs, parts);
         Self {
             inputs,
@@ -151,9 +152,10 @@ fn change(
             changed.push((name.clone(), sides));
         }
     }
-    let clashes = match changed.is_empty() {
-        true => Arc::clone(clashes),
-        false => Arc::new(clashes.with(changed)),
+    let clashes = if changed.is_empty() {
+        Arc::clone(clashes)
+    } else {
+        Arc::new(clashes.with(changed))
     };
     (set.finish(), clashes)
 }

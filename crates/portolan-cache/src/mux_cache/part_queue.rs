@@ -54,12 +54,11 @@ impl PartQueue {
     pub(super) fn register(self: &Arc<Self>, waker: Waker, parts: &[Arc<dyn Source>]) {
         let mut state = lock(&self.0);
         let is_known = state.waiting.iter().any(|known| known.will_wake(&waker));
-        let surplus = match is_known {
-            true => Some(waker),
-            false => {
-                state.waiting.push(waker);
-                None
-            }
+        let surplus = if is_known {
+            Some(waker)
+        } else {
+            state.waiting.push(waker);
+            None
         };
         let without_waker: Vec<_> = (0..parts.len())
             .filter(|part| !mem::replace(&mut state.parts[*part].has_waker, true))
@@ -110,7 +109,8 @@ impl PartQueue {
     /// The next part that may have outdated streams, and whether it needs a waker.
     fn take(&self) -> Option<(usize, bool)> {
         let mut state = lock(&self.0);
-        let (first, len) = (state.first, state.parts.len());
+        let first = state.first;
+        let len = state.parts.len();
         let order = (first..len).chain(0..first);
         let part = order
             .into_iter()

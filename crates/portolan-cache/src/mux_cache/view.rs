@@ -127,7 +127,11 @@ impl View for MuxView {
         let mut state = self.state.borrow_mut();
         if let Some(loaded) = self.read(&state.loaded) {
             let is_published = loaded.iter().any(Option::is_some);
-            let composite = is_published.then(|| self.compose(&loaded, state.shown.as_ref()));
+            let composite = if is_published {
+                Some(self.compose(&loaded, state.shown.as_ref()))
+            } else {
+                None
+            };
             let former = state.go_on(loaded, composite);
             let before = former.as_ref().map(|shown| shown.composite.clashes());
             let after = state.shown.as_ref().map(|shown| shown.composite.clashes());
@@ -138,7 +142,8 @@ impl View for MuxView {
     }
 
     fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>> {
-        let (mut first, mut has_group) = (None, false);
+        let mut first = None;
+        let mut has_group = false;
         for part in self.parts.iter_mut().flatten() {
             let standing = part.view.wake_selectively();
             self.state.get_mut().is_selective |= standing.is_some();
@@ -156,7 +161,8 @@ impl View for MuxView {
     fn take_skipped(&self) -> Option<Publication> {
         let mut state = self.state.borrow_mut();
         let (previous, mut loaded) = state.previous.take()?;
-        let (mut has_skipped, mut has_skipped_newest) = (false, false);
+        let mut has_skipped = false;
+        let mut has_skipped_newest = false;
         let parts = self.parts.iter().zip(generations(&state.loaded));
         for ((part, newest), loaded) in parts.zip(&mut loaded) {
             if let Some(skipped) = part.as_ref().and_then(|part| part.view.take_skipped()) {
@@ -164,12 +170,19 @@ impl View for MuxView {
                 (*loaded, has_skipped) = (Some(skipped), true);
             }
         }
-        let composite = has_skipped.then(|| self.compose(&loaded, state.shown.as_ref()))?;
+        if !has_skipped {
+            return None;
+        }
+        let composite = self.compose(&loaded, state.shown.as_ref());
         let skipped = composite.snapshot();
         let newest = state.shown.as_ref()?.publication.snapshot();
         let is_separate =
             !has_skipped_newest || newest.all_changed_sets(skipped, |url, _, _| *url == ENDPOINT);
-        is_separate.then(|| previous.variant(skipped.clone()))
+        if is_separate {
+            Some(previous.variant(skipped.clone()))
+        } else {
+            None
+        }
     }
 
     /// Returns the history of the parts that serve the type. The history of a union matches a client only while the other
@@ -321,7 +334,9 @@ impl State {
             self.trail.push(self.last, parts);
         }
         if self.is_selective && self.previous.is_none() {
-            self.previous = shown.as_ref().map(|it| (it.publication.clone(), former));
+            self.previous = shown
+                .as_ref()
+                .map(|shown| (shown.publication.clone(), former));
         }
         self.shown = Some(Shown {
             composite,

@@ -112,9 +112,10 @@ impl<K: GroupKey> Names<K> {
         };
         group.entries.insert(key, entry);
         self.tickets.insert(ticket, requested);
-        match in_base {
-            true => Vec::new(),
-            false => self.enqueue(ticket),
+        if in_base {
+            Vec::new()
+        } else {
+            self.enqueue(ticket)
         }
     }
 
@@ -195,17 +196,19 @@ impl<K: GroupKey> Names<K> {
 
     /// Stores the result of a resolution, unless it was cancelled.
     pub(super) fn answer(&mut self, ticket: Ticket, resolution: Resolution) -> Vec<Key> {
-        match self.is_running(ticket) {
-            true => self.settle(ticket, resolution),
-            false => Vec::new(),
+        if self.is_running(ticket) {
+            self.settle(ticket, resolution)
+        } else {
+            Vec::new()
         }
     }
 
     /// Marks a resolution as failed, unless it was cancelled.
     pub(super) fn fail(&mut self, ticket: Ticket) -> Vec<Key> {
-        match self.is_running(ticket) {
-            true => self.fail_with(ticket, "the name could not be resolved"),
-            false => Vec::new(),
+        if self.is_running(ticket) {
+            self.fail_with(ticket, "the name could not be resolved")
+        } else {
+            Vec::new()
         }
     }
 
@@ -238,7 +241,9 @@ impl<K: GroupKey> Names<K> {
     ) -> Option<Vec<Key>> {
         let key = (requested.type_url.clone(), requested.name.clone());
         let entry = self.groups.get(&requested.group)?.entries.get(&key)?;
-        let (ticket, stage, kept) = (entry.ticket, entry.stage, entry.kept);
+        let ticket = entry.ticket;
+        let stage = entry.stage;
+        let kept = entry.kept;
         if stage == Stage::InBase {
             return None;
         }
@@ -461,7 +466,8 @@ impl<K: GroupKey> Names<K> {
         let Some(request) = self.tickets.get(&ticket) else {
             return Vec::new();
         };
-        let (url, requested) = (&request.type_url, &request.name);
+        let url = &request.type_url;
+        let requested = &request.name;
         let Some(group) = self.groups.get_mut(&request.group) else {
             return Vec::new();
         };

@@ -17,7 +17,8 @@ impl Changes {
         if new.urgency() > old.urgency() || before.coverage() != after.coverage() {
             return Self::Everything;
         }
-        let (mut types, mut total) = (Vec::new(), 0);
+        let mut types = Vec::new();
+        let mut total = 0;
         let is_within_limit = after.all_changed_sets(before, |url, old, new| {
             let diff = new.diff_from(old);
             let len = diff.upserts().len() + diff.removals().len() + diff.retimed().len();

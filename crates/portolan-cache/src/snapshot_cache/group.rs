@@ -190,7 +190,11 @@ impl<K: GroupKey> Group<K> {
     pub(super) fn leave(&self, place: &Place) {
         let mut state = self.state();
         let seat = state.seats.leave(place.slot);
-        let ended = (state.seats.len() == 0).then(|| state.lifecycle.end());
+        let ended = if state.seats.len() == 0 {
+            Some(state.lifecycle.end())
+        } else {
+            None
+        };
         drop(state);
         drop((seat, ended));
     }
@@ -241,7 +245,8 @@ impl<K: GroupKey> Group<K> {
         url: &TypeUrl,
         names: impl Iterator<Item = Option<&'a Name>>,
     ) {
-        let (mut names, mut waker) = (names.peekable(), None);
+        let mut names = names.peekable();
+        let mut waker = None;
         while names.peek().is_some() {
             let State { head, seats, .. } = &mut *self.state();
             for name in names.by_ref().take(SLICE) {
@@ -343,9 +348,10 @@ impl State {
             return self.seats.subscribers.take_publications();
         }
         if old.last() != self.head.last() {
-            let changes = match mem::take(&mut self.wakes_all) {
-                true => &Changes::Everything,
-                false => changes,
+            let changes = if mem::take(&mut self.wakes_all) {
+                &Changes::Everything
+            } else {
+                changes
             };
             self.seats
                 .publish(changes, old.publication(), self.head.last());

@@ -82,7 +82,11 @@ impl Publications {
         let is_same = |last: &PastPublication| same_configuration(last.snapshot(), next.snapshot());
         // By default, a group must not keep any replaced resource.
         let is_new = max > 1 && !self.configurations.back().is_some_and(is_same);
-        let configuration = is_new.then(|| push(&mut self.configurations, next.clone(), max));
+        let configuration = if is_new {
+            Some(push(&mut self.configurations, next.clone(), max))
+        } else {
+            None
+        };
         [push(&mut self.last, next, max), configuration.flatten()]
     }
 
@@ -96,9 +100,10 @@ impl Publications {
     }
 
     pub(super) fn configurations(&self) -> Vec<PastPublication> {
-        match self.configurations.is_empty() {
-            true => self.to_vec(),
-            false => self.configurations.iter().cloned().collect(),
+        if self.configurations.is_empty() {
+            self.to_vec()
+        } else {
+            self.configurations.iter().cloned().collect()
         }
     }
 }
@@ -109,7 +114,11 @@ fn push(
     next: PastPublication,
     max: usize,
 ) -> Option<PastPublication> {
-    let oldest = (list.len() >= max).then(|| list.pop_front()).flatten();
+    let oldest = if list.len() >= max {
+        list.pop_front()
+    } else {
+        None
+    };
     list.push_back(next);
     oldest
 }

@@ -182,7 +182,11 @@ impl<K: GroupKey> Store<K> {
     fn enter(&self, group: &Arc<Group<K>>, seen: &Head, snapshot: Snapshot) -> Option<Published> {
         let (next, published) = seen.enter(snapshot);
         let next = next.unwrap_or_else(|| seen.confirmed());
-        self.replace(group, seen, next).then_some(published)
+        if self.replace(group, seen, next) {
+            Some(published)
+        } else {
+            None
+        }
     }
 
     /// Replaces the head, or returns `false` if it is no longer `seen`.

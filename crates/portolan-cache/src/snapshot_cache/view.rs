@@ -58,7 +58,8 @@ impl<K: GroupKey> GroupView<K> {
     }
 
     fn notify(&self, notify: impl Fn(&dyn DeliverySink<K>, &K, ViewId)) {
-        let (key, view) = (self.group.key(), self.place.view());
+        let key = self.group.key();
+        let view = self.place.view();
         self.store.notify_sinks(|sink| notify(sink, key, view));
     }
 }
@@ -67,14 +68,15 @@ impl<K: GroupKey> View for GroupView<K> {
     fn load(&self) -> Option<Publication> {
         let loaded = self.group.load(&self.place);
         let publication = loaded.publication.as_deref();
-        let now = publication.map(|it| (it.generation(), it.snapshot().id()));
+        let now =
+            publication.map(|publication| (publication.generation(), publication.snapshot().id()));
         let before = self.loaded.replace(now).map(|(generation, _)| generation);
         // Of several loads between two turns, only the first one continues the earlier turn.
         if before != now.map(|(generation, _)| generation) && self.is_resting.take() {
             // Without data there is no turn, and the subscription can change before the next one.
             let skipped = loaded.skipped.filter(|_| now.is_some());
             if before == self.reported {
-                let through = skipped.as_ref().map(|it| it.generation());
+                let through = skipped.as_ref().map(|publication| publication.generation());
                 self.unaffected.set(through);
             }
             self.skipped.set(skipped);

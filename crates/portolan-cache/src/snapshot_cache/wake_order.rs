@@ -111,7 +111,8 @@ impl Seats {
                 self.subscribers.change_everything(before);
             }
         }
-        let (aging, weight) = (&mut self.aging, changes.weight());
+        let aging = &mut self.aging;
+        let weight = changes.weight();
         aging.changes += weight;
         if aging.changes >= MAX_BEHIND {
             (aging.floor, aging.changes) = (mem::replace(&mut aging.mark, last), 0);
@@ -136,7 +137,8 @@ impl Seats {
         self.end_sleep(slot, current);
         let seat = self.seat(slot);
         seat.seen = last;
-        let (skipped, is_narrow) = (seat.skipped.take(), seat.is_narrow);
+        let skipped = seat.skipped.take();
+        let is_narrow = seat.is_narrow;
         self.sleepers(is_narrow).insert((last, slot));
         skipped
     }
@@ -170,12 +172,17 @@ impl Seats {
     pub(super) fn catch_up(&mut self, slot: Slot, current: Current<'_>) -> Option<Arc<Waker>> {
         let seat = self.seat(slot);
         let is_behind = seat.is_narrow && seat.seen < current?.generation();
-        is_behind.then(|| self.wake(slot, current))?
+        if is_behind {
+            self.wake(slot, current)
+        } else {
+            None
+        }
     }
 
     #[inline]
     pub(super) fn settle(&mut self, slot: Slot, settlement: Settlement) {
-        let (settled, generation) = (&mut self.seat(slot).settled, settlement.generation());
+        let settled = &mut self.seat(slot).settled;
+        let generation = settlement.generation();
         let is_known = |(since, known): (Generation, Settlement)| {
             (since, known.is_rejecting()) == (generation, settlement.is_rejecting())
         };
@@ -241,7 +248,11 @@ impl Seats {
     }
 
     fn aged(&self) -> Option<Slot> {
-        (self.aging.credit > 0).then(|| first_before(&self.narrow, self.aging.floor))?
+        if self.aging.credit > 0 {
+            first_before(&self.narrow, self.aging.floor)
+        } else {
+            None
+        }
     }
 
     /// Returns the waker of a stream, unless it was already woken since it last loaded.
@@ -253,7 +264,8 @@ impl Seats {
     /// Returns whether the stream slept. With `current`, a narrow stream notes the publications that did not affect it.
     fn end_sleep(&mut self, slot: Slot, current: Current<'_>) -> bool {
         let seat = self.seat(slot);
-        let (seen, is_narrow) = (seat.seen, seat.is_narrow);
+        let seen = seat.seen;
+        let is_narrow = seat.is_narrow;
         let slept = self.sleepers(is_narrow).remove(&(seen, slot));
         let announced = current.and_then(|_| self.subscribers.announced(current));
         let skipped = announced.filter(|last| slept && is_narrow && last.generation() > seen);
@@ -266,9 +278,10 @@ impl Seats {
     }
 
     fn sleepers(&mut self, is_narrow: bool) -> &mut BTreeSet<(Generation, Slot)> {
-        match is_narrow {
-            true => &mut self.narrow,
-            false => &mut self.broad,
+        if is_narrow {
+            &mut self.narrow
+        } else {
+            &mut self.broad
         }
     }
 
@@ -283,9 +296,10 @@ impl Seat {
     /// The settlement, given that no publication after the loaded one and up to `through` affects the stream.
     fn settled_through(&self, through: Generation) -> Option<(Generation, Settlement)> {
         let (since, settlement) = self.settled?;
-        Some(match since == self.seen && through > since {
-            true => (since, Settlement::new(through, settlement.is_rejecting())),
-            false => (since, settlement),
+        Some(if since == self.seen && through > since {
+            (since, Settlement::new(through, settlement.is_rejecting()))
+        } else {
+            (since, settlement)
         })
     }
 }

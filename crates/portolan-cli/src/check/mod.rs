@@ -90,12 +90,11 @@ fn of_directory(path: &Path, args: &Args) -> Result<Report, Vec<Found>> {
             let place = |url: &_, name: &_| folders.place(group, url, name);
             let proxies = &args.options.proxies();
             if let Some(mut found) = envoy::validate(envoy, group.snapshot(), proxies, place) {
-                match found.is_unreadable() {
-                    true => binary = None,
-                    false => {
-                        obstacle = Some("Envoy rejects the resources");
-                        found.folders.extend(folder.map(str::to_owned));
-                    }
+                if found.is_unreadable() {
+                    binary = None
+                } else {
+                    obstacle = Some("Envoy rejects the resources");
+                    found.folders.extend(folder.map(str::to_owned));
                 }
                 report.findings.push(found);
             }
@@ -113,7 +112,8 @@ fn of_directory(path: &Path, args: &Args) -> Result<Report, Vec<Found>> {
 fn read_files(args: &Args) -> Result<Vec<Content>, Vec<Found>> {
     let reader = args.options.reader();
     let reader = reader.map_err(|error| vec![Found::unreadable(error)])?;
-    let (mut contents, mut errors) = (Vec::new(), Vec::new());
+    let mut contents = Vec::new();
+    let mut errors = Vec::new();
     let files = args.files.iter();
     for file in files.filter(|file| !is_excluded(&args.options.exclude, file)) {
         let content = if file.as_os_str() == "-" {
@@ -130,7 +130,11 @@ fn read_files(args: &Args) -> Result<Vec<Content>, Vec<Found>> {
             Err(error) => errors.extend(findings::of_unreadable(&error)),
         }
     }
-    errors.is_empty().then_some(contents).ok_or(errors)
+    if errors.is_empty() {
+        Ok(contents)
+    } else {
+        Err(errors)
+    }
 }
 
 fn of_files(contents: &[Content], args: &Args) -> Report {
@@ -139,15 +143,17 @@ fn of_files(contents: &[Content], args: &Args) -> Report {
     let warnings = contents.iter();
     let warnings = warnings.flat_map(|content| findings::of_file(content, proxies));
     let conflicts = merged.conflicts().iter();
-    let conflicts =
-        conflicts.map(|it| Found::new(Severity::Error, "duplicate", it.text()).at(it.place()));
+    let conflicts = conflicts.map(|conflict| {
+        Found::new(Severity::Error, "duplicate", conflict.text()).at(conflict.place())
+    });
     let mut found: Vec<_> = warnings.chain(conflicts).collect();
 
     // A part of a configuration can be checked by itself.
     let absent = merged.absent_types();
     let elsewhere = absent.keys().cloned();
     let checks = elsewhere.fold(proxies.checks(), Checks::with_external_type);
-    let (snapshot, local) = (merged.snapshot(), Local::of(contents.iter()));
+    let snapshot = merged.snapshot();
+    let local = Local::of(contents.iter());
     for finding in checks.check(snapshot).findings() {
         if !local.explains(finding) {
             let place = merged.place(finding.type_url(), finding.name());
@@ -169,7 +175,12 @@ fn of_files(contents: &[Content], args: &Args) -> Report {
     let unchecked = absent.iter().map(|(url, n)| (short(url).to_owned(), *n));
     Report {
         findings: found,
-        resources: Some(contents.iter().map(|it| it.resources().len()).sum()),
+        resources: Some(
+            contents
+                .iter()
+                .map(|content| content.resources().len())
+                .sum(),
+        ),
         unchecked: unchecked.collect(),
         groups: Vec::new(),
     }

@@ -99,7 +99,7 @@ impl ExpectationFile {
     /// Only warnings, because nodes can have a group without a folder.
     fn without_folder(&self, folders: &[&str]) -> Vec<Found> {
         let warning = |(at, row): &((u32, u32), Expectation)| {
-            let group = row.group().filter(|it| !folders.contains(it))?;
+            let group = row.group().filter(|name| !folders.contains(name))?;
             let message =
                 format!("the group {group:?} has no folder, so this row protects no folder");
             let found = Found::new(Severity::Warning, "expectation", message);

@@ -87,7 +87,7 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
     }
     if list(&plan, "changes")
         .iter()
-        .any(|it| rank_of(it) <= args.fail_on)
+        .any(|change| rank_of(change) <= args.fail_on)
     {
         ExitCode::FAILURE
     } else if list(&plan, "gaps").is_empty() {
@@ -120,19 +120,25 @@ fn compare(args: &PlanArgs) -> Result<Value, String> {
     let mut omitted = 0;
     for &group in &groups {
         let [before, after] =
-            [&old, &new].map(|it| it.evaluator(group, args.options.proxies().external()));
+            [&old, &new].map(|side| side.evaluator(group, args.options.proxies().external()));
         let impact = before.compare(&after);
-        let mut own: Vec<_> = impact.changes().iter().map(|it| json!(it)).collect();
+        let mut own: Vec<_> = impact
+            .changes()
+            .iter()
+            .map(|change| json!(change))
+            .collect();
         for (files, side) in [(&old, "before"), (&new, "after")] {
             let steps = own
                 .iter_mut()
-                .filter_map(|it| it[side]["steps"].as_array_mut());
+                .filter_map(|change| change[side]["steps"].as_array_mut());
             files.locate(group, steps.flatten());
         }
         // A change of the shared files appears in each folder.
         let group_name = (groups.len() > 1).then_some(group);
         let is_same = |one: &Value, other: &Value| {
-            ["summary", "request"].iter().all(|it| one[it] == other[it])
+            ["summary", "request"]
+                .iter()
+                .all(|field| one[field] == other[field])
         };
         own.into_iter()
             .for_each(|change| add(&mut changes, change, group_name, is_same));
@@ -148,7 +154,7 @@ fn compare(args: &PlanArgs) -> Result<Value, String> {
         let is_same = |one: &Value, other: &Value| {
             ["listener", "filter_chain"]
                 .iter()
-                .all(|it| one[it] == other[it])
+                .all(|field| one[field] == other[field])
         };
         for drain in portolan::admin::drains_between(old.snapshot(group), new.snapshot(group)) {
             add(&mut drains, drain, group_name, is_same);
@@ -190,10 +196,12 @@ pub(crate) fn describe_requests(impact: &Value, max: usize) -> Vec<String> {
             text(&change["summary"])
         ));
         lines.push(format!("  {:<13} {}", "", text(&change["request"]["curl"])));
-        lines.extend(origin(change).map(|it| format!("  {:<13} {it}", "")));
+        lines.extend(origin(change).map(|origin| format!("  {:<13} {origin}", "")));
     }
     let omitted = omitted(impact) + changes.len().saturating_sub(max);
-    lines.extend((omitted > 0).then(|| format!("  and {omitted} more, none of them worse")));
+    if omitted > 0 {
+        lines.push(format!("  and {omitted} more, none of them worse"));
+    }
     lines.extend(
         list(impact, "gaps")
             .iter()
@@ -215,11 +223,12 @@ fn describe_clusters(plan: &Value) -> Vec<String> {
 fn describe_drains(plan: &Value) -> Vec<String> {
     let drains: Vec<_> = list(plan, "drains")
         .iter()
-        .map(|it| format!("  {}", drain(it)))
+        .map(|entry| format!("  {}", drain(entry)))
         .collect();
-    match drains.is_empty() {
-        true => vec!["No listener drains its connections.".to_owned()],
-        false => [vec!["Envoy drains the connections of:".to_owned()], drains].concat(),
+    if drains.is_empty() {
+        vec!["No listener drains its connections.".to_owned()]
+    } else {
+        [vec!["Envoy drains the connections of:".to_owned()], drains].concat()
     }
 }
 
@@ -231,7 +240,7 @@ fn markdown(plan: &Value) -> String {
             text(&change["kind"]),
             code(&text(&change["summary"]))
         ));
-        lines.extend(origin(change).map(|it| format!("  {}  ", code(&it))));
+        lines.extend(origin(change).map(|origin| format!("  {}  ", code(&origin))));
         lines.push(format!("  {}", code(&text(&change["request"]["curl"]))));
     }
     lines.extend(
@@ -247,7 +256,7 @@ fn markdown(plan: &Value) -> String {
     ] {
         if !items.is_empty() {
             lines.push(format!("\n**{title}**\n"));
-            lines.extend(items.iter().map(|it| format!("- {}", code(it))));
+            lines.extend(items.iter().map(|item| format!("- {}", code(item))));
         }
     }
     lines.join("\n")
@@ -260,7 +269,8 @@ fn code(text: &str) -> String {
         .map(str::len)
         .max()
         .unwrap_or_default();
-    let (fence, space) = ("`".repeat(longest + 1), if longest > 0 { " " } else { "" });
+    let fence = "`".repeat(longest + 1);
+    let space = if longest > 0 { " " } else { "" };
     format!("{fence}{space}{text}{space}{fence}")
 }
 
@@ -277,7 +287,7 @@ fn heading(impact: &Value) -> String {
 fn omitted(impact: &Value) -> usize {
     impact["omitted"]
         .as_u64()
-        .and_then(|it| it.try_into().ok())
+        .and_then(|count| count.try_into().ok())
         .unwrap_or_default()
 }
 
@@ -287,7 +297,10 @@ fn origin(change: &Value) -> Option<String> {
     let places = [("before", last("before")), ("after", last("after"))].into_iter();
     let places = places.filter_map(|(side, place)| Some(format!("{side}: {}", place?)));
     let parts: Vec<_> = places.chain(groups(change)).collect();
-    (!parts.is_empty()).then(|| parts.join(", "))
+    if parts.is_empty() {
+        return None;
+    }
+    Some(parts.join(", "))
 }
 
 fn groups(entry: &Value) -> Option<String> {
@@ -310,8 +323,8 @@ fn drain(drain: &Value) -> String {
     let part = |title, field| {
         drain
             .get(field)
-            .filter(|it| !it.is_null())
-            .map(|it| format!("{title} {}", text(it)))
+            .filter(|value| !value.is_null())
+            .map(|value| format!("{title} {}", text(value)))
     };
     let parts: Vec<_> = [
         part("filter chain", "filter_chain"),

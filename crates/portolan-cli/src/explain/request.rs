@@ -104,10 +104,8 @@ fn explanation(args: &RequestArgs) -> Result<Value, String> {
                 .to_owned(),
         ),
     };
-    let (files, group) = (
-        ConfigFiles::load(Path::new(path), &args.options)?,
-        args.group.as_deref(),
-    );
+    let files = ConfigFiles::load(Path::new(path), &args.options)?;
+    let group = args.group.as_deref();
     ConfigFiles::check_group(&[&files], group)?;
     let folders = files.folders();
     if group.is_none() && !folders.is_empty() && !files.serves_without_folder() {
@@ -131,9 +129,13 @@ fn explanation(args: &RequestArgs) -> Result<Value, String> {
 fn of_control_plane(args: &RequestArgs, group: &str, url: &str) -> Result<Value, String> {
     let mut query = form_urlencoded::Serializer::new(String::new());
     query.extend_pairs([("url", url), ("method", args.method())]);
-    query.extend_pairs(args.headers.iter().map(|it| ("header", it)));
-    query.extend_pairs(args.connect_to.iter().map(|it| ("connect_to", it)));
-    query.extend_pairs(args.configuration.iter().map(|it| ("configuration", it)));
+    query.extend_pairs(args.headers.iter().map(|header| ("header", header)));
+    query.extend_pairs(
+        args.connect_to
+            .iter()
+            .map(|address| ("connect_to", address)),
+    );
+    query.extend_pairs(args.configuration.iter().map(|id| ("configuration", id)));
     let path = format!("groups/{}/explain?{}", encode(group), query.finish());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -166,7 +168,8 @@ impl RequestArgs {
 fn describe(explanation: &Value, shows_all: bool) -> String {
     let steps = list(explanation, "steps");
     let count = |label: &str| steps.iter().filter(|step| step["label"] == label).count();
-    let (near, other) = (count("near miss"), count("skipped"));
+    let near = count("near miss");
+    let other = count("skipped");
     // The routes whose path matches are the most useful, so the others yield to them.
     let (mut near_left, mut other_left) = match near + other {
         _ if shows_all => (near, other),
@@ -200,7 +203,7 @@ fn describe(explanation: &Value, shows_all: bool) -> String {
     rows.extend(
         explanation["caveat"]
             .as_str()
-            .map(|it| ("note".to_owned(), escape(it), None)),
+            .map(|caveat| ("note".to_owned(), escape(caveat), None)),
     );
     let widths = rows
         .iter()

@@ -35,7 +35,7 @@ impl ConfigFiles {
             let folders = Folders::load(path, options).map_err(|found| found.to_string())?;
             let mut found = folders.findings();
             let has_errors = found.iter().any(Found::is_error);
-            found.retain(|it| it.is_unreadable() || it.kind == "duplicate");
+            found.retain(|finding| finding.is_unreadable() || finding.kind == "duplicate");
             if !found.is_empty() {
                 return Err(lines(&found));
             } else if has_errors {
@@ -46,9 +46,10 @@ impl ConfigFiles {
             return Ok(Self::Directory(Box::new(folders)));
         }
         let reader = options.reader().map_err(|error| escape(&error))?;
-        let content = match path.as_os_str() == "-" {
-            true => reader.read_from("<stdin>", std::io::stdin().lock()),
-            false => reader.read_file(path),
+        let content = if path.as_os_str() == "-" {
+            reader.read_from("<stdin>", std::io::stdin().lock())
+        } else {
+            reader.read_file(path)
         };
         let content = content.map_err(|error| lines(&findings::of_unreadable(&error)))?;
         if content.is_blank() {
@@ -81,7 +82,7 @@ impl ConfigFiles {
 
     /// A misspelled group would silently get the shared files.
     pub(super) fn check_group(sources: &[&Self], group: Option<&str>) -> Result<(), String> {
-        let folders: Vec<_> = sources.iter().flat_map(|it| it.folders()).collect();
+        let folders: Vec<_> = sources.iter().flat_map(|source| source.folders()).collect();
         match group.filter(|name| !folders.contains(name)) {
             Some(name) if folders.is_empty() => {
                 Err(format!("--group {name:?}: the files have no folders"))
@@ -114,7 +115,7 @@ impl ConfigFiles {
         let mut sources: Vec<_> = steps.filter_map(|step| step.get_mut("source")).collect();
         let of_source = |source: &&mut Value| {
             let [url, name, path] =
-                ["type", "name", "path"].map(|it| source[it].as_str().unwrap_or_default());
+                ["type", "name", "path"].map(|field| source[field].as_str().unwrap_or_default());
             let (url, name) = (TypeUrl::from(url), Name::from(name));
             let place = match self {
                 Self::Directory(folders) => folders.place(group_of(folders, group), &url, &name),
@@ -158,10 +159,10 @@ pub(super) fn external_clusters(snapshot: &Snapshot, external: &[External]) -> V
     }
     let reader = portolan::resources::EnvoyReferences::default();
     let resources = snapshot.sets().flat_map(|(_, set)| set.iter());
-    let references = resources.flat_map(|it| it.facts(&reader).references());
+    let references = resources.flat_map(|resource| resource.facts(&reader).references());
     references
-        .filter(|it| *it.target() == CLUSTER)
-        .map(|it| it.name().to_string())
+        .filter(|reference| *reference.target() == CLUSTER)
+        .map(|reference| reference.name().to_string())
         .collect()
 }
 

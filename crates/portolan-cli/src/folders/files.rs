@@ -80,7 +80,9 @@ impl Files {
                 (Some(Ok(content)), _) if !content.placeholders().is_empty() => {
                     let placeholders = content.placeholders().iter();
                     placeholders
-                        .map(|it| Found::unreadable(it.text()).at(it.place()))
+                        .map(|placeholder| {
+                            Found::unreadable(placeholder.text()).at(placeholder.place())
+                        })
                         .collect()
                 }
                 (Some(Ok(content)), _) => {
@@ -158,7 +160,10 @@ impl File {
 
 /// The files of a folder that cannot be listed count as listed, because they are not deleted.
 fn is_listed(path: &Path, entries: &Entries) -> bool {
-    entries.contains_key(path) || path.parent().is_some_and(|it| entries.contains_key(it))
+    entries.contains_key(path)
+        || path
+            .parent()
+            .is_some_and(|parent| entries.contains_key(parent))
 }
 
 fn is_secret((_, resource): &(Place, Resource)) -> bool {

@@ -96,7 +96,8 @@ impl Layer {
     pub(super) fn conflicts(&self) -> impl Iterator<Item = Found> {
         self.conflicts.iter().flat_map(|key| {
             let definitions = &self.definitions[key];
-            let ((at, first), (url, name)) = (&definitions[0], key);
+            let (at, first) = &definitions[0];
+            let (url, name) = key;
             let others = definitions.iter();
             let others = others.filter(move |(_, other)| !is_repetition(first, other));
             others.map(move |(place, _)| {
@@ -109,7 +110,8 @@ impl Layer {
 
     /// These resources, and the shared ones of other names. The cost is that of the smaller layer.
     pub(super) fn over(&self, shared: &Self, previous: &Snapshot) -> Snapshot {
-        let (own, shared) = (&self.snapshot, &shared.snapshot);
+        let own = &self.snapshot;
+        let shared = &shared.snapshot;
         // A snapshot updates the index of references that its origin has, so the origin must be a similar one.
         if own.len() < shared.len() {
             let mut both = shared.edit();
@@ -134,7 +136,8 @@ impl Layer {
     pub(super) fn overrides(&self, shared: &Self) -> impl Iterator<Item = Found> {
         resources(&self.snapshot).filter_map(|resource| {
             let (url, name) = (resource.type_url(), resource.name());
-            let (kind, other) = (short(url), shared.place(url, name)?);
+            let kind = short(url);
+            let other = shared.place(url, name)?;
             let message = format!("{kind} {name:?} replaces the shared one at {other}");
             Some(Found::new(Severity::Info, "override", message).at(self.place(url, name)))
         })

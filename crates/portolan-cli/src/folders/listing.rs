@@ -45,7 +45,8 @@ impl Directory {
             &mut folders,
         )?;
         for folder in folders {
-            let (mut entries, mut nested) = (Entries::new(), Vec::new());
+            let mut entries = Entries::new();
+            let mut nested = Vec::new();
             if let Err(error) = self.list_folder(&folder, &mut entries, &mut nested) {
                 let error = Entry::Unreadable(error.to_string());
                 entries.insert(self.path.join(&folder), error);
@@ -67,7 +68,8 @@ impl Directory {
 
     /// Whether ignoring a nested folder could lose resources.
     fn has_entries(&self, folder: &Path) -> bool {
-        let (mut entries, mut nested) = (Entries::new(), Vec::new());
+        let mut entries = Entries::new();
+        let mut nested = Vec::new();
         folder.iter().count() > MAX_DEPTH
             || self.list_folder(folder, &mut entries, &mut nested).is_err()
             || !entries.is_empty()
@@ -127,5 +129,7 @@ pub(crate) fn is_excluded(patterns: &[Pattern], path: &Path) -> bool {
     };
     let name = Path::new(path.file_name().unwrap_or_default());
     let mut patterns = patterns.iter();
-    patterns.any(|it| it.matches_path_with(path, options) || it.matches_path_with(name, options))
+    patterns.any(|pattern| {
+        pattern.matches_path_with(path, options) || pattern.matches_path_with(name, options)
+    })
 }

@@ -189,8 +189,9 @@ impl Folders {
 
     /// The verdict for nodes without a folder. It depends on all folders.
     fn decide_without_folder(&mut self, is_readable: bool) {
-        let errors = self.shared.findings.iter().filter(|it| is_error(it));
-        let (completed, others): (Vec<_>, Vec<_>) = errors.partition(|it| self.is_in_a_folder(it));
+        let errors = self.shared.findings.iter().filter(|found| is_error(found));
+        let (completed, others): (Vec<_>, Vec<_>) =
+            errors.partition(|error| self.is_in_a_folder(error));
         let is_incomplete = !completed.is_empty();
         let group = &self.shared;
         let verdict = match group.files.contents().next() {
@@ -325,13 +326,16 @@ impl Group {
         let scopes = shared.into_iter().chain([&self.files]);
         let local = Local::of(scopes.flat_map(Files::contents));
         let findings = report.iter().flat_map(|report| report.findings());
-        self.findings = findings.filter(|it| !local.explains(it)).cloned().collect();
+        self.findings = findings
+            .filter(|found| !local.explains(found))
+            .cloned()
+            .collect();
     }
 
     fn decide(&mut self, has_errors: bool, shared: &Files) {
         let scopes = [shared, &self.files];
-        let has_value = scopes.iter().any(|it| it.contents().next().is_some());
-        let verdict = if has_errors || scopes.iter().any(|it| it.layer.has_conflicts()) {
+        let has_value = scopes.iter().any(|scope| scope.contents().next().is_some());
+        let verdict = if has_errors || scopes.iter().any(|scope| scope.layer.has_conflicts()) {
             GroupVerdict::Invalid
         } else if has_value || self.last_served.is_some() {
             GroupVerdict::Served

@@ -72,9 +72,9 @@ impl Action {
             .await
             .map_err(|mut failure| {
                 let unknown = "; the command may have taken effect, see `portolan status`";
-                failure
-                    .text
-                    .extend(failure.status.is_none().then_some(unknown));
+                if failure.status.is_none() {
+                    failure.text.push_str(unknown);
+                }
                 failure
             })?;
         let watch = Watch {

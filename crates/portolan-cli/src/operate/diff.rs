@@ -30,7 +30,9 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
     };
     let mut path = format!("groups/{}/{route}?", encode(&args.group));
     for (name, value, default) in [("from", &args.from, "previous"), ("to", &args.to, "model")] {
-        path.extend((value != default).then(|| format!("{name}={}&", encode(value))));
+        if value != default {
+            path.push_str(&format!("{name}={}&", encode(value)));
+        }
     }
     let diff = remote.get(&path).await?;
     if json {
@@ -46,13 +48,13 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
             "Also changed, but no part of a configuration: {resources}. --publications shows the last change."
         ));
     }
-    if !args.publications && [&args.from, &args.to].iter().any(|it| *it == "model") {
+    if !args.publications && [&args.from, &args.to].iter().any(|end| *end == "model") {
         // Without steering, this route has no group.
         let path = format!("steering/{}", encode(&args.group));
         if remote
             .read::<SteeredGroupJson>(&path)
             .await
-            .is_ok_and(|it| it.restored)
+            .is_ok_and(|group| group.restored)
         {
             lines.gap();
             lines.add("WARNING: the model may be older than the source, because the group has no nodes, or no valid source since the start");
@@ -82,16 +84,20 @@ pub(super) fn describe(diff: &DifferenceJson, max: usize, lines: &mut Lines) {
         return;
     };
     lines.gap();
-    lines.add(match drains.is_empty() {
-        true => "No listener drains its connections.",
-        false => "Envoy drains the connections of:",
+    lines.add(if drains.is_empty() {
+        "No listener drains its connections."
+    } else {
+        "Envoy drains the connections of:"
     });
     for drain in drains.iter().take(max) {
         let chain = drain
             .filter_chain
             .iter()
-            .map(|it| format!("filter chain {it}"));
-        let listener = drain.listener.iter().map(|it| format!("listener {it}"));
+            .map(|chain| format!("filter chain {chain}"));
+        let listener = drain
+            .listener
+            .iter()
+            .map(|listener| format!("listener {listener}"));
         lines.add(format_args!(
             "  {}",
             Vec::from_iter(chain.chain(listener)).join(" of ")

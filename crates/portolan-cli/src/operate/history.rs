@@ -44,16 +44,20 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
     let configurations = of_source(&history.entries)
         .iter()
         .filter(|_| !history.updates.is_empty() || history.steered);
-    let configurations =
-        configurations.map(|it| (Some(it.since), format!("the source changed to {}", it.id)));
+    let configurations = configurations.map(|config| {
+        (
+            Some(config.since),
+            format!("the source changed to {}", config.id),
+        )
+    });
     let decisions = decisions.into_iter().flatten();
-    let decisions = decisions.map(|it| (parse_time(&it.at), it.text));
-    let updates = history.updates.iter().map(|it| {
-        let text = match it.publication {
-            0 => format!("the source changed {}", it.text),
-            number => format!("publication {number} changed {}", it.text),
+    let decisions = decisions.map(|decision| (parse_time(&decision.at), decision.text));
+    let updates = history.updates.iter().map(|update| {
+        let text = match update.publication {
+            0 => format!("the source changed {}", update.text),
+            number => format!("publication {number} changed {}", update.text),
         };
-        (it.at.as_deref().and_then(parse_time), text)
+        (update.at.as_deref().and_then(parse_time), text)
     });
     // A decision can have the time of the change that caused it.
     let mut events: Vec<_> = decisions.chain(updates).chain(configurations).collect();
@@ -70,7 +74,9 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
 /// The last entry can be what the nodes had of another one during a quarantine. It then has the time of that one.
 fn of_source(entries: &[ConfigurationJson]) -> &[ConfigurationJson] {
     match entries {
-        [others @ .., last] if last.served && others.iter().any(|it| it.since == last.since) => {
+        [others @ .., last]
+            if last.served && others.iter().any(|other| other.since == last.since) =>
+        {
             others
         }
         _ => entries,

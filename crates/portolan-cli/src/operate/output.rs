@@ -145,8 +145,12 @@ pub(super) fn quote(text: &str) -> Option<String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:@".contains(&byte);
     // Shells differ in how they read these characters between quotes.
     let is_safe = escape(text) == text && !text.contains(['\'', '\\']) && text.len() < MAX_LINE / 4;
-    is_safe.then(|| match !text.is_empty() && text.bytes().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{text}'"),
+    if !is_safe {
+        return None;
+    }
+    Some(if !text.is_empty() && text.bytes().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{text}'")
     })
 }

@@ -39,12 +39,16 @@ impl Watch<'_> {
                 .or_else(|| parameter("node"))
                 .unwrap_or_default()
         );
-        let (start, mut shown, mut was_over) = (Instant::now(), String::new(), false);
+        let start = Instant::now();
+        let mut shown = String::new();
+        let mut was_over = false;
         loop {
             sleep(INTERVAL).await;
             let answer = remote.read::<ProgressJson>(&path).await;
-            let is_open = answer.as_ref().map_or(true, |it| {
-                it.waiting.count > 0 || it.rolling_out.count > 0 || it.replicas.count > 0
+            let is_open = answer.as_ref().map_or(true, |progress| {
+                progress.waiting.count > 0
+                    || progress.rolling_out.count > 0
+                    || progress.replicas.count > 0
             });
             let line = match &answer {
                 Ok(progress) => summary(progress),
@@ -56,9 +60,10 @@ impl Watch<'_> {
             // A stream notices a command a moment after it, so one answer without open work proves nothing.
             let is_over = !is_open && was_over && line == shown;
             if is_over || (is_open && start.elapsed() >= self.limit) {
-                let printed = answer
-                    .as_ref()
-                    .map_or_else(|it| json!({ "error": it.text }), |it| json!(it));
+                let printed = answer.as_ref().map_or_else(
+                    |failure| json!({ "error": failure.text }),
+                    |progress| json!(progress),
+                );
                 return (printed, self.conclude(&answer.unwrap_or_default(), is_open));
             }
             (shown, was_over) = (line, !is_open);
@@ -148,8 +153,12 @@ fn summary(progress: &ProgressJson) -> String {
     .map(|count| count as u64);
     let nodes = count(acked.saturating_add(nacked).saturating_add(waiting), "node");
     let mut line = format!("{acked} of {nodes} ACKed");
-    line.extend((nacked > 0).then(|| format!(", {nacked} NACKed")));
-    line.extend((replicas > 0).then(|| format!("; waiting for {}", count(replicas, "replica"))));
+    if nacked > 0 {
+        line.push_str(&format!(", {nacked} NACKed"));
+    }
+    if replicas > 0 {
+        line.push_str(&format!("; waiting for {}", count(replicas, "replica")));
+    }
     let rollout = progress.rolling_out.first.first();
     line.extend(rollout.map(|rollout| format!("; {}", rollout.reason)));
     line

@@ -63,8 +63,12 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
     let mut group = args.group;
     if let Some(id) = &args.node {
         let node: NodeStreamsJson = remote.read(&format!("nodes/{}", encode(id))).await?;
-        status.types = node.streams.into_iter().flat_map(|it| it.types).collect();
-        status.fleet.nodes.retain(|it| it.id == **id);
+        status.types = node
+            .streams
+            .into_iter()
+            .flat_map(|stream| stream.types)
+            .collect();
+        status.fleet.nodes.retain(|listed| listed.id == **id);
         status.recount();
         group = node.group;
     }
@@ -92,9 +96,10 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
         _ => "attention",
     };
     let max = if args.long { usize::MAX } else { MAX_ROWS };
-    match json {
-        true => print_json(&status),
-        false => status_text::describe(&status, exit, max, remote.url_flag()).print(),
+    if json {
+        print_json(&status);
+    } else {
+        status_text::describe(&status, exit, max, remote.url_flag()).print();
     }
     Ok(exit)
 }
@@ -103,11 +108,18 @@ impl FleetOverview {
     async fn read(remote: &mut Remote) -> Result<Self, Failure> {
         let fleet = remote.read("fleet?fresh").await?;
         let steering: SteeringJson = remote.read("steering").await?;
-        let of_fleet = steering.fleet.map(|it| (it.rollouts, it.rollback));
+        let of_fleet = steering.fleet.map(|fleet| (fleet.rollouts, fleet.rollback));
         let (shared, fleet_rollback) = of_fleet.unwrap_or_default();
-        let shared = shared.into_iter().filter(|it| it.failure.is_none());
+        let shared = shared
+            .into_iter()
+            .filter(|rollout| rollout.failure.is_none());
         let own = steering.groups.into_iter();
-        let own = own.filter(|group| group.rollout.as_ref().is_some_and(|it| it.shared.is_none()));
+        let own = own.filter(|group| {
+            group
+                .rollout
+                .as_ref()
+                .is_some_and(|rollout| rollout.shared.is_none())
+        });
         // A control plane can lack these routes.
         let groups: GroupsJson = remote.read("groups").await.unwrap_or_default();
         let commands: CommandsJson = remote.read("commands").await.unwrap_or_default();
@@ -128,14 +140,14 @@ impl FleetOverview {
 
     /// Removes all that does not concern the group, which has `problems` on this replica.
     fn narrow(&mut self, group: &str, problems: Vec<ProblemJson>) {
-        self.groups.retain(|it| it.name == group);
+        self.groups.retain(|steered| steered.name == group);
         let fleet = &mut self.fleet;
         fleet
             .nodes
             .retain(|node| node.description.group.as_deref() == Some(group));
         fleet.problems.retain(|problem| {
             let is_elsewhere =
-                problem.replica.is_some() && problem.groups.iter().any(|it| it == group);
+                problem.replica.is_some() && problem.groups.iter().any(|name| name == group);
             problem.group_count == 0 || is_elsewhere
         });
         fleet.problems.extend(problems);
@@ -165,12 +177,12 @@ impl FleetOverview {
                 && !node.denied
                 && self.age(node) > PATIENCE
         };
-        if self.fleet.problems.iter().any(|it| !it.warning)
+        if self.fleet.problems.iter().any(|problem| !problem.warning)
             || self
                 .fleet
                 .other_replicas
                 .iter()
-                .any(|it| it.error.is_some())
+                .any(|replica| replica.error.is_some())
             || nodes.iter().any(is_denied)
             || (!nodes.is_empty() && self.fleet.omitted == 0 && nodes.iter().all(is_lost))
             || summary.nacking + summary.behind_over_30s > 0

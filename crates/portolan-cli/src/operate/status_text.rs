@@ -206,7 +206,8 @@ fn state_name(state: NodeState) -> &'static str {
 
 fn describe_types(types: &[TypeVerdictJson], lines: &mut Lines) {
     let rows = types.iter().map(|TypeVerdictJson { name, verdict, .. }| {
-        let (state, reason) = (state_name(verdict.state), verdict.reason.clone());
+        let state = state_name(verdict.state);
+        let reason = verdict.reason.clone();
         [
             name.clone(),
             state.to_owned(),
@@ -232,8 +233,12 @@ fn describe_problem(problem: &ProblemJson, lines: &mut Lines) {
     let more = problem.group_count.saturating_sub(groups.len()) as u64;
     let mut title = if problem.warning { "Warning: " } else { "" }.to_owned() + &problem.title;
     title.extend(problem.source.iter().map(|source| format!(" ({source})")));
-    title.extend((!groups.is_empty()).then(|| format!(" in {}", groups.join(", "))));
-    title.extend((more > 0).then(|| format!(" and {}", count(more, "more group"))));
+    if !groups.is_empty() {
+        title.push_str(&format!(" in {}", groups.join(", ")));
+    }
+    if more > 0 {
+        title.push_str(&format!(" and {}", count(more, "more group")));
+    }
     title.extend(
         problem
             .replica
@@ -255,7 +260,8 @@ fn describe_problem(problem: &ProblemJson, lines: &mut Lines) {
     if problem.frozen == Some(true) {
         lines.add("  Endpoints and secrets are frozen too.");
     } else if problem.withheld_count > 0 {
-        let (count, names) = (problem.withheld_count, problem.withheld.join(", "));
+        let count = problem.withheld_count;
+        let names = problem.withheld.join(", ");
         let more = if count > problem.withheld.len() {
             ", …"
         } else {

@@ -82,9 +82,10 @@ impl Remote {
     pub(crate) fn new(args: &RemoteArgs) -> Result<Self, String> {
         let url = args.url.clone().or_else(|| variable("PORTOLAN_URL"));
         let url = url.as_deref().unwrap_or(DEFAULT_URL).trim_end_matches('/');
-        let base = match url.contains("://") {
-            true => url.to_owned(),
-            false => format!("http://{url}"),
+        let base = if url.contains("://") {
+            url.to_owned()
+        } else {
+            format!("http://{url}")
         };
         let is_usable = |uri: &Uri| {
             let host = uri.authority().map_or("", |authority| authority.as_str());
@@ -106,7 +107,8 @@ impl Remote {
                 .map(|text| Token::new(&text).map_err(|error| format!("PORTOLAN_TOKEN: {error}")))
                 .transpose()?,
         };
-        let (is_https, mut tcp) = (uri.scheme_str() == Some("https"), HttpConnector::new());
+        let is_https = uri.scheme_str() == Some("https");
+        let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         Ok(Self {

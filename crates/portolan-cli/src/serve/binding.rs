@@ -63,10 +63,8 @@ pub(super) struct Pattern {
 
 impl Pattern {
     fn matches(&self, identity: &str, group: &str) -> bool {
-        let (wanted, given) = (
-            self.text.split(self.separator),
-            identity.split(self.separator),
-        );
+        let wanted = self.text.split(self.separator);
+        let given = identity.split(self.separator);
         let fits =
             |(wanted, given): (&str, &str)| wanted == "*" || wanted.replace(GROUP, group) == given;
         wanted.clone().count() == given.clone().count() && wanted.zip(given).all(fits)

@@ -63,8 +63,11 @@ impl DirectoryArgs {
 
     pub(super) fn guard(&self, translated: &Arc<Translated>) -> Option<MassDeletionGuard> {
         let guard = MassDeletionGuard::default().with_hosts_and_chains();
-        (!self.allow_mass_deletion)
-            .then(|| guard.with_protection(Arc::<Translated>::clone(translated)))
+        if !self.allow_mass_deletion {
+            Some(guard.with_protection(Arc::<Translated>::clone(translated)))
+        } else {
+            None
+        }
     }
 }
 
@@ -182,9 +185,10 @@ impl Resources {
             let error = format!("{directory} has no resources for this group, because {reason}");
             // Beside other folders, a missing one is a removed group, whose stored snapshot must not be served.
             let is_removed = !self.groups.is_empty() && !self.groups.contains_key(group);
-            match is_removed && *verdict != GroupVerdict::Invalid {
-                true => error.into(),
-                false => Withheld(error).into(),
+            if is_removed && *verdict != GroupVerdict::Invalid {
+                error.into()
+            } else {
+                Withheld(error).into()
             }
         })?;
         for (type_url, set) in resources.sets() {
@@ -375,7 +379,10 @@ impl Poller {
         let busy = self.settling.busy().map(Option::as_deref);
         let stuck = invalid.into_iter().chain(busy);
         let stuck = stuck.map(|folder| folder.map(str::to_owned)).collect();
-        (!reasons.is_empty()).then(|| PartlyInvalid::new(escape(&reasons.join("; ")), stuck))
+        if reasons.is_empty() {
+            return None;
+        }
+        Some(PartlyInvalid::new(escape(&reasons.join("; ")), stuck))
     }
 
     fn list(&self) -> io::Result<Listing> {
@@ -391,18 +398,27 @@ impl Poller {
             self.printed.clear();
         }
         let printed = self.printed.iter();
-        let known: BTreeSet<_> = printed.clone().map(|it| (&it.file, &it.message)).collect();
-        let errors = found.iter().filter(|it| it.is_error());
-        let has_other_errors = !errors.eq(printed.filter(|it| it.is_error()));
-        let is_new = |it: &&Found| match it.is_error() {
-            true => has_other_errors,
-            false => !known.contains(&(&it.file, &it.message)),
+        let known: BTreeSet<_> = printed
+            .clone()
+            .map(|found| (&found.file, &found.message))
+            .collect();
+        let errors = found.iter().filter(|found| found.is_error());
+        let has_other_errors = !errors.eq(printed.filter(|found| found.is_error()));
+        let is_new = |found: &&Found| {
+            if found.is_error() {
+                has_other_errors
+            } else {
+                !known.contains(&(&found.file, &found.message))
+            }
         };
         let mut new: Vec<_> = found.iter().filter(is_new).cloned().collect();
         self.folders.locate(&mut new);
         new.iter().for_each(complain);
         if has_other_errors {
-            let first = new.iter().find(|it| it.is_error()).map(Found::to_string);
+            let first = new
+                .iter()
+                .find(|found| found.is_error())
+                .map(Found::to_string);
             self.first_error = first.and_then(|text| Some(text.lines().next()?.to_owned()));
         }
         self.printed = found;
@@ -452,7 +468,8 @@ impl Poller {
             None => {
                 let mut offers = resources.groups.values().chain([&resources.common]);
                 let mut verdicts = self.folders.groups().map(|(_, group)| group.verdict());
-                offers.any(Result::is_ok) || !verdicts.any(|it| it == GroupVerdict::Invalid)
+                offers.any(Result::is_ok)
+                    || !verdicts.any(|verdict| verdict == GroupVerdict::Invalid)
             }
         };
         if must_publish {
@@ -513,7 +530,10 @@ impl Poller {
         if shared.verdict() == GroupVerdict::Blank && !groups.is_empty() {
             deleted.extend(protected.vanished().cloned());
         }
-        let unmatched = self.published.as_ref().map(|it| Arc::clone(&it.unmatched));
+        let unmatched = self
+            .published
+            .as_ref()
+            .map(|published| Arc::clone(&published.unmatched));
         Resources {
             directory: self.folders.path().to_owned(),
             common: offer(shared),

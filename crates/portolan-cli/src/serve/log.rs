@@ -127,11 +127,11 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Printer {
             );
         }
         event.record(&mut fields);
-        let (time, metadata) = (
-            humantime::format_rfc3339_micros(SystemTime::now()),
-            event.metadata(),
-        );
-        let (level, target, mut fields) = (metadata.level().as_str(), metadata.target(), fields.0);
+        let time = humantime::format_rfc3339_micros(SystemTime::now());
+        let metadata = event.metadata();
+        let level = metadata.level().as_str();
+        let target = metadata.target();
+        let mut fields = fields.0;
         let line = match self.0 {
             Format::Json => {
                 let time = time.to_string();

@@ -148,7 +148,8 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     #[cfg(unix)]
     let mut hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
     let has_commands = args.page.has_commands();
-    let (tls, page) = (args.tls.load()?, args.page.load()?);
+    let tls = args.tls.load()?;
+    let page = args.page.load()?;
     let gate = args
         .envoy
         .map(|binary| envoy_gate(&binary, &args.directory))

@@ -41,7 +41,7 @@ impl Readiness {
     }
 
     fn answer(&self) -> (StatusCode, &'static str) {
-        match [&self.is_listening, &self.has_resources].map(|it| it.load(Ordering::Relaxed)) {
+        match [&self.is_listening, &self.has_resources].map(|flag| flag.load(Ordering::Relaxed)) {
             [true, true] => (StatusCode::OK, "ready\n"),
             [true, false] => (
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -65,13 +65,13 @@ impl Protected {
             }
             let is_unread =
                 has_store && (group.has_unread_file() || folders.shared().has_unread_file());
-            let kept = is_unread.then(|| {
+            let kept = if is_unread {
                 let (mut known, stored) = match self.by_scope.get(&scope).and_then(Option::as_deref)
                 {
                     Some(Kept::Stored { known, stored, .. }) => (known.clone(), stored.clone()),
                     _ => (
                         HashMap::new(),
-                        folder.and_then(|it| self.served.get(it)).cloned(),
+                        folder.and_then(|folder| self.served.get(folder)).cloned(),
                     ),
                 };
                 for resource in group.snapshot().sets().flat_map(|(_, set)| set.iter()) {
@@ -81,8 +81,10 @@ impl Protected {
                 }
                 let own =
                     (folder.is_some() && group.has_unread_file()).then(|| group.own().clone());
-                Arc::new(Kept::Stored { known, own, stored })
-            });
+                Some(Arc::new(Kept::Stored { known, own, stored }))
+            } else {
+                None
+            };
             next.by_scope.insert(scope, kept);
         }
         for (name, own) in &mut next.served {
@@ -187,7 +189,7 @@ impl Protection for Translated {
                 let first = known.get(&key(next));
                 // A stored version that no other file has had stays protected when the shared resource changes.
                 let is_unexplained = first != Some(published.version())
-                    && stored.as_ref().is_some_and(|it| has(it, published));
+                    && stored.as_ref().is_some_and(|stored| has(stored, published));
                 own.as_ref().is_some_and(|own| version_in(own).is_none())
                     && (is_unexplained || first == Some(next.version()))
             }

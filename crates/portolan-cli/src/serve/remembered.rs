@@ -65,7 +65,11 @@ impl RememberedFolders {
     /// A vanished folder is forgotten when its group has none of its resources.
     fn current(&self, protected: &Protected) -> BTreeSet<String> {
         let is_in_use = |name: &String| {
-            let model = self.names.contains(name).then(|| self.model(name));
+            let model = if self.names.contains(name) {
+                Some(self.model(name))
+            } else {
+                None
+            };
             let model = model.flatten();
             model.is_some_and(|model| protected.has_own_resource(name, &model))
         };

@@ -98,13 +98,15 @@ impl SteeringArgs {
     fn plan(&self) -> RolloutPlan {
         let steps = self.rollout.iter().cloned();
         let plan = RolloutPlan::new(steps.map(|step| step.with_soak_time(self.soak)));
-        let errors = match self.allow_idle_canaries {
-            true => self.errors.clone().allow_idle_canaries(),
-            false => self.errors.clone(),
+        let errors = if self.allow_idle_canaries {
+            self.errors.clone().allow_idle_canaries()
+        } else {
+            self.errors.clone()
         };
-        match self.check_error_rates {
-            true => plan.with_health_check(errors.health_check()),
-            false => plan,
+        if self.check_error_rates {
+            plan.with_health_check(errors.health_check())
+        } else {
+            plan
         }
     }
 }

@@ -22,11 +22,9 @@ use crate::request::split_port;
 
 impl Way<'_> {
     pub(super) fn act(&mut self, routed: &Routed<'_>) {
-        let (route, host, table) = (
-            &routed.host.routes[routed.at],
-            &routed.host.config,
-            &routed.table.config,
-        );
+        let route = &routed.host.routes[routed.at];
+        let host = &routed.host.config;
+        let table = &routed.table.config;
         self.out.route = named(&route.name);
         if self.detail == Detail::Settings {
             self.out.settings = settings::of(routed);
@@ -37,7 +35,7 @@ impl Way<'_> {
             &table.route_specifiers,
         ]
         .iter()
-        .any(|it| !it.is_empty())
+        .any(|field| !field.is_empty())
         {
             self.doubt("the evaluator does not model route_specifiers");
         }
@@ -46,8 +44,8 @@ impl Way<'_> {
             &host.typed_per_filter_config,
             &table.typed_per_filter_config,
         ];
-        let weighted =
-            weighted(route).map(|it| [&[&it.typed_per_filter_config], &levels[..]].concat());
+        let weighted = weighted(route)
+            .map(|cluster| [&[&cluster.typed_per_filter_config], &levels[..]].concat());
         let mut alternatives: Vec<_> = weighted.collect();
         if alternatives.is_empty() {
             alternatives.push(levels.to_vec());
@@ -90,7 +88,7 @@ impl Way<'_> {
         let clusters = match &action.cluster_specifier {
             Some(ClusterSpecifier::Cluster(name)) => vec![(name.clone(), 1)],
             Some(ClusterSpecifier::WeightedClusters(all))
-                if weighted(route).all(|it| it.cluster_header.is_empty()) =>
+                if weighted(route).all(|cluster| cluster.cluster_header.is_empty()) =>
             {
                 // A runtime value can replace each weight.
                 let is_fixed = all.runtime_key_prefix.is_empty();
@@ -98,12 +96,12 @@ impl Way<'_> {
                     && all
                         .clusters
                         .iter()
-                        .any(|it| it.weight.unwrap_or_default() == 0)
+                        .any(|cluster| cluster.weight.unwrap_or_default() == 0)
                 {
                     self.doubt("a runtime value can give a weight to a cluster that has none");
                 }
                 weighted(route)
-                    .map(|it| (it.name.clone(), it.weight.unwrap_or_default()))
+                    .map(|cluster| (cluster.name.clone(), cluster.weight.unwrap_or_default()))
                     .collect()
             }
             Some(ClusterSpecifier::ClusterHeader(name)) => {
@@ -129,10 +127,8 @@ impl Way<'_> {
             .map(|path| path + request.query);
         let authority = self.rewritten_authority(routed, action);
         let unknown = "(not modelled)";
-        let (to, at) = (
-            authority.as_deref().unwrap_or(unknown),
-            path.as_deref().unwrap_or(unknown),
-        );
+        let to = authority.as_deref().unwrap_or(unknown);
+        let at = path.as_deref().unwrap_or(unknown);
         if to != self.request.authority() || at != self.request.target {
             self.step("rewrite", format_args!("host {to}, path {at}"), None);
         }
@@ -157,12 +153,12 @@ impl Way<'_> {
             action.path_rewrite.is_empty().then(|| path.clone())?
         };
         // Versions of Envoy differ for an empty path.
-        Some(rewritten).filter(|it| !it.is_empty())
+        Some(rewritten).filter(|path| !path.is_empty())
     }
 
     fn rewritten_authority(&self, routed: &Routed<'_>, action: &RouteAction) -> Option<String> {
         let route = &routed.host.routes[routed.at];
-        if weighted(route).any(|it| it.host_rewrite_specifier.is_some()) {
+        if weighted(route).any(|cluster| cluster.host_rewrite_specifier.is_some()) {
             return None;
         }
         let rewritten = match &action.host_rewrite_specifier {
@@ -173,7 +169,8 @@ impl Way<'_> {
             }
             Some(HostRewriteSpecifier::HostRewriteHeader(name)) => {
                 // Filters and header mutations run first, and can set the header.
-                let (host, table) = (&routed.host.config, &routed.table.config);
+                let host = &routed.host.config;
+                let table = &routed.table.config;
                 let added = [
                     &route.request_headers_to_add,
                     &host.request_headers_to_add,
@@ -185,11 +182,11 @@ impl Way<'_> {
                     &table.request_headers_to_remove,
                 ];
                 let is_as_sent = self.out.filters.as_ref()?.is_empty()
-                    && added.iter().all(|it| it.is_empty())
-                    && removed.iter().all(|it| it.is_empty())
-                    && weighted(route).all(|it| {
-                        it.request_headers_to_add.is_empty()
-                            && it.request_headers_to_remove.is_empty()
+                    && added.iter().all(|headers| headers.is_empty())
+                    && removed.iter().all(|names| names.is_empty())
+                    && weighted(route).all(|cluster| {
+                        cluster.request_headers_to_add.is_empty()
+                            && cluster.request_headers_to_remove.is_empty()
                     });
                 first_value(routed, name).filter(|_| is_as_sent)?
             }
@@ -262,13 +259,19 @@ pub(super) fn weighted(route: &Route) -> impl Iterator<Item = &ClusterWeight> {
         })) => &all.clusters[..],
         _ => &[],
     };
-    all.iter().filter(|it| it.weight.unwrap_or_default() > 0)
+    all.iter()
+        .filter(|cluster| cluster.weight.unwrap_or_default() > 0)
 }
 
 /// Empty for a missing header, and `None` if Envoy can change it.
 fn first_value(routed: &Routed<'_>, name: &str) -> Option<String> {
     let internal = &routed.table.config.internal_only_headers;
-    (!internal.iter().any(|it| it.eq_ignore_ascii_case(name))).then_some(())?;
+    if internal
+        .iter()
+        .any(|header| header.eq_ignore_ascii_case(name))
+    {
+        return None;
+    }
     Some(
         routed
             .request

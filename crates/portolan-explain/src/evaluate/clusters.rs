@@ -104,12 +104,17 @@ fn endpoints(resource: &Resource, snapshot: &Snapshot) -> Option<Vec<String>> {
         None => cluster.load_assignment?,
     };
     // A locality with LEDS or `load_balancer_endpoints` has its endpoints elsewhere.
-    assignment
+    if !assignment
         .endpoints
         .iter()
-        .all(|it| it.lb_config.is_none())
-        .then_some(())?;
-    let all = assignment.endpoints.iter().flat_map(|it| &it.lb_endpoints);
+        .all(|locality| locality.lb_config.is_none())
+    {
+        return None;
+    }
+    let all = assignment
+        .endpoints
+        .iter()
+        .flat_map(|locality| &locality.lb_endpoints);
     Some(all.filter_map(address).collect())
 }
 

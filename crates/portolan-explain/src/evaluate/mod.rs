@@ -41,12 +41,13 @@ impl Evaluator {
     #[must_use]
     pub fn new(snapshot: &Snapshot) -> Self {
         let all = |url| snapshot.set(url).into_iter().flat_map(|set| set.iter());
-        let (listeners, routes) = (LISTENER, ROUTE);
+        let listeners = LISTENER;
+        let routes = ROUTE;
         Self {
             snapshot: snapshot.clone(),
             listeners: all(&listeners).map(ListenerModel::new).collect(),
             tables: all(&routes)
-                .map(|it| (it.name().to_string(), OnceLock::new()))
+                .map(|table| (table.name().to_string(), OnceLock::new()))
                 .collect(),
             external_clusters: BTreeSet::new(),
             compiled: CompiledBytes::default(),

@@ -83,7 +83,8 @@ impl<'a> Way<'a> {
             self.doubt("the virtual hosts depend on Envoy's subscriptions to VHDS");
         }
         let Some((at, _)) = found else {
-            let (name, authority) = (&table.place.name, &request.authority);
+            let name = &table.place.name;
+            let authority = &request.authority;
             self.step("routes", name, Some(&table.place));
             return self.not_found(
                 manager,
@@ -120,17 +121,19 @@ impl<'a> Way<'a> {
         table: &RouteTable,
         host: &HostRoutes,
     ) {
-        let path = match table.config.ignore_path_parameters_in_path_matching {
-            true => without_parameters(&request.path),
-            false => request.path.clone(),
+        let path = if table.config.ignore_path_parameters_in_path_matching {
+            without_parameters(&request.path)
+        } else {
+            request.path.clone()
         };
-        let (index, budget) = (host.index(), self.budget);
+        let index = host.index();
+        let budget = self.budget;
         let is_internal = |name: &str| {
             table
                 .config
                 .internal_only_headers
                 .iter()
-                .any(|it| it.eq_ignore_ascii_case(name))
+                .any(|header| header.eq_ignore_ascii_case(name))
         };
         let holds = |clause: &Clause| match &clause.subject {
             // Envoy removes the header if the client is external.
@@ -239,7 +242,7 @@ impl<'a> Way<'a> {
             let name = "the filters of a weighted cluster";
             self.out.settings.add(name, &of_some_clusters);
         }
-        let names: Vec<_> = certain.iter().map(|it| it.name.clone()).collect();
+        let names: Vec<_> = certain.iter().map(|filter| filter.name.clone()).collect();
         let list = if names.is_empty() {
             "none".to_owned()
         } else {

@@ -85,7 +85,8 @@ impl<'a> Way<'a> {
         text: impl Display,
         source: Option<&FieldPlace>,
     ) {
-        let (text, source) = (text.to_string(), source.cloned());
+        let text = text.to_string();
+        let source = source.cloned();
         self.out.steps.push(WayStep {
             label,
             text,
@@ -175,7 +176,7 @@ impl<'a> Way<'a> {
             .out
             .connection_filters
             .iter()
-            .map(|it| it.name.as_str())
+            .map(|filter| filter.name.as_str())
             .collect();
         if !names.is_empty() {
             self.step("connection", names.join(", "), None);

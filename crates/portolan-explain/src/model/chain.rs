@@ -95,14 +95,16 @@ impl ListenerChain {
             let config = socket
                 .config_type
                 .as_ref()
-                .map(|transport_socket::ConfigType::TypedConfig(it)| it);
-            if let Some(tls) = config.and_then(|it| it.unpack::<DownstreamTlsContext>().ok()) {
+                .map(|transport_socket::ConfigType::TypedConfig(config)| config);
+            if let Some(tls) =
+                config.and_then(|config| config.unpack::<DownstreamTlsContext>().ok())
+            {
                 content.is_tls = true;
                 let is_required = tls.require_client_certificate == Some(true);
                 let name = "require_client_certificate".to_owned();
-                content
-                    .filters
-                    .extend(is_required.then_some(ActiveFilter { name, config: 0 }));
+                if is_required {
+                    content.filters.push(ActiveFilter { name, config: 0 });
+                }
                 content.other_fields.add_tls(tls);
             } else if config.map(extension_type)
                 != Some("transport_sockets.raw_buffer.v3.RawBuffer")
@@ -173,7 +175,7 @@ fn end(
         ClusterSpecifier::WeightedClusters(all) => all
             .clusters
             .into_iter()
-            .map(|it| (it.name, it.weight))
+            .map(|cluster| (cluster.name, cluster.weight))
             .collect(),
     }))
 }

@@ -67,7 +67,10 @@ impl ListenerModel {
     pub(crate) fn new(resource: &Resource) -> Self {
         let place = FieldPlace::of(resource);
         let mut listener = Listener::decode(resource.body()).unwrap_or_default();
-        let further = listener.additional_addresses.iter().map(|it| &it.address);
+        let further = listener
+            .additional_addresses
+            .iter()
+            .map(|additional| &additional.address);
         let addresses = [&listener.address].into_iter().chain(further).flatten();
         let addresses = addresses.filter(|_| listener.api_listener.is_none());
         let addresses = addresses.filter_map(tcp_address).collect();
@@ -75,8 +78,10 @@ impl ListenerModel {
         let chains = take(&mut listener.filter_chains).into_iter().enumerate();
         let chains = chains.map(|(at, chain)| (format!("filter_chains[{at}]"), chain));
         let default = listener.default_filter_chain.take();
-        let chains = chains.chain(default.map(|it| ("default_filter_chain".to_owned(), it)));
-        let old_bind = listener.deprecated_v1.and_then(|it| it.bind_to_port);
+        let chains = chains.chain(default.map(|chain| ("default_filter_chain".to_owned(), chain)));
+        let old_bind = listener
+            .deprecated_v1
+            .and_then(|deprecated| deprecated.bind_to_port);
         let mut model = Self {
             addresses,
             is_bound: listener.bind_to_port.or(old_bind).unwrap_or(true),
@@ -84,7 +89,7 @@ impl ListenerModel {
             restores_destination: listener.use_original_dst == Some(true),
             is_api: listener.api_listener.is_some(),
             chains: chains
-                .map(|(field, it)| ListenerChain::new(it, place.field(field)))
+                .map(|(field, chain)| ListenerChain::new(chain, place.field(field)))
                 .collect(),
             filters: Vec::new(),
             unmodelled: (listener.filter_chain_matcher.is_some() || listener.fcds_config.is_some())
@@ -98,8 +103,10 @@ impl ListenerModel {
         for filter in &listener.listener_filters {
             model.add_filter(filter);
         }
-        let is_listed = |name: &str| model.filters.iter().any(|it| it.name == name);
-        listener.listener_filters.retain(|it| !is_listed(&it.name));
+        let is_listed = |name: &str| model.filters.iter().any(|filter| filter.name == name);
+        listener
+            .listener_filters
+            .retain(|filter| !is_listed(&filter.name));
         model.other_fields.add_listener(listener);
         model
     }
@@ -159,24 +166,30 @@ impl ListenerModel {
         let is_detected_as_http = !request.is_tls && runs(&self.http_inspectors);
         let matched = &self.chains[..self.chains.len() - usize::from(self.has_default)];
         let mut chains = Narrowing {
-            left: matched.iter().map(|it| &it.matcher).enumerate().collect(),
+            left: matched
+                .iter()
+                .map(|chain| &chain.matcher)
+                .enumerate()
+                .collect(),
             doubt: None,
         };
         let port = u32::from(port);
-        chains.keep(|it| {
-            it.destination_port
+        chains.keep(|matcher| {
+            matcher
+                .destination_port
                 .map_or(Some(0), |own| (own == port).then_some(1))
         });
         match address {
-            Some(address) => chains.keep(|it| longest_range(&it.prefix_ranges, address)),
+            Some(address) => chains.keep(|matcher| longest_range(&matcher.prefix_ranges, address)),
             None => chains.undecided("the address that the client connects to", |matcher| {
                 !matcher.prefix_ranges.is_empty() && !self.is_within(&matcher.prefix_ranges)
             }),
         }
         let name = is_inspected.then_some(request.server_name());
-        chains.keep(|it| name_rank(&it.server_names, name.as_deref().unwrap_or_default()));
+        chains
+            .keep(|matcher| name_rank(&matcher.server_names, name.as_deref().unwrap_or_default()));
         let transport = if is_inspected { "tls" } else { "raw_buffer" };
-        chains.keep(|it| match it.transport_protocol.as_str() {
+        chains.keep(|matcher| match matcher.transport_protocol.as_str() {
             "" => Some(0),
             own => (own == transport).then_some(1),
         });
@@ -188,11 +201,11 @@ impl ListenerModel {
             chains
                 .keep(|matcher| protocol_rank(&matcher.application_protocols, is_detected_as_http));
         }
-        chains.undecided("the client's address", |it| {
-            it.source_type != 0
-                || !it.direct_source_prefix_ranges.is_empty()
-                || !it.source_prefix_ranges.is_empty()
-                || !it.source_ports.is_empty()
+        chains.undecided("the client's address", |matcher| {
+            matcher.source_type != 0
+                || !matcher.direct_source_prefix_ranges.is_empty()
+                || !matcher.source_prefix_ranges.is_empty()
+                || !matcher.source_ports.is_empty()
         });
         let default = self.has_default.then_some(matched.len());
         ChainChoice {
@@ -226,14 +239,18 @@ impl Inspector {
 impl Narrowing<'_> {
     /// Keeps the chains of the highest rank. A chain without a rank does not match.
     fn keep(&mut self, rank: impl Fn(&FilterChainMatch) -> Option<usize>) {
-        let best = self.left.iter().filter_map(|(_, it)| rank(it)).max();
+        let best = self
+            .left
+            .iter()
+            .filter_map(|(_, matcher)| rank(matcher))
+            .max();
         self.left
-            .retain(|(_, it)| best.is_some() && rank(it) == best);
+            .retain(|(_, matcher)| best.is_some() && rank(matcher) == best);
     }
 
     fn undecided(&mut self, criterion: &'static str, has_it: impl Fn(&FilterChainMatch) -> bool) {
         let before = self.left.len();
-        self.left.retain(|(_, it)| !has_it(it));
+        self.left.retain(|(_, matcher)| !has_it(matcher));
         if self.left.len() < before {
             self.doubt.get_or_insert(criterion);
         }
@@ -276,9 +293,10 @@ fn name_rank(names: &[String], name: &str) -> Option<usize> {
         }
         None => own.eq_ignore_ascii_case(name).then_some(usize::MAX),
     };
-    match names.is_empty() {
-        true => Some(0),
-        false => names.iter().filter_map(rank).max(),
+    if names.is_empty() {
+        Some(0)
+    } else {
+        names.iter().filter_map(rank).max()
     }
 }
 
@@ -296,9 +314,10 @@ fn longest_range(ranges: &[CidrRange], address: IpAddr) -> Option<usize> {
         let len = range.prefix_len.unwrap_or_default();
         (common >= len).then_some(len as usize)
     };
-    match ranges.is_empty() {
-        true => Some(0),
-        false => ranges.iter().filter_map(rank).max(),
+    if ranges.is_empty() {
+        Some(0)
+    } else {
+        ranges.iter().filter_map(rank).max()
     }
 }
 

@@ -105,8 +105,10 @@ impl ManagerModel {
         snapshot: &Snapshot,
     ) -> Self {
         let filters = config.http_filters.iter();
-        let mut filters: Vec<_> = filters.map(|it| ChainedFilter::new(it, snapshot)).collect();
-        let has_router = filters.pop_if(|it| it.is_router).is_some();
+        let mut filters: Vec<_> = filters
+            .map(|filter| ChainedFilter::new(filter, snapshot))
+            .collect();
+        let has_router = filters.pop_if(|filter| filter.is_router).is_some();
         let doubts = [
             (!has_router, "the last HTTP filter is not the router"),
             (
@@ -135,7 +137,7 @@ impl ManagerModel {
             filters,
             maps_replies: config
                 .local_reply_config
-                .is_some_and(|it| !it.mappers.is_empty()),
+                .is_some_and(|replies| !replies.mappers.is_empty()),
             doubt: doubts
                 .into_iter()
                 .find_map(|(applies, doubt)| applies.then_some(doubt)),
@@ -157,13 +159,13 @@ impl IntakeRules {
     fn new(config: &HttpConnectionManager) -> Self {
         let common = config.common_http_protocol_options.as_ref();
         let scheme = config.scheme_header_transformation.as_ref();
-        let scheme = scheme.and_then(|it| it.transformation.clone());
+        let scheme = scheme.and_then(|scheme| scheme.transformation.clone());
         Self {
             normalizes: config.normalize_path == Some(true),
             merges_slashes: config.merge_slashes,
             escaped_slashes: config.path_with_escaped_slashes_action(),
-            underscores: common.map_or(Underscores::Allow, |it| {
-                it.headers_with_underscores_action()
+            underscores: common.map_or(Underscores::Allow, |options| {
+                options.headers_with_underscores_action()
             }),
             strips_any_port: config.strip_port_mode == Some(StripPortMode::StripAnyHostPort(true)),
             strips_own_port: config.strip_matching_host_port,
@@ -172,7 +174,7 @@ impl IntakeRules {
                 || config.xff_num_trusted_hops > 0,
             scheme: scheme.map(|Transformation::SchemeToOverwrite(scheme)| scheme),
             adds_user_agent: config.add_user_agent == Some(true),
-            max_headers: common.and_then(|it| it.max_headers_count),
+            max_headers: common.and_then(|options| options.max_headers_count),
             max_kilobytes: config.max_request_headers_kb,
         }
     }
@@ -191,7 +193,8 @@ impl IntakeRules {
         }
         let target = &request.target;
         let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
-        let (mut path, mut is_redirected) = (path.to_owned(), false);
+        let mut path = path.to_owned();
+        let mut is_redirected = false;
         match (self.escaped_slashes, path::unescape_slashes(&path)) {
             (EscapedSlashes::RejectRequest, Some(_)) => {
                 return Err(EarlyEnd::Rejected("the path has an escaped slash"));
@@ -324,12 +327,17 @@ impl Prepared<'_> {
                 clause.holds(first.as_slice(), budget)
             }
             Subject::Cookie(name) => {
-                let pairs = self.request.values("cookie").flat_map(|it| it.split(';'));
+                let pairs = self
+                    .request
+                    .values("cookie")
+                    .flat_map(|header| header.split(';'));
                 let mut pairs =
                     pairs.filter_map(|pair| pair.trim_start_matches(' ').split_once('='));
                 let first = pairs.find_map(|(key, value)| (key == name).then_some(value));
                 // Envoy removes quotes.
-                first.is_none_or(|it| !it.contains('"')).then_some(())?;
+                if first.is_some_and(|value| value.contains('"')) {
+                    return None;
+                }
                 clause.holds(first.as_slice(), budget)
             }
         }
@@ -341,10 +349,10 @@ fn may_be_joined(name: &str) -> bool {
     !name.starts_with("x-")
         || ["x-forwarded-", "x-client-", "x-ot-", "x-b3-", "x-amz"]
             .iter()
-            .any(|it| name.starts_with(it))
+            .any(|prefix| name.starts_with(prefix))
 }
 
 pub(crate) fn is_grpc(request: &HttpRequest) -> bool {
     let mut types = request.values("content-type");
-    types.any(|it| it == "application/grpc" || it.starts_with("application/grpc+"))
+    types.any(|value| value == "application/grpc" || value.starts_with("application/grpc+"))
 }

@@ -23,7 +23,9 @@ pub(crate) fn merge_slashes(path: &str) -> String {
 
 /// Removes the `;` parameters of each segment.
 pub(crate) fn without_parameters(path: &str) -> String {
-    let segments = path.split('/').map(|it| it.split(';').next().unwrap_or(it));
+    let segments = path
+        .split('/')
+        .map(|segment| segment.split(';').next().unwrap_or(segment));
     segments.collect::<Vec<_>>().join("/")
 }
 
@@ -36,7 +38,10 @@ pub(crate) fn canonical(path: &str) -> Option<String> {
             Some((dots @ ("." | ".."), _)) => dots,
             _ => segment,
         });
-    let mut segments = segments.flat_map(|it| it.split('\\')).skip(1).peekable();
+    let mut segments = segments
+        .flat_map(|segment| segment.split('\\'))
+        .skip(1)
+        .peekable();
     let mut kept = Vec::new();
     while let Some(segment) = segments.next() {
         let segment = canonical_segment(segment)?;
@@ -58,7 +63,8 @@ pub(crate) fn has_broken_escape(path: &str) -> bool {
 }
 
 fn canonical_segment(segment: &str) -> Option<String> {
-    let (mut result, mut rest) = (String::new(), segment);
+    let mut result = String::new();
+    let mut rest = segment;
     while let Some(character) = rest.chars().next() {
         rest = &rest[character.len_utf8()..];
         match escaped(rest).filter(|_| character == '%') {
@@ -77,6 +83,6 @@ fn canonical_segment(segment: &str) -> Option<String> {
 }
 
 fn escaped(digits: &str) -> Option<u8> {
-    let digits = digits.get(..2).filter(|it| !it.starts_with('+'))?;
+    let digits = digits.get(..2).filter(|digits| !digits.starts_with('+'))?;
     u8::from_str_radix(digits, 16).ok()
 }

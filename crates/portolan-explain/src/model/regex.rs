@@ -57,7 +57,9 @@ impl Re2 {
             let (name, literal) = part.split_once('}')?;
             result.push_str(text.get(groups.get_group_by_name(name)?.range())?);
             result.push_str(literal);
-            (result.len() <= MAX_REPLACED_BYTES).then_some(())?;
+            if result.len() > MAX_REPLACED_BYTES {
+                return None;
+            }
         }
         Some(result)
     }
@@ -73,7 +75,7 @@ impl Re2 {
         // A quantifier also applies across a flag group or an empty quotation.
         let is_optional = ["*", "?", "{", "(?", "\\Q"]
             .iter()
-            .any(|it| source[end..].starts_with(it));
+            .any(|suffix| source[end..].starts_with(suffix));
         &source[..end.saturating_sub(usize::from(is_optional))]
     }
 
@@ -100,7 +102,8 @@ pub(crate) fn replace(
 ) -> Option<String> {
     let machine = PikeVM::new_from_nfa(compile(source, false, budget)?).ok()?;
     charge(&machine, text.len(), budget)?;
-    let (mut result, mut copied) = (String::new(), 0);
+    let mut result = String::new();
+    let mut copied = 0;
     for groups in machine.captures_iter(&mut machine.create_cache(), text) {
         // The search for each match can read the rest of the text.
         charge(&machine, text.len(), budget)?;
@@ -113,12 +116,16 @@ pub(crate) fn replace(
                 None | Some(Some('\\')) => result.push(character),
                 Some(digit) => {
                     let group = digit?.to_digit(10)? as usize;
-                    (group < groups.group_len()).then_some(())?;
+                    if group >= groups.group_len() {
+                        return None;
+                    }
                     let span = groups.get_group(group);
                     result.push_str(span.map_or(Some(""), |span| text.get(span.range()))?);
                 }
             }
-            (result.len() <= MAX_REPLACED_BYTES).then_some(())?;
+            if result.len() > MAX_REPLACED_BYTES {
+                return None;
+            }
         }
     }
     Some(result + text.get(copied..)?)
@@ -153,7 +160,8 @@ pub(crate) fn compile(source: &str, is_whole: bool, budget: &Budget) -> Option<N
             .map_or(MAX_AUTOMATON_BYTES, NFA::memory_usage),
     );
     // A search keeps each group for each state.
-    automaton.filter(|it| it.states().len() * it.group_info().slot_len() <= 1 << 20)
+    automaton
+        .filter(|automaton| automaton.states().len() * automaton.group_info().slot_len() <= 1 << 20)
 }
 
 /// Errs towards true: the parentheses in a class or a quotation are not counted, but give up the answer.
@@ -161,7 +169,9 @@ fn has_outer_alternation(source: &str) -> bool {
     if !source.contains('|') {
         return false;
     }
-    let (mut depth, mut is_in_class, mut bytes) = (0_i32, false, source.bytes());
+    let mut depth = 0_i32;
+    let mut is_in_class = false;
+    let mut bytes = source.bytes();
     while let Some(byte) = bytes.next() {
         match byte {
             b'\\' if bytes.next() == Some(b'Q') => return true,
@@ -173,7 +183,7 @@ fn has_outer_alternation(source: &str) -> bool {
             _ => {}
         }
     }
-    ["[]", "[^]", ":]"].iter().any(|it| source.contains(it))
+    ["[]", "[^]", ":]"].iter().any(|part| source.contains(part))
 }
 
 /// Fails for syntax that has another meaning in RE2.
@@ -209,7 +219,7 @@ impl ast::Visitor for CommonSyntax<'_> {
             }
             _ => true,
         };
-        is_common.then_some(()).ok_or(())
+        if is_common { Ok(()) } else { Err(()) }
     }
 
     fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), ()> {

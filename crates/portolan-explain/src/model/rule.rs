@@ -182,7 +182,8 @@ impl Clause {
     fn of_header(matcher: &HeaderMatcher) -> Self {
         use HeaderMatchSpecifier as How;
         let literal = |text, at| TextTest::literal(text, at, false);
-        let (mut is_inverted, mut if_missing) = (matcher.invert_match, IfMissing::ClauseFails);
+        let mut is_inverted = matcher.invert_match;
+        let mut if_missing = IfMissing::ClauseFails;
         let test = match &matcher.header_match_specifier {
             Some(How::StringMatch(matcher)) => TextTest::of(matcher),
             Some(How::ExactMatch(text)) if text.is_empty() => TextTest::Any,
@@ -263,6 +264,8 @@ pub(crate) fn uri_template(extension: &TypedExtensionConfig) -> Option<String> {
         "envoy.extensions.path.match.uri_template.v3.UriTemplateMatchConfig",
         "envoy.extensions.path.rewrite.uri_template.v3.UriTemplateRewriteConfig",
     ];
-    known.contains(&name).then_some(())?;
+    if !known.contains(&name) {
+        return None;
+    }
     Some(UriTemplate::decode(config.value.clone()).ok()?.template)
 }

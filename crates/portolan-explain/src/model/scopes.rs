@@ -37,14 +37,14 @@ impl ScopeModel {
             .unwrap_or_default()
             .fragments
             .into_iter();
-        let extractors = fragments.filter_map(|it| it.r#type);
+        let extractors = fragments.filter_map(|fragment| fragment.r#type);
         let scopes: Vec<_> = match config.config_specifier {
             Some(ConfigSpecifier::ScopedRouteConfigurationsList(list)) => {
                 let field =
                     "scoped_routes.scoped_route_configurations_list.scoped_route_configurations";
                 let scopes = list.scoped_route_configurations.into_iter().enumerate();
                 scopes
-                    .map(|(at, it)| (it, manager.field(format_args!("{field}[{at}]"))))
+                    .map(|(at, scope)| (scope, manager.field(format_args!("{field}[{at}]"))))
                     .collect()
             }
             _ => {
@@ -52,10 +52,10 @@ impl ScopeModel {
                     .set(&SCOPED_ROUTE)
                     .into_iter()
                     .flat_map(|set| set.iter());
-                all.filter_map(|it| {
+                all.filter_map(|resource| {
                     Some((
-                        ScopedRouteConfiguration::decode(it.body()).ok()?,
-                        FieldPlace::of(it),
+                        ScopedRouteConfiguration::decode(resource.body()).ok()?,
+                        FieldPlace::of(resource),
                     ))
                 })
                 .collect()
@@ -67,10 +67,10 @@ impl ScopeModel {
                 .unwrap_or_default()
                 .fragments
                 .into_iter()
-                .filter_map(|it| it.r#type);
+                .filter_map(|fragment| fragment.r#type);
             RouteScope {
                 name: scope.name,
-                key: key.map(|fragment::Type::StringKey(it)| it).collect(),
+                key: key.map(|fragment::Type::StringKey(key)| key).collect(),
                 is_on_demand: scope.on_demand,
                 routes: match scope.route_configuration {
                     Some(table) => {
@@ -84,7 +84,7 @@ impl ScopeModel {
         };
         Self {
             extractors: extractors
-                .map(|fragment_builder::Type::HeaderValueExtractor(it)| it)
+                .map(|fragment_builder::Type::HeaderValueExtractor(extractor)| extractor)
                 .collect(),
             scopes: scopes.into_iter().map(scope).collect(),
         }
@@ -110,7 +110,7 @@ impl ScopeModel {
         for (extractor, fragment) in self.extractors.iter().zip(&scope.key) {
             let known = elements
                 .iter()
-                .position(|(it, _)| it.name == extractor.name);
+                .position(|(known, _)| known.name == extractor.name);
             let at = known.unwrap_or_else(|| {
                 elements.push((extractor, Vec::new()));
                 elements.len() - 1
@@ -127,10 +127,10 @@ impl ScopeModel {
                 _ => {}
             }
         }
-        let header = |(it, all): (&HeaderValueExtractor, Vec<String>)| {
+        let header = |(extractor, all): (&HeaderValueExtractor, Vec<String>)| {
             (
-                it.name.to_ascii_lowercase(),
-                all.join(&it.element_separator),
+                extractor.name.to_ascii_lowercase(),
+                all.join(&extractor.element_separator),
             )
         };
         elements.into_iter().map(header).collect()

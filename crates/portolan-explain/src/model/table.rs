@@ -63,9 +63,10 @@ impl RouteTable {
             .set(&VIRTUAL_HOST)
             .filter(|_| config.vhds.is_some());
         let discovered = set.into_iter().flat_map(|set| set.iter());
-        let discovered = discovered.filter(|it| it.name().starts_with(&prefix));
-        let discovered = discovered
-            .filter_map(|it| Some((VirtualHost::decode(it.body()).ok()?, FieldPlace::of(it))));
+        let discovered = discovered.filter(|host| host.name().starts_with(&prefix));
+        let discovered = discovered.filter_map(|host| {
+            Some((VirtualHost::decode(host.body()).ok()?, FieldPlace::of(host)))
+        });
         let ignores_parameters = config.ignore_path_parameters_in_path_matching;
         let hosts = own.chain(discovered);
         let hosts = hosts.map(|(host, place)| HostRoutes::new(host, place, ignores_parameters));
@@ -81,7 +82,11 @@ impl RouteTable {
             fallback: None,
         };
         for (at, host) in table.hosts.iter().enumerate() {
-            for domain in host.domains.iter().map(|it| it.to_ascii_lowercase()) {
+            for domain in host
+                .domains
+                .iter()
+                .map(|domain| domain.to_ascii_lowercase())
+            {
                 let (map, key) = match (domain.strip_prefix('*'), domain.strip_suffix('*')) {
                     (Some(""), _) => {
                         table.fallback.get_or_insert(at);
@@ -100,9 +105,10 @@ impl RouteTable {
     /// The position of the virtual host, and whether it has the exact domain. A wildcard stands for at least one
     /// character, and the longest one wins.
     pub(crate) fn find(&self, authority: &str) -> Option<(usize, bool)> {
-        let name = match self.config.ignore_port_in_host_matching {
-            true => split_port(authority).0.to_ascii_lowercase(),
-            false => authority.to_ascii_lowercase(),
+        let name = if self.config.ignore_port_in_host_matching {
+            split_port(authority).0.to_ascii_lowercase()
+        } else {
+            authority.to_ascii_lowercase()
         };
         if let Some(at) = self.exact.get(&name) {
             return Some((*at, true));

@@ -87,7 +87,9 @@ impl TextTest {
                     Anchor::Segments => is_at(0) && value.get(len).is_none_or(|next| *next == b'/'),
                     Anchor::End => is_at(value.len().saturating_sub(len)),
                     Anchor::Anywhere => {
-                        budget.spend(value.len() * len.div_ceil(8)).then_some(())?;
+                        if !budget.spend(value.len() * len.div_ceil(8)) {
+                            return None;
+                        }
                         (0..=value.len()).any(is_at)
                     }
                 })

@@ -68,9 +68,12 @@ impl UnmodelledFields {
 
     /// The parts that both have, with different content. A part that only one has changes the modelled way too.
     pub(crate) fn changed(&self, new: &Self) -> Vec<&'static str> {
-        let differs =
-            |(name, old): &&(&str, u64)| new.0.iter().any(|it| it.0 == *name && it.1 != *old);
-        self.0.iter().filter(differs).map(|it| it.0).collect()
+        let differs = |(name, old): &&(&str, u64)| {
+            new.0
+                .iter()
+                .any(|field| field.0 == *name && field.1 != *old)
+        };
+        self.0.iter().filter(differs).map(|field| field.0).collect()
     }
 
     /// The listener has no chains any more, and of its filters only the inspectors.
@@ -126,8 +129,9 @@ impl UnmodelledFields {
         let mut subsets = Vec::new();
         if let Some(ClusterSpecifier::WeightedClusters(all)) = proxy.cluster_specifier.take() {
             let all = all.clusters.into_iter();
-            subsets
-                .extend(all.filter_map(|it| Some((it.name, it.metadata_match?.encode_to_vec()))));
+            subsets.extend(all.filter_map(|cluster| {
+                Some((cluster.name, cluster.metadata_match?.encode_to_vec()))
+            }));
         }
         proxy.stat_prefix.clear();
         proxy.access_log.clear();
@@ -154,17 +158,17 @@ impl UnmodelledFields {
         }
         config.route_specifier = routes;
 
-        let filter = |it| ChainedFilter::new(it, snapshot);
+        let filter = |config| ChainedFilter::new(config, snapshot);
         let router = config
             .http_filters
             .last()
             .map(filter)
-            .filter(|it| it.is_router);
-        self.add("the router's settings", &router.map(|it| it.config));
+            .filter(|last| last.is_router);
+        self.add("the router's settings", &router.map(|router| router.config));
         // The filters of an upgrade can come from ECDS.
-        let upgrades = config.upgrade_configs.iter().map(|it| {
-            let filters: Vec<_> = it.filters.iter().map(filter).collect();
-            (it.encode_to_vec(), filters)
+        let upgrades = config.upgrade_configs.iter().map(|upgrade| {
+            let filters: Vec<_> = upgrade.filters.iter().map(filter).collect();
+            (upgrade.encode_to_vec(), filters)
         });
         self.add("upgrade_configs", &upgrades.collect::<Vec<_>>());
         name_fields!(self, rest as HttpConnectionManager:
@@ -196,7 +200,7 @@ impl UnmodelledFields {
 
 /// Empty for a plain TCP address.
 fn address_options(address: Option<Address>) -> Vec<u8> {
-    match address.and_then(|it| it.address) {
+    match address.and_then(|address| address.address) {
         Some(address::Address::SocketAddress(mut socket)) => {
             socket.address.clear();
             socket.port_specifier = None;

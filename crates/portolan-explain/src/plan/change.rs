@@ -66,13 +66,16 @@ impl RequestChange {
             (Unknown, _) | (_, Unknown) => (RequestChangeKind::Unknown, format!("{old} → {new}")),
             _ => difference(old, new).or_else(|| {
                 // Only one side has a doubt.
-                (is_suspect && before.outcome != after.outcome)
-                    .then(|| (RequestChangeKind::Unknown, format!("{old} → {new}")))
+                if is_suspect && before.outcome != after.outcome {
+                    Some((RequestChangeKind::Unknown, format!("{old} → {new}")))
+                } else {
+                    None
+                }
             })?,
         };
         let doubted = [&after, &before]
             .into_iter()
-            .find(|it| it.otherwise.is_some());
+            .find(|explanation| explanation.otherwise.is_some());
         if let Some(reason) = doubted.and_then(Explanation::reason) {
             summary = format!("{summary}; not certain, because {reason}");
         }
@@ -148,9 +151,10 @@ impl Serialize for RequestChangeKind {
 
 fn difference(old: &Explanation, new: &Explanation) -> Option<(RequestChangeKind, String)> {
     use RequestChangeKind as Kind;
-    let is_absent = |it: &Explanation| matches!(it.outcome, NoListener | NoRoute);
-    let is_error =
-        |it: &Explanation| is_absent(it) || it.outcome == Rejected || it.status >= Some(400);
+    let is_absent = |explanation: &Explanation| matches!(explanation.outcome, NoListener | NoRoute);
+    let is_error = |explanation: &Explanation| {
+        is_absent(explanation) || explanation.outcome == Rejected || explanation.status >= Some(400)
+    };
     let both = |kind| Some((kind, format!("{old} → {new}")));
     let is_same_end =
         (old.outcome, old.status, &old.location) == (new.outcome, new.status, &new.location);

@@ -45,7 +45,7 @@ impl<'a> ImpactSearch<'a> {
                     .iter()
                     .map(move |name| connection(address, destination, name.as_deref()))
             });
-            let chains: usize = listeners.iter().map(|it| it.chains.len()).sum();
+            let chains: usize = listeners.iter().map(|listener| listener.chains.len()).sum();
             for request in connections {
                 if !self.budget.spend(
                     self.sides[0].listeners.len() + self.sides[1].listeners.len() + chains * 10,
@@ -69,7 +69,8 @@ impl<'a> ImpactSearch<'a> {
 
     fn compare_chains(&mut self, request: &HttpRequest, ids: [Option<ChainId>; 2]) {
         let chain = |at: usize| {
-            let (side, (listener, chain)) = (self.sides[at], ids[at]?);
+            let side = self.sides[at];
+            let (listener, chain) = ids[at]?;
             let listener = &side.listeners[listener];
             Some((
                 listener,
@@ -79,18 +80,19 @@ impl<'a> ImpactSearch<'a> {
         };
         let chains = [chain(0), chain(1)];
         self.note_unmodelled(chains);
-        let usable = chains.map(|it| it.filter(|(_, _, content)| content.is_tls == request.is_tls));
+        let usable =
+            chains.map(|chain| chain.filter(|(_, _, content)| content.is_tls == request.is_tls));
         let manager = |content: &'a ChainContent| match &content.end {
             ChainEnd::Http(manager) => Some(&**manager),
             _ => None,
         };
-        let managers = usable.map(|it| manager(it?.2));
+        let managers = usable.map(|chain| manager(chain?.2));
         if managers.iter().all(Option::is_none) {
-            let [old, new] = chains.map(|it| it.map(|(_, chain, _)| &chain.config));
+            let [old, new] = chains.map(|found| found.map(|(_, chain, _)| &chain.config));
             return self.probe([request.clone()], old != new);
         }
-        let surroundings = usable.map(|it| {
-            let (listener, _, content) = it?;
+        let surroundings = usable.map(|chain| {
+            let (listener, _, content) = chain?;
             let manager = manager(content)?;
             let of_manager = (
                 &manager.intake,
@@ -279,8 +281,8 @@ fn destinations(sides: [&Evaluator; 2]) -> BTreeMap<Destination, Vec<&ListenerMo
 fn server_names(listeners: &[&ListenerModel]) -> Vec<Option<String>> {
     let names = listeners
         .iter()
-        .flat_map(|it| &it.chains)
-        .flat_map(|it| &it.matcher.server_names);
+        .flat_map(|listener| &listener.chains)
+        .flat_map(|chain| &chain.matcher.server_names);
     let names: BTreeSet<_> = names
         .map(|name| name.replace('*', "other"))
         .filter(|name| is_host(name))

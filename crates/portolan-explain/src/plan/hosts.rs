@@ -36,7 +36,7 @@ impl<'a> ImpactSearch<'a> {
                 continue;
             };
             let tables = [0, 1].map(|at| table_for(self.sides[at], managers[at]?, &request));
-            let identities = tables.map(|it| it.map(std::ptr::from_ref));
+            let identities = tables.map(|table| table.map(std::ptr::from_ref));
             let key = digest(&(identities, surroundings, request.port(), request.is_tls));
             if self.budget.spend(1_000) && self.compared.insert(key) {
                 self.compare_tables(
@@ -56,7 +56,7 @@ impl<'a> ImpactSearch<'a> {
         tables: [Option<&RouteTable>; 2],
         is_same_above: bool,
     ) {
-        let [old, new] = tables.map(|it| it.map(|table| &table.config));
+        let [old, new] = tables.map(|side| side.map(|table| &table.config));
         let is_same_above = is_same_above && old == new;
         let [old, new] = [0, 1].map(|at| {
             let config = &tables[at]?.config;
@@ -126,11 +126,11 @@ fn authorities(
     let domains = tables
         .iter()
         .flatten()
-        .flat_map(|it| &it.hosts)
-        .flat_map(|it| &it.domains);
+        .flat_map(|table| &table.hosts)
+        .flat_map(|host| &host.domains);
     let (wildcards, exact): (BTreeSet<_>, BTreeSet<_>) = domains
-        .filter(|it| *it != "*")
-        .partition(|it| it.contains('*'));
+        .filter(|domain| *domain != "*")
+        .partition(|domain| domain.contains('*'));
     let port = base.port();
     let example = |domain: &&String| match domain.strip_suffix(":*") {
         Some(name) => format!("{name}:{port}"),
@@ -141,23 +141,23 @@ fn authorities(
     let suffixes = || {
         wildcards
             .iter()
-            .filter_map(|it| it.strip_prefix('*'))
+            .filter_map(|wildcard| wildcard.strip_prefix('*'))
             .take(MAX_CROSSED)
     };
     for prefix in wildcards
         .iter()
-        .filter_map(|it| it.strip_suffix('*'))
+        .filter_map(|wildcard| wildcard.strip_suffix('*'))
         .take(MAX_CROSSED)
     {
         all.extend(suffixes().map(|suffix| format!("{prefix}other{suffix}")));
     }
     if with_spellings {
         let other = port.wrapping_add(1).max(1);
-        let spellings = all.iter().flat_map(|it| {
+        let spellings = all.iter().flat_map(|domain| {
             [
-                format!("{it}:{port}"),
-                format!("{it}:{other}"),
-                format!("{it}."),
+                format!("{domain}:{port}"),
+                format!("{domain}:{other}"),
+                format!("{domain}."),
             ]
         });
         all.extend(spellings.collect::<Vec<_>>());

@@ -155,7 +155,9 @@ impl ImpactSearch<'_> {
             .sides
             .map(|side| side.follow(&request, Detail::Settings, self.budget));
         // Without steps, an explanation is unknown for no reason of the configuration.
-        (!self.budget.is_spent()).then_some(())?;
+        if self.budget.is_spent() {
+            return None;
+        }
         RequestChange::between(request, before, after, is_suspect)
     }
 
@@ -163,9 +165,9 @@ impl ImpactSearch<'_> {
     fn probe(&mut self, requests: impl IntoIterator<Item = HttpRequest>, is_suspect: bool) {
         let mut changes: Vec<_> = requests
             .into_iter()
-            .filter_map(|it| self.judge(it, is_suspect))
+            .filter_map(|request| self.judge(request, is_suspect))
             .collect();
-        changes.sort_by_key(|it| (it.kind == RequestChangeKind::Unknown, it.kind));
+        changes.sort_by_key(|change| (change.kind == RequestChangeKind::Unknown, change.kind));
         let Some(change) = changes.into_iter().next() else {
             return;
         };
@@ -178,9 +180,10 @@ impl ImpactSearch<'_> {
         };
         if self.reported.insert(key) {
             let same_kind = self.found.entry(change.kind).or_default();
-            match same_kind.len() < MAX_CHANGES {
-                true => same_kind.push(change),
-                false => self.omitted += 1,
+            if same_kind.len() < MAX_CHANGES {
+                same_kind.push(change)
+            } else {
+                self.omitted += 1
             }
         }
     }
@@ -200,10 +203,10 @@ impl ImpactSearch<'_> {
             request.headers.retain(|(name, _)| name != "host");
         }
         let simpler = Some(request)
-            .filter(|it| *it != change.request)
-            .and_then(|it| self.judge(it, true));
+            .filter(|request| *request != change.request)
+            .and_then(|request| self.judge(request, true));
         simpler
-            .filter(|it| it.to_string() == change.to_string())
+            .filter(|simpler| simpler.to_string() == change.to_string())
             .unwrap_or(change)
     }
 

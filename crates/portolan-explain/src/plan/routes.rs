@@ -36,9 +36,11 @@ type RoutePair = [usize; 2];
 
 impl ImpactSearch<'_> {
     pub(super) fn compare_hosts(&mut self, pair: &HostPair<'_>) {
-        let [old, new] = pair.hosts.map(|it| it.map(|host| &host.config));
+        let [old, new] = pair.hosts.map(|side| side.map(|host| &host.config));
         let is_same_host = pair.is_same_above && old == new;
-        let routes = pair.hosts.map(|it| it.map_or(&[][..], |host| &host.routes));
+        let routes = pair
+            .hosts
+            .map(|side| side.map_or(&[][..], |host| &host.routes));
         self.budget.spend((routes[0].len() + routes[1].len()) * 100);
         let is_unchanged = |old: &Route, new: &Route| {
             is_same_host && old == new && !self.uses_changed_cluster(new)
@@ -57,9 +59,13 @@ impl ImpactSearch<'_> {
             .iter()
             .filter(|[old, new]| !is_unchanged(&routes[0][*old], &routes[1][*new]));
         let mut pairs: BTreeSet<_> = changed.copied().collect();
-        pairs.extend((!is_same_host).then(|| routes.map(<[Route]>::len)));
+        if !is_same_host {
+            pairs.insert(routes.map(<[Route]>::len));
+        }
         let nothing = RuleIndex::default();
-        let indexes = pair.hosts.map(|it| it.map_or(&nothing, HostRoutes::index));
+        let indexes = pair
+            .hosts
+            .map(|side| side.map_or(&nothing, HostRoutes::index));
         // Two aligned routes never meet the same request unless they are a pair: one would be earlier on both sides.
         for (side, other) in [(0, 1), (1, 0)] {
             let is_aligned: BTreeSet<_> = aligned.iter().map(|pair| pair[side]).collect();
@@ -70,23 +76,24 @@ impl ImpactSearch<'_> {
                 }
                 // An aligned route that is earlier on this side has already taken its requests.
                 let earlier = aligned.partition_point(|pair| pair[side] < at);
-                let is_taken = |it: &usize| {
+                let is_taken = |candidate: &usize| {
                     aligned[..earlier]
-                        .binary_search_by_key(it, |pair| pair[other])
+                        .binary_search_by_key(candidate, |pair| pair[other])
                         .is_ok()
                 };
                 let others = overlapping
                     .into_iter()
-                    .filter(|it| !is_taken(it))
+                    .filter(|other| !is_taken(other))
                     .chain([routes[other].len()]);
-                pairs.extend(others.map(|it| if side == 0 { [at, it] } else { [it, at] }));
+                pairs.extend(others.map(|other| if side == 0 { [at, other] } else { [other, at] }));
             }
         }
         // One line stands for all routes of a virtual host that only one side has.
         let whole = |search: &Self| {
             search.count(RequestChangeKind::Lost) + search.count(RequestChangeKind::Gained)
         };
-        let (before, is_one_sided) = (whole(self), pair.hosts.iter().any(Option::is_none));
+        let before = whole(self);
+        let is_one_sided = pair.hosts.iter().any(Option::is_none);
         for positions in pairs {
             if self.budget.is_spent() || (is_one_sided && whole(self) > before) {
                 return;
@@ -110,7 +117,10 @@ impl ImpactSearch<'_> {
     ) {
         let rules = [0, 1].map(|side| indexes[side].rules.get(positions[side]));
         if routes.into_iter().flatten().any(is_for_connect)
-            || rules.iter().flatten().any(|it| self.needs_other_method(it))
+            || rules
+                .iter()
+                .flatten()
+                .any(|rule| self.needs_other_method(rule))
         {
             return self.leave_out(pair, "because one is for CONNECT or a rare method");
         }
@@ -167,7 +177,7 @@ impl ImpactSearch<'_> {
         // Variants can meet other routes. They are tried only if the plain requests show nothing.
         if requests
             .iter()
-            .all(|it| self.judge(it.clone(), false).is_none())
+            .all(|request| self.judge(request.clone(), false).is_none())
         {
             requests.extend(variants(&first, routes));
         }
@@ -187,7 +197,7 @@ impl ImpactSearch<'_> {
 
     fn leave_out(&mut self, pair: &HostPair<'_>, reason: &str) {
         let host = pair.hosts.iter().flatten().next_back();
-        let host = host.map_or("", |it| &it.name);
+        let host = host.map_or("", |host| &host.name);
         self.gap(format!(
             "the search has left out a pair of routes of virtual host {host}, {reason}"
         ));
@@ -202,7 +212,7 @@ impl ImpactSearch<'_> {
             Some(ClusterSpecifier::WeightedClusters(all)) => all
                 .clusters
                 .iter()
-                .any(|it| self.changed_clusters.contains(&it.name)),
+                .any(|cluster| self.changed_clusters.contains(&cluster.name)),
             _ => false,
         }
     }
@@ -220,7 +230,8 @@ fn align(routes: [&[Route]; 2]) -> Vec<RoutePair> {
         .filter_map(|(at, route)| Some([at, positions.get_mut(&key(route))?.pop_front()?]))
         .collect();
     // `ends[n]` is the pair that ends the best increasing run of n + 1 pairs.
-    let (mut ends, mut previous) = (Vec::<usize>::new(), Vec::new());
+    let mut ends = Vec::<usize>::new();
+    let mut previous = Vec::new();
     for (at, pair) in pairs.iter().enumerate() {
         let len = ends.partition_point(|end| pairs[*end][1] < pair[1]);
         previous.push(len.checked_sub(1).map(|before| ends[before]));
@@ -239,7 +250,7 @@ fn is_for_connect(route: &Route) -> bool {
     let path = route
         .r#match
         .as_ref()
-        .and_then(|it| it.path_specifier.as_ref());
+        .and_then(|matcher| matcher.path_specifier.as_ref());
     matches!(path, Some(PathSpecifier::ConnectMatcher(_)))
 }
 
@@ -292,7 +303,7 @@ fn rewrite_regexes(route: &Route) -> Vec<&str> {
     rewrites
         .into_iter()
         .flatten()
-        .filter_map(|it| Some(it.pattern.as_ref()?.regex.as_str()))
+        .filter_map(|rewrite| Some(rewrite.pattern.as_ref()?.regex.as_str()))
         .collect()
 }
 
@@ -311,7 +322,9 @@ fn request_of(
     defaults: &RequestSample,
     base: &HttpRequest,
 ) -> Option<HttpRequest> {
-    let (mut request, mut query, mut cookies) = (base.clone(), Vec::new(), Vec::new());
+    let mut request = base.clone();
+    let mut query = Vec::new();
+    let mut cookies = Vec::new();
     for (subject, values) in sample
         .0
         .iter()
@@ -408,7 +421,8 @@ fn spellings(request: &HttpRequest) -> Vec<HttpRequest> {
         },
     ];
     let mut all = changes.map(|change| with_path(request, change)).to_vec();
-    let (authority, port) = (request.authority(), request.port());
+    let authority = request.authority();
+    let port = request.port();
     let mut bare = request.clone();
     bare.headers.retain(|(name, _)| name != "host");
     let authorities = [
@@ -419,7 +433,7 @@ fn spellings(request: &HttpRequest) -> Vec<HttpRequest> {
     all.extend(
         authorities
             .iter()
-            .filter_map(|it| bare.clone().with_header("host", it).ok()),
+            .filter_map(|authority| bare.clone().with_header("host", authority).ok()),
     );
     let headers = [
         ("x_y", "1"),

@@ -38,7 +38,7 @@ pub(super) fn examples(
     let class = |byte: u8| {
         automata
             .iter()
-            .map(|it| it.byte_classes().get(byte))
+            .map(|automaton| automaton.byte_classes().get(byte))
             .collect::<Vec<_>>()
     };
     let alphabet: Vec<_> = alphabet
@@ -53,10 +53,13 @@ pub(super) fn examples(
     };
     let starts = (0..)
         .zip(automata)
-        .map(|(at, it)| (at, it.start_anchored()));
+        .map(|(at, automaton)| (at, automaton.start_anchored()));
     let start = product.close(starts.collect(), true, false);
-    let (mut seen, mut queue) = (HashSet::new(), VecDeque::from([(start, Vec::new())]));
-    let (mut results, mut texts, mut stored) = (HashSet::new(), Vec::new(), 0);
+    let mut seen = HashSet::new();
+    let mut queue = VecDeque::from([(start, Vec::new())]);
+    let mut results = HashSet::new();
+    let mut texts = Vec::new();
+    let mut stored = 0;
     let has_required =
         |present: &BTreeSet<u32>| (0..).take(required).all(|at| present.contains(&at));
     while let Some((set, text)) = queue.pop_front() {
@@ -115,7 +118,8 @@ impl Product<'_> {
 
     /// Follows the transitions that read nothing. A test for the end stays in the set, because the text can go on.
     fn close(&mut self, mut stack: StateSet, is_start: bool, is_end: bool) -> StateSet {
-        let (mut visited, mut closed) = (BTreeSet::new(), Vec::new());
+        let mut visited = BTreeSet::new();
+        let mut closed = Vec::new();
         while let Some((at, id)) = stack.pop() {
             if !visited.insert((at, id)) {
                 continue;

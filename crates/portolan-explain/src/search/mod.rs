@@ -84,7 +84,8 @@ impl RequestSample {
 
 impl Solver<'_> {
     pub(crate) fn solve(&self, wanted: &[&Clause], earlier: &[Earlier<'_>]) -> Solution {
-        let (mut obstacles, mut positions) = (Vec::new(), Vec::new());
+        let mut obstacles = Vec::new();
+        let mut positions = Vec::new();
         while obstacles.len() < MAX_OBSTACLES && self.budget.spend(2_000) {
             let guessed = self.avoid(wanted, &obstacles, false).0;
             let (sample, is_complete) = match guessed {
@@ -116,7 +117,7 @@ impl Solver<'_> {
         (index, end): Earlier<'r>,
     ) -> Option<(usize, &'r RouteRule)> {
         let paths = [Subject::Path, Subject::PathWithParameters]
-            .map(|it| &sample.values(self.part(&it))[0][..]);
+            .map(|subject| &sample.values(self.part(&subject))[0][..]);
         let candidates = index.candidates(&paths);
         self.budget.spend(candidates.len());
         let mut rules = candidates
@@ -145,9 +146,9 @@ impl Solver<'_> {
         // For each part: the wanted clauses, which have no bit, and then those of the obstacles.
         let mut parts = BTreeMap::<&Subject, Vec<(u128, &Clause)>>::new();
         let of_obstacles = obstacles.iter().enumerate();
-        let of_obstacles =
-            of_obstacles.flat_map(|(at, rule)| rule.clauses.iter().map(move |it| (1 << at, it)));
-        for (bit, clause) in wanted.iter().map(|it| (0, *it)).chain(of_obstacles) {
+        let of_obstacles = of_obstacles
+            .flat_map(|(at, rule)| rule.clauses.iter().map(move |clause| (1 << at, clause)));
+        for (bit, clause) in wanted.iter().map(|clause| (0, *clause)).chain(of_obstacles) {
             parts
                 .entry(self.part(&clause.subject))
                 .or_default()
@@ -155,16 +156,18 @@ impl Solver<'_> {
         }
         // Each combination has the mask of the avoided obstacles, and its choice for each part so far.
         let mut combinations = vec![(0_u128, Vec::new())];
-        let (mut choices, mut is_complete) = (Vec::new(), true);
+        let mut choices = Vec::new();
+        let mut is_complete = true;
         for (subject, tagged) in &parts {
             let clauses: Vec<_> = tagged.iter().map(|(_, clause)| *clause).collect();
-            let (all, is_all) = match is_thorough {
-                true => self.all_values(
+            let (all, is_all) = if is_thorough {
+                self.all_values(
                     subject,
                     &clauses,
-                    tagged.iter().filter(|it| it.0 == 0).count(),
-                ),
-                false => (self.guesses(subject, &clauses), false),
+                    tagged.iter().filter(|clause| clause.0 == 0).count(),
+                )
+            } else {
+                (self.guesses(subject, &clauses), false)
             };
             let mut seen = HashSet::new();
             let usable = all
@@ -176,9 +179,12 @@ impl Solver<'_> {
             }
             self.budget.spend(combinations.len() * usable.len() * 10);
             seen.clear();
-            let pairs = combinations
-                .iter()
-                .flat_map(|it| usable.iter().enumerate().map(move |value| (it, value)));
+            let pairs = combinations.iter().flat_map(|combination| {
+                usable
+                    .iter()
+                    .enumerate()
+                    .map(move |value| (combination, value))
+            });
             let pairs = pairs.filter(|((mask, _), (_, (own, _)))| seen.insert(mask | own));
             let pairs = pairs.map(|((mask, chosen), (at, (own, _)))| {
                 (mask | own, [&chosen[..], &[at]].concat())

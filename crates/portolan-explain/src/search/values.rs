@@ -24,19 +24,21 @@ impl Solver<'_> {
     pub(super) fn guesses(&self, subject: &Subject, clauses: &[&Clause]) -> Vec<Values> {
         let mut texts = Vec::new();
         if is_method(subject) {
-            texts.extend(METHODS.iter().map(|it| (*it).to_owned()));
+            texts.extend(METHODS.iter().map(|method| (*method).to_owned()));
         }
         for clause in clauses.iter().filter(|_| !is_method(subject)) {
             match &clause.test {
                 TextTest::Literal { text, .. } => texts.push(text.clone()),
                 TextTest::Range(start, end) => {
                     let edges = [*start, end.saturating_sub(1), start.saturating_sub(1), *end];
-                    texts.extend(edges.map(|it| it.to_string()));
+                    texts.extend(edges.map(|edge| edge.to_string()));
                 }
                 _ => {}
             }
         }
-        texts.extend((!is_method(subject)).then(|| "x".to_owned()));
+        if !is_method(subject) {
+            texts.push("x".to_owned());
+        }
         let is_valid = |text: &String| {
             text.bytes().all(|byte| self.allows(subject, byte))
                 && (!is_path(subject) || text.starts_with('/'))
@@ -67,11 +69,13 @@ impl Solver<'_> {
         let repeats =
             !is_witness && matches!(subject, Subject::Header(name) if !name.starts_with(':'));
         let [rooted, plain, trimmed] = HELPERS.each_ref().map(|test| test.automaton(self.budget));
-        let mut required = Vec::from_iter(match is_path(subject) {
-            true => rooted,
-            false => trimmed.filter(|_| is_witness),
+        let mut required = Vec::from_iter(if is_path(subject) {
+            rooted
+        } else {
+            trimmed.filter(|_| is_witness)
         });
-        let (mut others, mut is_complete) = (Vec::new(), ranges_are_covered(clauses, wanted));
+        let mut others = Vec::new();
+        let mut is_complete = ranges_are_covered(clauses, wanted);
         for (at, clause) in clauses.iter().enumerate() {
             match (&clause.test, clause.test.automaton(self.budget)) {
                 (TextTest::Any | TextTest::Range(..), _) => {}
@@ -110,7 +114,9 @@ impl Solver<'_> {
     /// Adds a list of values for each further combination of results. Returns whether all fit into the limit.
     fn add_repetitions(&self, all: &mut Vec<Values>, clauses: &[&Clause]) -> bool {
         let results = |values: &Values| {
-            let results = clauses.iter().map(|it| it.holds(values, self.budget));
+            let results = clauses
+                .iter()
+                .map(|clause| clause.holds(values, self.budget));
             (values.is_empty(), results.collect::<Vec<_>>())
         };
         let mut seen = HashSet::new();
@@ -174,7 +180,7 @@ fn ranges_are_covered(clauses: &[&Clause], wanted: usize) -> bool {
         || clauses.iter().all(is_harmless)
         || !clauses
             .iter()
-            .any(|it| matches!(it.test, TextTest::Range(..)))
+            .any(|clause| matches!(clause.test, TextTest::Range(..)))
 }
 
 fn is_path(subject: &Subject) -> bool {

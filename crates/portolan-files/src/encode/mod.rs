@@ -77,7 +77,8 @@ impl<'a> Encoder<'a> {
             }
             let oneof = field.containing_oneof();
             for (other, _) in &encoded {
-                let (name, other_name) = (field.name(), other.name());
+                let name = field.name();
+                let other_name = other.name();
                 if other.number() == field.number() {
                     self.problems
                         .error(entry.at, format!("{name} is set twice"));
@@ -89,7 +90,8 @@ impl<'a> Encoder<'a> {
             if self.is_served && !self.is_dump {
                 self.local.notice(&field, node, &entry.node);
             }
-            let (before, mark) = (out.len(), self.placeholders.mark());
+            let before = out.len();
+            let mark = self.placeholders.mark();
             self.field(&field, &entry.node, out);
             if self.is_served {
                 self.placeholders.notice(mark, &field, &entry.node);
@@ -150,14 +152,16 @@ impl<'a> Encoder<'a> {
     }
 
     fn severity_of_unknown(&self) -> Severity {
-        match self.is_dump {
-            true => Severity::Warning,
-            false => Severity::Error,
+        if self.is_dump {
+            Severity::Warning
+        } else {
+            Severity::Error
         }
     }
 
     pub(crate) fn field(&mut self, field: &FieldDescriptor, node: &Node<'_>, out: &mut Vec<u8>) {
-        let (kind, label) = (field.kind(), field.name());
+        let kind = field.kind();
+        let label = field.name();
         match &kind {
             Kind::Message(entry) if field.is_map() => self.map(field, entry, node, out),
             _ if field.is_list() => self.list(field, &kind, node, out),
@@ -166,15 +170,17 @@ impl<'a> Encoder<'a> {
     }
 
     fn list(&mut self, field: &FieldDescriptor, kind: &Kind, node: &Node<'_>, out: &mut Vec<u8>) {
-        let (start, label) = (out.len(), field.name());
+        let start = out.len();
+        let label = field.name();
         let mut element = |node: &Node<'_>| {
             if node.is_null() && !is_json(kind) {
                 let reason = || format!("{label}: null is an empty element, as for Envoy");
                 self.problems.add(Severity::Warning, node.at, reason);
             }
-            match field.is_packed() {
-                true => self.report(label, node, scalar(kind, node, out)),
-                false => self.single(field, kind, label, node, out),
+            if field.is_packed() {
+                self.report(label, node, scalar(kind, node, out))
+            } else {
+                self.single(field, kind, label, node, out)
             }
         };
         match &node.value {
@@ -225,17 +231,18 @@ impl<'a> Encoder<'a> {
         if !self.expect_object(label, node) {
             return;
         }
-        let (key, value) = (entry.map_entry_key_field(), entry.map_entry_value_field());
-        let (key_kind, value_kind) = (key.kind(), value.kind());
+        let key = entry.map_entry_key_field();
+        let value = entry.map_entry_value_field();
+        let key_kind = key.kind();
+        let value_kind = value.kind();
         // Envoy accepts the merge key as the name of an entry if this entry can be any object.
-        let entries = match is_json(&value_kind) || is_well_known(&value_kind, "Struct") {
-            true => Cow::Borrowed(self.literal_entries(node)),
-            false => {
-                if node.merged().is_some() {
-                    self.warn_of_merge_key(node, "is expanded here, but Envoy would not expand it");
-                }
-                node.fields()
+        let entries = if is_json(&value_kind) || is_well_known(&value_kind, "Struct") {
+            Cow::Borrowed(self.literal_entries(node))
+        } else {
+            if node.merged().is_some() {
+                self.warn_of_merge_key(node, "is expanded here, but Envoy would not expand it");
             }
+            node.fields()
         };
         let mut sorted: Vec<_> = entries.iter().collect();
         sorted.sort_by_key(|entry| &entry.key);

@@ -165,7 +165,9 @@ fn timestamp(node: &Node<'_>) -> Result<Vec<u8>, String> {
 fn field_mask(text: &str) -> Vec<u8> {
     let mut snake_case = String::new();
     for letter in text.chars() {
-        snake_case.extend(letter.is_ascii_uppercase().then_some('_'));
+        if letter.is_ascii_uppercase() {
+            snake_case.push('_');
+        }
         snake_case.push(letter.to_ascii_lowercase());
     }
     let paths = snake_case.split(',').filter(|_| !text.is_empty());

@@ -178,9 +178,10 @@ impl<'t> Parser<'t> {
     }
 
     fn expected(&self, what: &str) -> Remark {
-        let hint = match self.rest.starts_with(['/', '#']) {
-            true => "; JSON has no comments",
-            false => "",
+        let hint = if self.rest.starts_with(['/', '#']) {
+            "; JSON has no comments"
+        } else {
+            ""
         };
         (self.position(), format!("expected {what}{hint}"))
     }

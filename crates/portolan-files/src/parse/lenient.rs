@@ -19,7 +19,8 @@ pub(super) fn parse_yaml<T>(
 ) -> Result<T, Remark> {
     check_line_ends(text)?;
     let mut text = Cow::Borrowed(text);
-    let (mut repeated, mut unindented) = (0, None);
+    let mut repeated = 0;
+    let mut unindented = None;
     loop {
         let error = match yaml::parse(&text) {
             Ok(parsed) => return Ok(then(parsed)),
@@ -27,7 +28,11 @@ pub(super) fn parse_yaml<T>(
             Err(error) => return Err(error.into()),
         };
         repeated += text.len();
-        let repaired = (repeated <= MAX_REPEATED_BYTES).then(|| repair(&text, &error));
+        let repaired = if repeated <= MAX_REPEATED_BYTES {
+            Some(repair(&text, &error))
+        } else {
+            None
+        };
         let Some(repaired) = repaired.flatten() else {
             // A missing quote also looks like a line without indentation, and that line is nearer to the cause.
             let cause = unindented.filter(|_| is_about_quotes(error.kind()));

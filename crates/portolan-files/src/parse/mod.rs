@@ -98,9 +98,10 @@ fn check_limits(at: Position, depth: usize, values: usize) -> Result<(), Remark>
     if depth > Reader::MAX_DEPTH {
         return Err((at, too_deep()));
     }
-    match values > MAX_VALUES {
-        true => Err((at, format!("exceeds the limit of {MAX_VALUES} values"))),
-        false => Ok(()),
+    if values > MAX_VALUES {
+        Err((at, format!("exceeds the limit of {MAX_VALUES} values")))
+    } else {
+        Ok(())
     }
 }
 

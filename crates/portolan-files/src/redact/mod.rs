@@ -168,9 +168,10 @@ impl Redactor {
         entries.retain(|name, _| !name.as_str().is_some_and(|name| has_key(name.as_bytes())));
         self.found |= entries.len() < len;
         let has_member = |name: &str| entries.keys().any(|key| key.as_str() == Some(name));
-        let sensitivity = match is_web_key(has_member) {
-            true => Sensitivity::Secret,
-            false => sensitivity,
+        let sensitivity = if is_web_key(has_member) {
+            Sensitivity::Secret
+        } else {
+            sensitivity
         };
         entries
             .values_mut()

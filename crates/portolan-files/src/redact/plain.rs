@@ -35,7 +35,8 @@ fn is_plain_message(ty: &MessageDescriptor, body: &[u8], depth: usize) -> bool {
         let Some(field) = ty.get_field(number).filter(|field| !is_sensitive(field)) else {
             return false;
         };
-        let (kind, bit) = (field.kind(), 1 << (number % u128::BITS));
+        let kind = field.kind();
+        let bit = 1 << (number % u128::BITS);
         let is_repeat = seen & bit != 0;
         seen |= bit;
         match (kind, value) {

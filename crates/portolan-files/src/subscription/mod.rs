@@ -263,7 +263,8 @@ impl SubscriptionFiles {
         let encode = |clusters: &Resources| {
             storage.encode(path.clone(), &CLUSTER, clusters.values().flatten().cloned())
         };
-        let (only_new, len) = (encode(&clusters)?, clusters.len());
+        let only_new = encode(&clusters)?;
+        let len = clusters.len();
         let previous = storage.read(&path)?;
         self.guard("clusters", &previous, &clusters)?;
         for old in previous {
@@ -282,13 +283,15 @@ impl SubscriptionFiles {
 
     fn guard(&self, kind: &str, old: &[Any], new: &Resources) -> Result<(), SubscriptionError> {
         let is_deleted = |old: &&Any| !new.contains_key(&*name_in(old));
-        let (deleted, len) = (old.iter().filter(is_deleted).count(), old.len());
+        let deleted = old.iter().filter(is_deleted).count();
+        let len = old.len();
         let is_mass = deleted > 0 && (new.is_empty() || len >= 10 && 2 * deleted > len);
-        match is_mass && !self.allows_mass_deletion {
-            true => Err(SubscriptionError::MassDeletion(format!(
+        if is_mass && !self.allows_mass_deletion {
+            Err(SubscriptionError::MassDeletion(format!(
                 "the change deletes {deleted} of {len} {kind}"
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 

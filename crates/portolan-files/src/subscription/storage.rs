@@ -141,7 +141,8 @@ impl<'a> Storage<'a> {
     /// files also fit together after a power failure.
     pub(super) fn replace(&self, file: &File) -> Result<(), SubscriptionError> {
         let path = self.directory.join(&file.path);
-        let (folder, new) = (path.with_file_name(""), path.with_file_name(".new"));
+        let folder = path.with_file_name("");
+        let new = path.with_file_name(".new");
         let mut options = OpenOptions::new();
         options.write(true).create_new(true);
         #[cfg(unix)]

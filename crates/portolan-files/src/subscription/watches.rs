@@ -14,7 +14,8 @@ impl SubscriptionFiles {
     #[doc(hidden)]
     #[must_use]
     pub fn subscriptions(&self, snapshot: &Snapshot) -> usize {
-        let (mut rewriter, mut shared) = (Rewriter::new(&self.layout), BTreeSet::new());
+        let mut rewriter = Rewriter::new(&self.layout);
+        let mut shared = BTreeSet::new();
         // The bootstrap names the files of the clusters, the listeners and the runtime layers.
         let mut own = 2 + snapshot.set(&RUNTIME).map_or(0, ResourceSet::len);
         for resource in snapshot.sets().flat_map(|(_, set)| set.iter()) {

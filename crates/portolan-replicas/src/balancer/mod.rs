@@ -122,7 +122,9 @@ fn clients(xds: &XdsServer, group_of: Option<&GroupOf>) -> Vec<Client> {
             let client = clients.entry(address).or_insert_with(|| Client {
                 address,
                 node: node.id().to_owned(),
-                group: group_of.map(|of| of(node.node())).unwrap_or_default(),
+                group: group_of
+                    .map(|group_of| group_of(node.node()))
+                    .unwrap_or_default(),
                 streams: 0,
             });
             client.streams += 1;

@@ -58,9 +58,10 @@ pub(super) fn is_chosen(manager: &HttpConnectionManager) -> bool {
 
 /// Makes the filters of a finished connection manager use the chosen address, or else that of the connection.
 pub(super) fn resolved(mut manager: HttpConnectionManager) -> HttpConnectionManager {
-    let address = match is_chosen(&manager) {
-        true => AddressOf::Client,
-        false => AddressOf::Connection,
+    let address = if is_chosen(&manager) {
+        AddressOf::Client
+    } else {
+        AddressOf::Connection
     };
     for filter in &mut manager.http_filters {
         let Some(ConfigType::TypedConfig(config)) = &mut filter.config_type else {

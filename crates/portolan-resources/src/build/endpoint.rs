@@ -159,9 +159,10 @@ pub(super) fn at(address: Address) -> LbEndpoint {
 }
 
 pub(super) fn of(cluster_name: String, lb_endpoints: Vec<LbEndpoint>) -> ClusterLoadAssignment {
-    let endpoints = match lb_endpoints.is_empty() {
-        true => Vec::new(),
-        false => vec![in_locality(Locality::default(), lb_endpoints)],
+    let endpoints = if lb_endpoints.is_empty() {
+        Vec::new()
+    } else {
+        vec![in_locality(Locality::default(), lb_endpoints)]
     };
     zoned_assignment(cluster_name, endpoints)
 }

@@ -152,12 +152,14 @@ fn tls_inspector(chains: &[FilterChain]) -> Option<ListenerFilter> {
         .iter()
         .filter_map(|chain| chain.filter_chain_match.as_ref());
     let reads_hello = |conditions: &FilterChainMatch| !conditions.server_names.is_empty();
-    conditions.any(reads_hello).then(|| {
-        listener_filter(
+    if conditions.any(reads_hello) {
+        Some(listener_filter(
             "envoy.filters.listener.tls_inspector",
             &TlsInspector::default(),
-        )
-    })
+        ))
+    } else {
+        None
+    }
 }
 
 #[cfg(test)]

@@ -81,7 +81,9 @@ impl MapSorter {
         name: impl Into<Name>,
         body: impl Into<Vec<u8>>,
     ) -> Result<ResourceBuilder, MapSortError> {
-        let (type_url, name, mut body) = (type_url.into(), name.into(), body.into());
+        let type_url = type_url.into();
+        let name = name.into();
+        let mut body = body.into();
         self.sort(&type_url, &name, &mut body)?;
         Ok(Resource::builder(type_url, name, body))
     }

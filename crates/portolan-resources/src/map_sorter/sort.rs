@@ -51,8 +51,13 @@ impl Walk<'_> {
             return;
         }
         let schema = self.schema;
-        let packed = (name == ANY).then(|| packed_type(schema, bytes)).flatten();
-        let (mut entries, mut at) = (Vec::new(), 0);
+        let packed = if name == ANY {
+            packed_type(schema, bytes)
+        } else {
+            None
+        };
+        let mut entries = Vec::new();
+        let mut at = 0;
         while at < bytes.len() {
             let mut reader = protobuf::fields(&bytes[at..]);
             let Some(Ok((number, value))) = reader.next() else {
@@ -98,7 +103,8 @@ fn reorder(bytes: &mut [u8], entries: &[Entry]) {
         (entry.number, key(&bytes[end - entry.len..end]))
     });
     let first = entries.first().map_or(0, |entry| entry.field.start);
-    let (mut written, mut at) = (Vec::new(), first);
+    let mut written = Vec::new();
+    let mut at = first;
     for (place, entry) in entries.iter().zip(sorted) {
         written.extend_from_slice(&bytes[at..place.field.start]);
         written.extend_from_slice(&bytes[entry.field.clone()]);

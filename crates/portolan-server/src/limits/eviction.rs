@@ -25,7 +25,11 @@ impl<T> EvictionOrder<T> {
     /// Removes the entry that a new one replaces, if it meets the condition.
     pub(crate) fn evict_if(&mut self, condition: impl FnOnce(&T) -> bool) -> Option<T> {
         let &(_, Reverse(id), address) = self.ranking.last()?;
-        condition(self.by_address.get(&address)?.get(&id)?).then(|| self.remove(address, id))?
+        if condition(self.by_address.get(&address)?.get(&id)?) {
+            self.remove(address, id)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn len(&self) -> usize {

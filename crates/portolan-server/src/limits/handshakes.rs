@@ -147,9 +147,10 @@ impl Handshake {
         let failed = is_late
             || self.cancelled.is_terminated()
             || ready!(Pin::new(&mut self.cancelled).poll(cx)).is_ok();
-        Poll::Ready(match failed {
-            true => Err(io::ErrorKind::TimedOut.into()),
-            false => Ok(()),
+        Poll::Ready(if failed {
+            Err(io::ErrorKind::TimedOut.into())
+        } else {
+            Ok(())
         })
     }
 }

@@ -260,9 +260,10 @@ impl Arriving {
         let is_shared =
             matches!(&self.memory, Memory::Reserved(memory) if !memory.permits.is_empty());
         let others_wait = is_shared && self.budget.waiting.load(Ordering::Relaxed) > 0;
-        match elapsed >= TIMEOUT || others_wait && (received as f64) < expected {
-            true => Err(RequestError::TooSlow { after: elapsed }),
-            false => Ok(()),
+        if elapsed >= TIMEOUT || others_wait && (received as f64) < expected {
+            Err(RequestError::TooSlow { after: elapsed })
+        } else {
+            Ok(())
         }
     }
 }

@@ -61,7 +61,11 @@ impl Meter {
     /// never does.
     pub(crate) fn stalls_at(&self, patience: Duration) -> Option<Instant> {
         let waits = self.in_flight() > 0;
-        waits.then(|| self.last_progress().checked_add(patience))?
+        if waits {
+            self.last_progress().checked_add(patience)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn last_progress(&self) -> Instant {

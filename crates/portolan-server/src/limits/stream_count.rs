@@ -21,7 +21,11 @@ impl StreamCount {
             *streams += usize::from(free);
             free
         });
-        taken.then(|| Place(Arc::clone(&self.0)))
+        if taken {
+            Some(Place(Arc::clone(&self.0)))
+        } else {
+            None
+        }
     }
 
     pub(crate) fn get(&self) -> usize {

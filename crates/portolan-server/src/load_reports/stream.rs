@@ -42,13 +42,12 @@ impl LoadStream {
         shared: Arc<Shared>,
         request: http::Request<Body>,
     ) -> Result<Self, Rejection> {
-        let (server, (head, body)) = (&shared.server, request.into_parts());
+        let server = &shared.server;
+        let (head, body) = request.into_parts();
         let peer = accept(server, &head)?;
         let size = MAX_REPORT.min(server.config.max_request_size);
-        let (bounds, memory) = (
-            Bounds { size, names: 0 },
-            Arc::clone(&server.request_memory),
-        );
+        let bounds = Bounds { size, names: 0 };
+        let memory = Arc::clone(&server.request_memory);
         let place = server.take_place()?;
         let info = StreamInfo::new(LoadService::NAME, Method::Stream, peer, Arc::default());
         let signal = Arc::default();

@@ -42,8 +42,9 @@ fn locality(stats: &UpstreamLocalityStats) -> Locality {
 
 /// 0 if the client does not report the measured time.
 fn per_second(requests: u64, interval: Duration) -> f64 {
-    match interval.is_zero() {
-        true => 0.0,
-        false => requests as f64 / interval.as_secs_f64(),
+    if interval.is_zero() {
+        0.0
+    } else {
+        requests as f64 / interval.as_secs_f64()
     }
 }

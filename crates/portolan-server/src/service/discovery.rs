@@ -55,7 +55,8 @@ fn open(
         size: config.max_request_size,
         names: server.session.limits().names(),
     };
-    let (memory, address) = (Arc::clone(&server.request_memory), peer.address());
+    let memory = Arc::clone(&server.request_memory);
+    let address = peer.address();
     let requests = Requests::new(body, method.variant(), bounds, memory, address);
     let call = Box::new(Call {
         service: service.name,

@@ -90,8 +90,10 @@ impl<'a> Driver<'a> {
         opened: Opened,
     ) -> Self {
         let server = &stream.server;
-        let (method, scope) = (opened.call.method, opened.call.scope.clone());
-        let (config, node) = (&server.config, &opened.node);
+        let method = opened.call.method;
+        let scope = opened.call.scope.clone();
+        let config = &server.config;
+        let node = &opened.node;
         let session = &server.session;
         let session = config.transitions.session(session, node, &opened.call.peer);
         let mut session = Session::new(method.variant(), scope.clone(), session);
@@ -382,7 +384,8 @@ impl<'a> Driver<'a> {
         if self.events_left {
             return Ok(());
         }
-        let (goes_on, deadline) = (self.ending.is_none(), self.deadline());
+        let goes_on = self.ending.is_none();
+        let deadline = self.deadline();
         // The branches that lose are dropped. That loses nothing: `next` keeps a partial request, and the flags stay set.
         let request = tokio::select! {
             biased;

@@ -277,7 +277,8 @@ fn log_progress(event: &Event, suppressed: u64) {
             removed,
             wildcard,
         } => {
-            let (added, removed) = (added.len(), removed.len());
+            let added = added.len();
+            let removed = removed.len();
             tracing::debug!(
                 type_url = type_url.as_str(),
                 added,

@@ -17,7 +17,8 @@ use crate::{CloseReason, RequestInfo, ResponseInfo};
 
 /// Answers the first request. Further ones are not read.
 pub(super) async fn fetch(stream: &mut OpenStream, mut opened: Opened) -> CloseReason {
-    let (server, size) = (Arc::clone(&stream.server), opened.first.size());
+    let server = Arc::clone(&stream.server);
+    let size = opened.first.size();
     let large_work = &server.large_work;
     let peer = stream.info.peer().address();
     let fetch = large_work
@@ -120,7 +121,8 @@ async fn newest(
     fetch: &Fetch,
 ) -> Result<(Response, Snapshot), CloseReason> {
     let deadline = Instant::now().checked_add(stream.server.config.fetch_hold);
-    let (view, size) = (&mut opened.view, opened.first.size());
+    let view = &mut opened.view;
+    let size = opened.first.size();
     loop {
         // Reset the flag before loading, so that a change in between is not missed.
         stream.signal.take(Flag::Changed);

@@ -102,7 +102,8 @@ pub(super) async fn open(
 /// Waits while too many other streams start.
 async fn wait_for_start(stream: &mut OpenStream, first: &Inbound) -> Result<Start, CloseReason> {
     let server = Arc::clone(&stream.server);
-    let (id, peer) = (stream.info.id(), stream.info.peer().address());
+    let id = stream.info.id();
+    let peer = stream.info.peer().address();
     tokio::select! {
         biased;
         reason = stream.interrupted() => Err(reason),

@@ -163,7 +163,8 @@ impl OpenStream {
             self.server.log.denied(self.info.peer(), reason);
         }
         let status = reason.status();
-        let (code, text) = (status.code(), status.message());
+        let code = status.code();
+        let text = status.message();
         tracing::debug!(reason = reason.name(), ?code, text, "stream closed");
         self.observe(|callbacks, stream| callbacks.stream_closed(stream, reason));
     }

@@ -120,7 +120,8 @@ impl Memory {
             return;
         }
         self.last += 1;
-        let (place, when) = (self.last, Instant::now());
+        let place = self.last;
+        let when = Instant::now();
         self.bytes += bytes(&unacked);
         self.order.insert(place, key);
         let left = Left {

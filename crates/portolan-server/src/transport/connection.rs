@@ -85,7 +85,8 @@ impl Connections {
             return None;
         }
         shared.open.fetch_add(1, Ordering::AcqRel);
-        let (peer, closer) = (stream.peer_addr().ok(), Arc::<Closer>::default());
+        let peer = stream.peer_addr().ok();
+        let closer = Arc::<Closer>::default();
         shared
             .peers
             .entry(peer)

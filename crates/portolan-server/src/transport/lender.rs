@@ -31,7 +31,10 @@ struct Response {
 impl Lender {
     /// Offers the parts of a response with `len` bytes for as long as the result exists.
     pub(crate) fn offer(&self, parts: &[Bytes], len: usize) -> Option<Arc<Vec<Bytes>>> {
-        let offered = (len >= MIN_RESPONSE).then(|| Arc::new(parts.to_vec()))?;
+        if len < MIN_RESPONSE {
+            return None;
+        }
+        let offered = Arc::new(parts.to_vec());
         let parts = Arc::downgrade(&offered);
         *self.response() = Response { parts, at: 0 };
         Some(offered)
@@ -42,7 +45,8 @@ impl Lender {
         // The parts are immutable, and alive while they are compared. So an address within a part means the same bytes, and not
         // memory that was freed and used again.
         let mut response = self.response();
-        let (parts, inner) = (response.parts.upgrade()?, slice.as_ptr_range());
+        let parts = response.parts.upgrade()?;
+        let inner = slice.as_ptr_range();
         let mut rest = parts[response.at..].iter().map(|part| part.as_ptr_range());
         response.at += rest.position(|part| part.start <= inner.start && inner.end <= part.end)?;
         Some(parts[response.at].slice_ref(slice))

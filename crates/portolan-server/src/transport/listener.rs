@@ -58,7 +58,8 @@ pub(super) mod unix {
     use tokio::net::{TcpStream, UnixListener, UnixStream};
 
     pub(in crate::transport) fn listen(path: &Path, backlog: i32) -> io::Result<UnixListener> {
-        let (address, socket) = (SockAddr::unix(path)?, new_socket()?);
+        let address = SockAddr::unix(path)?;
+        let socket = new_socket()?;
         match socket.bind(&address) {
             Err(error) if error.kind() == ErrorKind::AddrInUse && is_stale(path, &address)? => {
                 fs::remove_file(path)?;

@@ -42,7 +42,8 @@ enum ReportMessage {
 }
 
 fn count_entries(report: &[u8]) -> Result<(), RequestError> {
-    let (mut entries, mut left) = (0, vec![(ReportMessage::Report, report)]);
+    let mut entries = 0;
+    let mut left = vec![(ReportMessage::Report, report)];
     while let Some((part, message)) = left.pop() {
         for field in protobuf::fields(message) {
             let (number, Value::Bytes(value)) = field.map_err(malformed)? else {

@@ -132,7 +132,8 @@ fn read_delta(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
 /// An entry of `initial_resource_versions`: name and version.
 fn read_version(entry: &Bytes) -> Result<(Bytes, Bytes), RequestError> {
     let of = MessageName("DeltaDiscoveryRequest.initial_resource_versions");
-    let (mut name, mut version) = (Bytes::new(), Bytes::new());
+    let mut name = Bytes::new();
+    let mut version = Bytes::new();
     for field in shared_fields(entry) {
         match field.map_err(|e| of.malformed(e))? {
             (1, Some(text)) => name = text,

@@ -27,10 +27,11 @@ impl SpareBuffers {
         if !SIZES.contains(&len) {
             return BytesMut::with_capacity(len);
         }
-        let (size, mut all) = (len.next_multiple_of(PAGE), self.all());
+        let size = len.next_multiple_of(PAGE);
+        let mut all = self.all();
         let at = all
             .iter_mut()
-            .rposition(|(of, buffer)| *of == size && buffer.try_reclaim(size));
+            .rposition(|(buffer_size, buffer)| *buffer_size == size && buffer.try_reclaim(size));
         let spare = at.and_then(|at| all.remove(at));
         drop(all);
         spare.map_or_else(|| BytesMut::with_capacity(size), |(_, buffer)| buffer)

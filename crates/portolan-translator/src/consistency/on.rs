@@ -73,9 +73,10 @@ impl<G: GroupKey> Consistency<G> {
         let mut checker = held.unwrap_or_else(|| Checker::new(Arc::clone(checks)));
         let report = findings.insert(Arc::new(checker.check(proposal.next())));
         self.checkers().insert(proposal.group().clone(), checker);
-        match report.is_denied() {
-            true => Err(GateError::new(Inconsistent(Arc::clone(report)))),
-            false => Ok(()),
+        if report.is_denied() {
+            Err(GateError::new(Inconsistent(Arc::clone(report))))
+        } else {
+            Ok(())
         }
     }
 

@@ -55,8 +55,8 @@ impl<M: Send + 'static> Feed<M> {
     ) {
         let built = spawn_blocking(|| build().map_err(Into::into)).await;
         let built = built.unwrap_or_else(|panic| Err(panic.into()));
-        let partly = built.as_ref().err().and_then(|it| it.downcast_ref());
-        self.groups = partly.and_then(|it: &PartlyInvalid| it.groups.clone());
+        let partly = built.as_ref().err().and_then(|error| error.downcast_ref());
+        self.groups = partly.and_then(|partly: &PartlyInvalid| partly.groups.clone());
         self.content = match built {
             Ok(model) => {
                 (self.sink)(model);

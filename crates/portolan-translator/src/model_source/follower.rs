@@ -96,7 +96,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Publisher<
     /// # Panics
     /// Panics outside of a Tokio runtime.
     pub fn follow(&self, name: &str, source: impl ModelSource<Model = M>) -> Follower {
-        let (publisher, warned) = (self.clone(), Once::new());
+        let publisher = self.clone();
+        let warned = Once::new();
         let follower = Follower::spawn(name, source, move |model| {
             if let Err(closed) = publisher.update(model) {
                 warned.call_once(|| tracing::warn!("model not published: {closed}"));
@@ -225,7 +226,8 @@ async fn report_lag(reporter: &Reporter) -> Infallible {
         );
         if status.lag().min(warned.elapsed()) >= MAX_LAG {
             warned = Instant::now();
-            let (source, status) = (&*reporter.name, LogLimit::cut(status));
+            let source = &*reporter.name;
+            let status = LogLimit::cut(status);
             tracing::warn!(source, status, "model may be outdated");
         }
         sleep(Duration::from_secs(1)).await;

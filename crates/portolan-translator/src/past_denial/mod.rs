@@ -147,7 +147,7 @@ impl<'a> Selection<'a> {
         let mut needed = BTreeSet::new();
         if secrets.upserts().any(|secret| !is_held(secret.name())) {
             let all = self.previous.sets().flat_map(|(_, set)| set.iter());
-            let references = all.flat_map(|it| self.change.references(it).into_owned());
+            let references = all.flat_map(|resource| self.change.references(resource).into_owned());
             let to_secrets = references.filter(|reference| *reference.target() == SECRET);
             needed.extend(to_secrets.map(|reference| reference.name().clone()));
         }
@@ -217,7 +217,8 @@ impl<'a> Selection<'a> {
     /// Adds the changes of the collections (LEDS) that only unblocked assignments use.
     fn add_collections(&mut self, blocked: &BTreeSet<Name>) {
         let (previous, next) = (self.previous, self.next);
-        let (mut open, mut closed) = (BTreeSet::new(), BTreeSet::new());
+        let mut open = BTreeSet::new();
+        let mut closed = BTreeSet::new();
         let key = |to: Reference| (to.target().clone(), to.name().clone());
         for assignment in next.set(&ENDPOINT).into_iter().flat_map(ResourceSet::iter) {
             let name = assignment.name();
@@ -231,7 +232,7 @@ impl<'a> Selection<'a> {
                 sides
                     .into_iter()
                     .flatten()
-                    .flat_map(|it| self.collections_of(it))
+                    .flat_map(|resource| self.collections_of(resource))
                     .map(key),
             );
         }

@@ -16,8 +16,10 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     /// Publishes, reports, and only then updates the schedule. So when `flush` returns, the cache has the snapshot and the caller
     /// finds the report.
     pub(super) fn conclude(&mut self, ended: Ended<G>) {
-        let (job, progress) = (ended.job, ended.progress);
-        let (stage, deadline) = (progress.stage(), self.parts.config.deadline);
+        let job = ended.job;
+        let progress = ended.progress;
+        let stage = progress.stage();
+        let deadline = self.parts.config.deadline;
         let began = self.now();
         let without_verdict = |outcome| (PublishReport::new(job.revision, outcome), None);
         let mut assembly = None;
@@ -80,7 +82,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
 
     /// Publishes as much as the verdict allows. Returns the group's publication if the job has one.
     fn publish(&self, job: &Job<G>, verdict: StagesResult) -> (PublishReport, Option<Publication>) {
-        let (mut deletion, mut past_denial) = (None, None);
+        let mut deletion = None;
+        let mut past_denial = None;
         let is_repaired = !verdict.repairs.is_empty();
         let set = |next| self.set(job, next, verdict.previous, is_repaired);
         let result = match verdict.judgement {
@@ -147,7 +150,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     }
 
     fn report(&mut self, group: &G, report: &Arc<PublishReport>) {
-        let (now, writer) = (self.now(), &self.parts.stages.writer);
+        let now = self.now();
+        let writer = &self.parts.stages.writer;
         let name =
             || catch_panic(|| writer.group_name(group)).unwrap_or_else(|_| group_name(group));
         self.log.report(now, report, name);

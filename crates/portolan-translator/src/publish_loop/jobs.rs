@@ -101,7 +101,9 @@ impl<G: GroupKey> Jobs<G> {
         M: Send + Sync + 'static,
         D: Send + Sync + 'static,
     {
-        let (stages, model, group) = (Arc::clone(stages), Arc::clone(model), job.group.clone());
+        let stages = Arc::clone(stages);
+        let model = Arc::clone(model);
+        let group = job.group.clone();
         let progress = Arc::new(TranslationProgress::default());
         let watched = Arc::clone(&progress);
         let run = move || stages.run(&model, &group, &assignment, &watched);

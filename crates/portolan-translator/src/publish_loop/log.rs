@@ -25,7 +25,9 @@ impl ReportLog {
         report: &PublishReport,
         name: impl Fn() -> String,
     ) {
-        let (revision, outcome, extent) = (report.revision.get(), &report.outcome, report.extent);
+        let revision = report.revision.get();
+        let outcome = &report.outcome;
+        let extent = report.extent;
         let times = report.times;
         let group = || LogLimit::cut(name());
         if let Some(first) = report.repairs.first().map(LogLimit::cut)
@@ -118,8 +120,9 @@ impl ReportLog {
             if let Some(first) = errors.first()
                 && let Some(suppressed) = limit.next_line_for(first, now)
             {
-                let (revision, parts, first) =
-                    (report.revision.get(), errors.len(), LogLimit::cut(first));
+                let revision = report.revision.get();
+                let parts = errors.len();
+                let first = LogLimit::cut(first);
                 tracing::warn!(
                     group = group(),
                     revision,

@@ -214,7 +214,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         // One lock covers the model, its changes and the flushes. Otherwise a job could translate a change from an older model,
         // and the group would count as current without it.
         let inbox = self.parts.inbox_reader.borrow_and_update();
-        let (revision, flushes) = (inbox.revision, inbox.flushes);
+        let revision = inbox.revision;
+        let flushes = inbox.flushes;
         let mut pending_changes = inbox.take_changes();
         let replaced = std::mem::replace(&mut self.model, inbox.model.clone());
         drop(inbox);
@@ -293,7 +294,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         while self.jobs.has_capacity()
             && let Some((job, assignment)) = self.schedule.next(self.now())
         {
-            let (now, stages) = (self.now(), &self.parts.stages);
+            let now = self.now();
+            let stages = &self.parts.stages;
             if let Err(ended) = self.jobs.begin(now, job, assignment, stages, &model) {
                 self.conclude(ended);
             }
@@ -328,7 +330,13 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let now = self.now();
         self.refresh_at = match self.refresh_at {
             Some(at) if now < at => Some(at),
-            Some(_) => self.refresh_status().then_some(now + REFRESH),
+            Some(_) => {
+                if self.refresh_status() {
+                    Some(now + REFRESH)
+                } else {
+                    None
+                }
+            }
             None => Some(now + REFRESH),
         };
     }

@@ -130,9 +130,10 @@ impl<D> Group<D> {
         }
         if unknown(Lane::Endpoints) {
             let is_of_endpoints = |detail: &Detail<D>| detail.lane == Lane::Endpoints;
-            return match self.details.iter().all(is_of_endpoints) {
-                true => Work::Endpoints,
-                false => Work::Everything,
+            return if self.details.iter().all(is_of_endpoints) {
+                Work::Endpoints
+            } else {
+                Work::Everything
             };
         }
         if self.details.is_empty() {

@@ -350,7 +350,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
 
     fn forget_if_free(&mut self, name: &G) -> Option<Forgotten<G>> {
         let free = self.groups.get(name)?.is_free();
-        free.then(|| self.forget(name))
+        if free { Some(self.forget(name)) } else { None }
     }
 
     fn forget(&mut self, name: &G) -> Forgotten<G> {

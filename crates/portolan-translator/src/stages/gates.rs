@@ -105,9 +105,10 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         }
         let guard = self.mass_deletion_guard.as_ref();
         let guard = guard.filter(|_| deletion_guard != DeletionGuard::Off);
-        let shrinking = match guard.is_some_and(|guard| guard.denies_endpoints(proposal)) {
-            true => Shrinking::Waits,
-            false => Shrinking::Passes,
+        let shrinking = if guard.is_some_and(|guard| guard.denies_endpoints(proposal)) {
+            Shrinking::Waits
+        } else {
+            Shrinking::Passes
         };
         let Some(mut selection) = Selection::of(proposal, shrinking, self.references.get()) else {
             return;

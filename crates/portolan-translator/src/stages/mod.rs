@@ -203,7 +203,8 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         }
         let (next, repairs) = repair::run(&self.gates, group, base.previous, next);
         let proposal = Proposal::new(group, base.previous, &next);
-        let (diff, mut findings) = (self.summary(&proposal), Findings::default());
+        let diff = self.summary(&proposal);
+        let mut findings = Findings::default();
         let consistency = match purpose {
             Purpose::Publish | Purpose::Isolate => &self.consistency,
             Purpose::Validate => &self.consistency.detached(),

@@ -102,7 +102,9 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             // A path into a resource that a gate has replaced does not fit the part's version.
             for finding in &mut findings {
                 let (url, name) = &finding.resource;
-                if (verdict.repairs.iter()).any(|it| it.type_url == *url && it.name == *name) {
+                if (verdict.repairs.iter())
+                    .any(|repair| repair.type_url == *url && repair.name == *name)
+                {
                     finding.path.clear();
                 }
             }

@@ -86,7 +86,8 @@ impl Problem {
         reason: impl fmt::Display,
         age: Duration,
     ) -> Self {
-        let (now, time) = (Instant::now(), SystemTime::now());
+        let now = Instant::now();
+        let time = SystemTime::now();
         Self {
             cause,
             name,

@@ -46,28 +46,32 @@ impl Sums {
             if !own.exceeds(usual, tolerance, tests) {
                 return Ok(());
             }
-            let (what, Share(part, all), Share(usual, of)) = (what(), own, usual);
+            let what = what();
+            let Share(part, all) = own;
+            let Share(usual, of) = usual;
             Err(format!(
                 "{part} of {all} requests of the canaries {what}, and {usual} of {of} of the other nodes"
             ))
         };
-        let [own, usual] = [self, others].map(|it| Share::failed(it.total));
+        let [own, usual] = [self, others].map(|side| Share::failed(side.total));
         check(own, usual, tolerance, 1, &|| "failed".to_owned())?;
         // Some clusters always fail and TCP connections never finish, so 0 is no baseline for the other comparisons.
         if others.total.count() == 0 {
             return Ok(());
         }
-        let (coarse, text) = (tolerance.max(COARSE), || "did not finish".to_owned());
+        let coarse = tolerance.max(COARSE);
+        let text = || "did not finish".to_owned();
         check(self.unfinished(), others.unfinished(), coarse, 1, &text)?;
         // A cluster that only the canaries use can be the successor of any cluster that only the other nodes use.
         let former = others.clusters.iter();
         let former = former.filter(|(name, _)| !self.clusters.contains_key(*name));
-        let worst = former.map(|(_, it)| Share::failed(*it));
+        let worst = former.map(|(_, requests)| Share::failed(*requests));
         let worst = worst.fold(usual, |a, b| if b.rate() > a.rate() { b } else { a });
         for (name, requests) in &self.clusters {
             let same = others.clusters.get(name);
-            let usual = same.map_or(worst, |it| Share::failed(*it));
-            let (own, tests) = (Share::failed(*requests), self.clusters.len());
+            let usual = same.map_or(worst, |requests| Share::failed(*requests));
+            let own = Share::failed(*requests);
+            let tests = self.clusters.len();
             let text = || format!("to the cluster {name:?} failed");
             check(own, usual, coarse, tests, &text)?;
         }
@@ -94,8 +98,9 @@ impl Share {
     /// A G-test of two proportions, as one of this many tests. Without a baseline, the rate is compared with 0.
     fn exceeds(self, usual: Self, tolerance: f64, tests: usize) -> bool {
         let pooled = (self.0 as f64 + usual.0 as f64) / (self.1 as f64 + usual.1 as f64);
-        let distance = |it: Self| {
-            let (part, all) = (it.0 as f64, it.1 as f64);
+        let distance = |share: Self| {
+            let part = share.0 as f64;
+            let all = share.1 as f64;
             deviance(part, all * pooled) + deviance(all - part, all * (1.0 - pooled))
         };
         let limit = SIGNIFICANT + 2.0 * (tests as f64).ln();

@@ -211,18 +211,20 @@ impl ErrorRateCheck {
     }
 
     async fn collect(&self, nodes: [&[String]; 2]) -> [Side; 2] {
-        let (mut samples, began) = (self.shared.samples.subscribe(), Instant::now());
+        let mut samples = self.shared.samples.subscribe();
+        let began = Instant::now();
         // A year is no limit, and fits into each clock.
         let deadline = began + self.max_wait.min(Duration::from_secs(365 * 86_400));
-        let (mut sides, mut interval) = (<[Side; 2]>::default(), Duration::ZERO);
+        let mut sides = <[Side; 2]>::default();
+        let mut interval = Duration::ZERO;
         loop {
             // After two intervals, each node has sent a report that lies wholly within this call.
-            let end = match !sides[0].nodes.is_empty()
-                && sides[0].sums.total.count() >= self.min_requests
-            {
-                true => deadline.min(began + 2 * interval.min(deadline - began)),
-                false => deadline,
-            };
+            let end =
+                if !sides[0].nodes.is_empty() && sides[0].sums.total.count() >= self.min_requests {
+                    deadline.min(began + 2 * interval.min(deadline - began))
+                } else {
+                    deadline
+                };
             let sample = match timeout_at(end, samples.recv()).await {
                 Ok(Ok(sample)) if sample.received <= end => sample,
                 Ok(Err(RecvError::Lagged(_))) => continue,
@@ -230,7 +232,7 @@ impl ErrorRateCheck {
             };
             let has = |nodes: &&[String]| {
                 nodes
-                    .binary_search_by(|it| it.as_str().cmp(&sample.node))
+                    .binary_search_by(|node| node.as_str().cmp(&sample.node))
                     .is_ok()
             };
             let is_new = sample.received.saturating_duration_since(began) >= sample.interval;

@@ -32,10 +32,12 @@ pub(super) struct Requests {
 
 impl Sample {
     pub(super) fn of(report: &LoadReport) -> Self {
-        let (mut clusters, mut interval, mut in_progress) = (Vec::new(), Duration::ZERO, 0_u64);
+        let mut clusters = Vec::new();
+        let mut interval = Duration::ZERO;
+        let mut in_progress = 0_u64;
         for cluster in report.clusters() {
             let measured = cluster.load_report_interval;
-            let measured = measured.and_then(|it| it.try_into().ok());
+            let measured = measured.and_then(|duration| duration.try_into().ok());
             interval = interval.max(measured.unwrap_or_default());
             let dropped = cluster.total_dropped_requests;
             let mut requests = Requests {
@@ -67,7 +69,9 @@ impl Sample {
 
     pub(super) fn total(&self) -> Requests {
         let mut total = Requests::default();
-        self.clusters.iter().for_each(|(_, it)| total.add(*it));
+        self.clusters
+            .iter()
+            .for_each(|(_, requests)| total.add(*requests));
         total
     }
 }

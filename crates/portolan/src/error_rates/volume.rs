@@ -45,7 +45,8 @@ pub(super) type Volumes = HashMap<Arc<str>, Volume>;
 
 impl History {
     pub(super) fn add(&mut self, sample: &Sample) {
-        let (now, key) = (sample.received, self.hasher.hash_one(&*sample.node));
+        let now = sample.received;
+        let key = self.hasher.hash_one(&*sample.node);
         if self.swept.is_none_or(|at| now >= at + MEMORY) {
             self.nodes.retain(|_, (_, seen)| now < *seen + MEMORY);
             self.swept = Some(now);
@@ -85,12 +86,14 @@ pub(super) fn compare(sides: [&Volumes; 2], usual: &HashMap<&str, f64>) -> Resul
     // The requests of each node, and its weight. A node without a usual rate may have had the change since its start.
     let weigh = |rate: &dyn Fn(&str) -> Option<f64>| {
         sides.map(|side| {
-            let nodes = side.iter().filter(|(_, it)| it.seconds > 0.0);
-            let nodes = nodes.filter_map(|(id, it)| Some((it.requests, rate(id)? * it.seconds)));
+            let nodes = side.iter().filter(|(_, volume)| volume.seconds > 0.0);
+            let nodes = nodes
+                .filter_map(|(id, volume)| Some((volume.requests, rate(id)? * volume.seconds)));
             nodes.collect::<Vec<_>>()
         })
     };
-    let (mut weighed, mut spread) = (weigh(&|node| usual.get(node).copied()), SPREAD);
+    let mut weighed = weigh(&|node| usual.get(node).copied());
+    let mut spread = SPREAD;
     if weighed[0].is_empty() || weighed[1].iter().all(|(_, weight)| *weight == 0.0) {
         (weighed, spread) = (weigh(&|_| Some(1.0)), BLIND_SPREAD);
     }
@@ -101,9 +104,10 @@ pub(super) fn compare(sides: [&Volumes; 2], usual: &HashMap<&str, f64>) -> Resul
             .sum()
     };
     let [canaries, others] = &weighed;
-    let (sent, seen) = (sum(canaries, &|it, _| it), sum(others, &|it, _| it));
-    let scale = seen / sum(others, &|_, it| it);
-    let expected = scale * sum(canaries, &|_, it| it);
+    let sent = sum(canaries, &|observed, _| observed);
+    let seen = sum(others, &|observed, _| observed);
+    let scale = seen / sum(others, &|_, expected| expected);
+    let expected = scale * sum(canaries, &|_, expected| expected);
     if expected.is_nan() || expected <= 0.0 {
         return Ok(());
     }
@@ -113,7 +117,9 @@ pub(super) fn compare(sides: [&Volumes; 2], usual: &HashMap<&str, f64>) -> Resul
     let variance = (scatter * nodes / (nodes - 1.0).max(1.0)).max(spread * spread);
     // A sum varies less than its nodes, unless one of them has most of the weight.
     let of_sum = |side: &[(f64, f64)]| {
-        (variance * sum(side, &|_, it| it * it) / sum(side, &|_, it| it).powi(2)).ln_1p()
+        (variance * sum(side, &|_, expected| expected * expected)
+            / sum(side, &|_, expected| expected).powi(2))
+        .ln_1p()
     };
     let deviation = (of_sum(canaries) + of_sum(others)).sqrt();
     let least = expected * (-DEVIATIONS * deviation).exp().min(ENOUGH);

@@ -102,9 +102,10 @@ impl StreamMetrics {
         let is_settled = |(sent, _): &mut (Generation, Instant)| *sent <= generation;
         let unsettled = self.state().unsettled.take_if(is_settled);
         if let Some((_, noticed)) = unsettled {
-            let histogram = match rejecting {
-                false => &self.series.notice_to_accepted,
-                true => &self.series.notice_to_rejecting,
+            let histogram = if rejecting {
+                &self.series.notice_to_rejecting
+            } else {
+                &self.series.notice_to_accepted
             };
             histogram.record(noticed.elapsed());
         }
@@ -206,7 +207,7 @@ impl Callbacks for StreamMetrics {
             } => of_type(type_url).delayed_updates_expired.increment(1),
             Event::SteppedAside { reason, .. } => {
                 let all = self.series.stepped_aside.iter();
-                all.filter(|(of, _)| of == reason)
+                all.filter(|(counted, _)| counted == reason)
                     .for_each(|(_, counter)| counter.increment(1));
             }
             Event::RemovalDelayed {

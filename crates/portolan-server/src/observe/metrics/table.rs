@@ -267,7 +267,8 @@ impl Metric {
             name if name.ends_with("_seconds") => Unit::Seconds,
             _ => Unit::Count,
         };
-        let (name, about) = (self.name.into(), self.about.into());
+        let name = self.name.into();
+        let about = self.about.into();
         with_recorder(|recorder| match self.kind {
             Kind::Counter => recorder.describe_counter(name, Some(unit), about),
             Kind::Gauge => recorder.describe_gauge(name, Some(unit), about),

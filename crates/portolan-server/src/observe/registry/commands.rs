@@ -54,9 +54,11 @@ impl Mailbox {
 
     pub(super) fn take(&self) -> Option<Commands> {
         let is_full = self.is_full.swap(false, Ordering::AcqRel);
-        is_full.then(|| {
-            let mut commands = lock(&self.commands);
-            mem::take(&mut *commands)
-        })
+        if !is_full {
+            return None;
+        }
+
+        let mut commands = lock(&self.commands);
+        Some(mem::take(&mut *commands))
     }
 }

@@ -105,7 +105,8 @@ impl EndedStreams {
     }
 
     pub(super) fn of_node(&self, id: &str) -> Vec<EndedStream> {
-        let (id, streams) = (cut(id, MAX_TEXT), self.lock());
+        let id = cut(id, MAX_TEXT);
+        let streams = self.lock();
         streams
             .iter()
             .filter(|stream| *stream.node == *id)

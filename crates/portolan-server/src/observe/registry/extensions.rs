@@ -123,7 +123,9 @@ impl Census {
     /// The list of a node. Only the first node with a list allocates memory for it.
     fn share(&self, node: &[u8]) -> Option<Arc<ExtensionTypes>> {
         // A sum, because the order of the extensions differs between processes of one binary.
-        let (mut id, mut count, mut bytes) = (0_u64, 0, 0);
+        let mut id = 0_u64;
+        let mut count = 0;
+        let mut bytes = 0;
         for name in type_names(node).take(MAX_TYPES + 1) {
             id = id.wrapping_add(self.hasher.hash_one(name));
             (count, bytes) = (count + 1, bytes + name.len());
@@ -136,12 +138,14 @@ impl Census {
             return Some(known);
         }
         lists.retain(|_, list| list.strong_count() > 0);
-        (lists.len() < MAX_LISTS).then(|| {
-            let names = type_names(node).map(Box::from).collect();
-            let list = Arc::new(ExtensionTypes { id, names });
-            lists.insert(id, Arc::downgrade(&list));
-            list
-        })
+        if lists.len() >= MAX_LISTS {
+            return None;
+        }
+
+        let names = type_names(node).map(Box::from).collect();
+        let list = Arc::new(ExtensionTypes { id, names });
+        lists.insert(id, Arc::downgrade(&list));
+        Some(list)
     }
 
     fn cohorts(&self) -> Vec<ExtensionCohort> {
@@ -162,7 +166,7 @@ impl Census {
 fn type_names(node: &[u8]) -> impl Iterator<Item = &[u8]> {
     let is_enabled = |extension: &&[u8]| {
         let disabled = protobuf::last(extension, DISABLED, Wire::Varint);
-        disabled.is_ok_and(|it| it.and_then(protobuf::Value::varint).unwrap_or(0) == 0)
+        disabled.is_ok_and(|value| value.and_then(protobuf::Value::varint).unwrap_or(0) == 0)
     };
     let enabled = protobuf::repeated(node, EXTENSIONS).filter(is_enabled);
     enabled.flat_map(|extension| protobuf::repeated(extension, TYPE_URLS))

@@ -93,7 +93,8 @@ impl Index {
 
     /// Removes the record of this stream. The node may have others.
     pub(super) fn remove(&self, slot: &Arc<Slot>) {
-        let (mut nodes, id) = (self.lock(), slot.node.id());
+        let mut nodes = self.lock();
+        let id = slot.node.id();
         let Some(slots) = nodes.get_mut(id) else {
             return;
         };

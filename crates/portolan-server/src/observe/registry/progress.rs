@@ -39,7 +39,9 @@ impl StreamProgress {
 
     pub(super) fn is_delaying(&self) -> bool {
         let mut transitions = self.types.iter().map(TypeStatus::transition);
-        transitions.any(|of| of.delayed_updates_len() + of.delayed_removals_len() > 0)
+        transitions.any(|transition| {
+            transition.delayed_updates_len() + transition.delayed_removals_len() > 0
+        })
     }
 
     /// Whether no response and no ACK is missing, as far as the stream knows.
@@ -170,11 +172,10 @@ impl StreamProgress {
     }
 
     fn note_settled(&mut self) {
-        match self.is_settled() {
-            true => self.unsettled_since = None,
-            false => {
-                self.unsettled_since.get_or_insert_with(SystemTime::now);
-            }
+        if self.is_settled() {
+            self.unsettled_since = None
+        } else {
+            self.unsettled_since.get_or_insert_with(SystemTime::now);
         }
     }
 }

@@ -48,7 +48,8 @@ impl<T> NodeSummaries<T> {
         // The outdated values are dropped without the lock.
         let mut previous = std::mem::take(&mut self.0);
         let mut previous = previous.iter_mut().peekable();
-        let (nodes, mut changed) = (status.index.lock(), Vec::new());
+        let nodes = status.index.lock();
+        let mut changed = Vec::new();
         // Each node is a cache miss, and the misses only overlap in a short loop.
         let revisions: Vec<_> = nodes.values().map(|slots| Revision::of(slots)).collect();
         self.0.reserve_exact(nodes.len());

@@ -52,7 +52,7 @@ impl TransitionStatus {
                 for delayed in self
                     .delayed_updates
                     .iter_mut()
-                    .filter(|of| of.name == *name)
+                    .filter(|update| update.name == *name)
                 {
                     delayed.awaits = awaits.clone();
                     delayed.unit = (unit_type.clone(), unit.clone());

@@ -243,7 +243,8 @@ impl<C: Connected> Connected for Gathered<C> {
     /// Registers the lender. tonic calls this before the first call of the connection, and a stream finds the lender by the address
     /// in the same information.
     fn connect_info(&self) -> C::ConnectInfo {
-        let (info, mut extensions) = (self.connection.connect_info(), Extensions::new());
+        let info = self.connection.connect_info();
+        let mut extensions = Extensions::new();
         extensions.insert(info.clone());
         if let Some(lenders) = &self.lenders
             && let Some(peer) = connection_of(&extensions)

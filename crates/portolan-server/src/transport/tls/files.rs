@@ -244,9 +244,10 @@ fn check_key_types(
 fn expiry(path: &Path, chain: &[CertificateDer<'_>]) -> Result<SystemTime, TlsError> {
     let expires = chain.first().map_or(Err(webpki::Error::BadDer), not_after);
     let expires = expires.map_err(|error| TlsError::new(path, Problem::NoExpiry(error)))?;
-    match expires > SystemTime::now() {
-        true => Ok(expires),
-        false => Err(TlsError::new(path, Problem::Expired)),
+    if expires > SystemTime::now() {
+        Ok(expires)
+    } else {
+        Err(TlsError::new(path, Problem::Expired))
     }
 }
 

@@ -62,9 +62,12 @@ impl Tls {
     }
 
     fn acceptor(&self, may_serve_http1: bool) -> TlsAcceptor {
-        TlsAcceptor::from(self.read(|loaded| match may_serve_http1 {
-            true => Arc::clone(&loaded.http2_and_http1),
-            false => Arc::clone(&loaded.http2),
+        TlsAcceptor::from(self.read(|loaded| {
+            if may_serve_http1 {
+                Arc::clone(&loaded.http2_and_http1)
+            } else {
+                Arc::clone(&loaded.http2)
+            }
         }))
     }
 
