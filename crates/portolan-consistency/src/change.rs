@@ -27,7 +27,8 @@ impl EntryChange {
             let own = side.iter().map(|resource| resource.name().clone());
             aliases.chain(own).collect()
         };
-        let (old, new) = (names(&self.old), names(&self.new));
+        let old = names(&self.old);
+        let new = names(&self.new);
         let all = self
             .sides()
             .flat_map(|side| side.aliases().iter().chain([side.name()]));
@@ -46,7 +47,8 @@ pub(crate) fn changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<EntryCha
     };
     let mut changes = Vec::new();
     for url in types(before, now) {
-        let (old, new) = (set(before, &url), set(Some(now), &url));
+        let old = set(before, &url);
+        let new = set(Some(now), &url);
         let change = |name: &Name| EntryChange {
             type_url: url.clone(),
             name: name.clone(),
@@ -56,7 +58,13 @@ pub(crate) fn changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<EntryCha
         };
         if old.entries_len() == 0 {
             // `diff_from` would cache a difference that is as large as the set.
-            changes.extend(new.entries().map(|entry| change(entry.name())));
+            changes.extend(new.entries().map(|entry| EntryChange {
+                type_url: url.clone(),
+                name: entry.name().clone(),
+                old: None,
+                new: entry.is_resource().then(|| entry.clone()),
+                is_added_or_removed: !old.is_pending(entry.name()),
+            }));
             changes.extend(pending_only_in(&old, &new).map(change));
         } else {
             changes.extend(new.diff_from(&old).names().map(change));

@@ -1,19 +1,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::well_known::{
-    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
-};
-use portolan_core::{Lookup, Name, Reference, Resource, Snapshot, Strength, TypeUrl};
+use portolan_core::well_known::{CLUSTER, LISTENER};
+use portolan_core::{Name, Reference, Resource, Snapshot, Strength, TypeUrl};
 use portolan_references::inner_name;
 
 use crate::change::{EntryChange, changes, cover_same_types};
 use crate::cycles::{Cycles, cycle_of, members, shortest_cycle};
 use crate::finding::{FindingKey, short};
+use crate::links::{expects_referrers, identified_by, is_missing, is_no_service_name};
 use crate::on_demand::OnDemandHosts;
 use crate::report::Store;
 #[cfg(feature = "schema")]
 use crate::schema::Rule;
+use crate::soundness::{keeps_soundness, proves_sound};
 use crate::{Checks, Finding, FindingKind, Policy, Report, Severity};
 
 /// Checks successive snapshots of a node group. Each check costs what changed since the previous snapshot.
@@ -23,6 +23,9 @@ use crate::{Checks, Finding, FindingKind, Policy, Report, Severity};
 pub struct Checker {
     checks: Arc<Checks>,
     previous: Option<Snapshot>,
+    /// Whether each snapshot so far was [proven sound](crate::soundness). After the first search of links, each check searches.
+    /// This keeps the index of referrers current, which a snapshot would otherwise drop and build again.
+    is_proven_sound: bool,
     /// The listeners of each bound address.
     listeners: BTreeMap<String, BTreeSet<Name>>,
     cycles: Cycles,
@@ -32,17 +35,6 @@ pub struct Checker {
     shadows: portolan_explain::ShadowSearch,
 }
 
-/// The types whose resources should be referenced, with the types that can refer to them.
-///
-/// Clusters are not here, since a route can choose a cluster by a header. Virtual hosts, scoped routes and locality
-/// endpoints are not here, since references to them name a whole collection.
-const REFERENCED_BY: &[(TypeUrl, &[TypeUrl])] = &[
-    (ENDPOINT, &[CLUSTER]),
-    (ROUTE, &[LISTENER, SCOPED_ROUTE]),
-    (SECRET, &[CLUSTER, EXTENSION_CONFIG, LISTENER]),
-    (EXTENSION_CONFIG, &[CLUSTER, LISTENER]),
-];
-
 impl Checker {
     /// A checker without a previous snapshot.
     #[must_use]
@@ -50,6 +42,7 @@ impl Checker {
         Self {
             checks,
             previous: None,
+            is_proven_sound: true,
             listeners: BTreeMap::new(),
             cycles: Cycles::default(),
             on_demand_hosts: OnDemandHosts::default(),
@@ -60,7 +53,7 @@ impl Checker {
     }
 
     /// Checks a snapshot. The cost depends on the resources that changed since the previous check, and on their
-    /// referrers.
+    /// referrers. One check, at the latest the first in which a name or a reference changes, also indexes all references.
     pub fn check(&mut self, next: &Snapshot) -> Report {
         if self
             .previous
@@ -73,25 +66,45 @@ impl Checker {
         for change in &changes {
             self.store.forget(&change.type_url, &change.name);
         }
-        for resource in changes.iter().filter_map(|change| change.new.as_ref()) {
-            self.check_resource(resource, next);
+        self.is_proven_sound = self.is_proven_sound && self.stays_sound(&changes, next);
+        if !self.is_proven_sound {
+            self.search_links(&changes, next);
         }
-        self.check_referrers(&changes, next);
-        self.check_targets(&changes, next);
-        self.check_names(&changes, next);
+        for resource in changes.iter().filter_map(|change| change.new.as_ref()) {
+            self.check_resource(resource);
+        }
         self.check_addresses(&changes);
-        self.check_cycles(&changes, next);
         self.check_on_demand_hosts(&changes, next);
         self.check_external_types(next);
         self.previous = Some(next.clone());
         self.store.report(self.checks.most_shown)
     }
 
-    fn check_resource(&mut self, resource: &Resource, next: &Snapshot) {
-        let facts = resource.facts(&*self.checks.references).references();
-        for reference in facts {
-            self.check_reference(resource.type_url(), resource.name(), reference, next);
+    fn stays_sound(&self, changes: &[EntryChange], next: &Snapshot) -> bool {
+        if self.previous.is_none() {
+            return proves_sound(next, &self.checks);
         }
+        changes
+            .iter()
+            .all(|change| keeps_soundness(change, &self.checks))
+    }
+
+    /// Updates the findings about missing and unreferenced resources, duplicate names and cycles.
+    fn search_links(&mut self, changes: &[EntryChange], next: &Snapshot) {
+        for resource in changes.iter().filter_map(|change| change.new.as_ref()) {
+            for reference in resource.facts(&*self.checks.references).references() {
+                self.check_reference(resource.type_url(), resource.name(), reference, next);
+            }
+        }
+        self.check_referrers(changes, next);
+        self.check_targets(changes, next);
+        self.check_names(changes, next);
+        self.check_cycles(changes, next);
+    }
+
+    /// Runs the checks that need no other resource.
+    fn check_resource(&mut self, resource: &Resource) {
+        let facts = resource.facts(&*self.checks.references).references();
         if let Some(inner) = inner_name(resource).filter(|inner| is_other(inner, resource.name())) {
             let says = "the name in its body differs, and SotW clients use that one";
             let key = key(resource, FindingKind::InnerName, &inner);
@@ -182,22 +195,16 @@ impl Checker {
         reference: &Reference,
         next: &Snapshot,
     ) {
-        let (target, value) = (reference.target(), reference.name());
+        let target = reference.target();
         let key = FindingKey {
             type_url: type_url.clone(),
             name: name.clone(),
             kind: FindingKind::Missing,
-            value: value.to_string(),
+            value: reference.name().to_string(),
             target: Some(target.clone()),
             nth: 0,
         };
-        let is_missing = matches!(next.lookup(target, value), Lookup::Absent)
-            && !reference.is_on_own_stream()
-            && !names_many(target, value)
-            && !is_no_service_name(name, reference)
-            && !self.checks.is_external(target, value)
-            && identified_by(next, target, value).is_empty();
-        if !is_missing {
+        if !is_missing(name, reference, next, &self.checks) {
             return self.store.remove(&key);
         }
         let severity = match reference.strength() {
@@ -240,22 +247,16 @@ impl Checker {
     }
 
     fn check_is_referenced(&mut self, resource: &Resource, next: &Snapshot) {
-        let rule = REFERENCED_BY
-            .iter()
-            .find(|(url, _)| url == resource.type_url());
-        let Some((type_url, by)) = rule else {
+        let type_url = resource.type_url();
+        // This cannot change between checks, so there is no earlier finding to remove.
+        if !expects_referrers(type_url, next, &self.checks) {
             return;
-        };
-        let is_known =
-            |by: &TypeUrl| next.set(by).is_some() && !self.checks.external_types.contains(by);
+        }
         let references = &*self.checks.references;
         let is_used = |name: &Name| next.referrers(references, type_url, name).next().is_some();
         let mut names = resource.aliases().iter().chain([resource.name()]);
         let key = key(resource, FindingKind::Unreferenced, "");
-        if !by.iter().all(is_known)
-            || self.checks.is_external(type_url, resource.name())
-            || names.any(is_used)
-        {
+        if self.checks.is_external(type_url, resource.name()) || names.any(is_used) {
             return self.store.remove(&key);
         }
         self.put(key, Severity::Info, "", "nothing refers to it");
@@ -279,7 +280,8 @@ impl Checker {
 
     fn check_addresses(&mut self, changes: &[EntryChange]) {
         let mut touched = BTreeSet::new();
-        let bound_addresses = |it: &Resource| portolan_references::bound_addresses(&it.body());
+        let bound_addresses =
+            |listener: &Resource| portolan_references::bound_addresses(&listener.body());
         for change in changes.iter().filter(|change| change.type_url == LISTENER) {
             for address in change.old.iter().flat_map(bound_addresses) {
                 if let Some(listeners) = self.listeners.get_mut(&address) {
@@ -445,24 +447,6 @@ impl Checker {
     }
 }
 
-/// The resources with this name or alias, the one with the name first. Empty for a glob.
-fn identified_by<'a>(
-    snapshot: &'a Snapshot,
-    type_url: &TypeUrl,
-    name: &'a Name,
-) -> Vec<&'a Resource> {
-    let Some(set) = snapshot.set(type_url).filter(|_| !name.is_glob()) else {
-        return Vec::new();
-    };
-    let mut all: Vec<&Resource> = Vec::new();
-    for resource in set.identified_by(name).filter(|r| r.is_resource()) {
-        if all.iter().all(|known| known.name() != resource.name()) {
-            all.push(resource);
-        }
-    }
-    all
-}
-
 fn key(resource: &Resource, kind: FindingKind, value: &str) -> FindingKey {
     FindingKey {
         type_url: resource.type_url().clone(),
@@ -474,18 +458,6 @@ fn key(resource: &Resource, kind: FindingKind, value: &str) -> FindingKey {
     }
 }
 
-/// Whether a name refers to several resources: a wildcard, a glob collection, or the virtual hosts of a route
-/// configuration.
-fn names_many(target: &TypeUrl, name: &Name) -> bool {
-    **name == *"*" || name.is_glob() || (*target == VIRTUAL_HOST && name.ends_with('/'))
-}
-
-/// Whether an `xdstp:` cluster requests endpoints by its own name. Endpoints cannot have this name, since it has the
-/// type of a cluster (C-354).
-fn is_no_service_name(name: &Name, reference: &Reference) -> bool {
-    *reference.target() == ENDPOINT && reference.name() == name && name.is_url()
-}
-
 fn is_other(inner: &str, name: &Name) -> bool {
     Name::canonical(inner) != name.as_str()
 }
@@ -494,3 +466,6 @@ fn list(names: &[Name]) -> String {
     let names: Vec<_> = names.iter().map(Name::as_str).collect();
     names.join(", ")
 }
+
+#[cfg(test)]
+mod tests;

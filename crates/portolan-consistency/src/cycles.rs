@@ -96,8 +96,7 @@ fn path_to(end: Name, reached: &BTreeMap<Name, Name>) -> Vec<Name> {
     path
 }
 
-/// The members of an aggregate cluster. Other references to clusters do not count: a cluster may mirror requests to
-/// itself.
+/// The members of an aggregate cluster.
 pub(crate) fn members<'a>(
     name: &str,
     snapshot: &'a Snapshot,
@@ -106,5 +105,11 @@ pub(crate) fn members<'a>(
     let cluster = snapshot.lookup(&CLUSTER, name).present();
     let facts = cluster.map(|cluster| cluster.facts(references).references());
     let all = facts.unwrap_or_default().iter();
-    all.filter(|r| *r.target() == CLUSTER && r.path().starts_with("cluster_type."))
+    all.filter(|reference| is_member(reference))
+}
+
+/// Whether a cluster's reference names a member. Other references to clusters do not count: a cluster may mirror requests to
+/// itself.
+pub(crate) fn is_member(reference: &Reference) -> bool {
+    *reference.target() == CLUSTER && reference.path().starts_with("cluster_type.")
 }

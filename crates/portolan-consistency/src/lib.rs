@@ -45,12 +45,14 @@ mod checks;
 mod compat;
 mod cycles;
 mod finding;
+mod links;
 mod on_demand;
 mod policy;
 mod reader;
 mod report;
 #[cfg(feature = "schema")]
 pub mod schema;
+mod soundness;
 
 pub use checker::Checker;
 pub use checks::Checks;

@@ -89,6 +89,9 @@ impl Store {
 
     /// Removes all findings of a resource except cycles, which involve other clusters too.
     pub(crate) fn forget(&mut self, type_url: &TypeUrl, name: &Name) {
+        if self.by_severity.values().all(BTreeMap::is_empty) {
+            return;
+        }
         for kind in FindingKind::ALL.into_iter().chain([FindingKind::Shadowed]) {
             if kind != FindingKind::Cycle {
                 self.remove_of(type_url, Some(name), kind);

@@ -112,7 +112,8 @@ proptest! {
     }
 }
 
-/// Counts the allocations of a check after one of `clusters` clusters changed.
+/// Counts the allocations of a check after one of `clusters` clusters changed. An earlier change has added a cluster, so the
+/// checker searches the links.
 fn cost(clusters: usize) -> u64 {
     let mut builder = Snapshot::builder();
     for n in 0..clusters {
@@ -131,7 +132,11 @@ fn cost(clusters: usize) -> u64 {
         edit.upsert(cluster.to_resource()).expect("it has a name");
         edit.build()
     };
-    let second = changed(&first, 2);
+    let mut second = changed(&first, 2).edit();
+    second
+        .insert_shared(resource(&CLUSTER, "added", ""))
+        .expect("it is new");
+    let second = second.build();
     assert!(checker.check(&second).is_clean());
     let third = changed(&second, 3);
     let info = allocation_counter::measure(|| assert!(checker.check(&third).is_clean()));
