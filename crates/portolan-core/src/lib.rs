@@ -30,6 +30,7 @@ mod error;
 mod group_observer;
 #[doc(hidden)]
 pub mod internal;
+mod interner;
 mod log_limit;
 mod lookup;
 mod name;

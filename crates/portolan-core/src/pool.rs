@@ -1,17 +1,9 @@
 //! Stores equal resources and equal sets once.
 
 use std::fmt;
-use std::hash::{BuildHasher, Hash};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use foldhash::fast::RandomState;
-use hashbrown::HashTable;
-
-use crate::internal::lock;
+use crate::interner::Interner;
 use crate::{resource, resource_set};
-
-/// Several translations use the pool at the same time, so it has several locks.
-const SHARDS: usize = 16;
 
 /// The resources and sets that are in use. Builders with the same pool share equal ones, and with them their encodings,
 /// references and validation results. The pool keeps none of them alive.
@@ -27,65 +19,9 @@ impl fmt::Debug for Pool {
     }
 }
 
-type Shard<T> = HashTable<(u64, Weak<T>)>;
-
-/// Weak pointers by the hash of their content.
-pub(crate) struct Interner<T> {
-    shards: [Mutex<Shard<T>>; SHARDS],
-    hasher: RandomState,
-}
-
-impl<T> Interner<T> {
-    pub(crate) fn hash(&self, content: impl Hash) -> u64 {
-        self.hasher.hash_one(content)
-    }
-
-    pub(crate) fn get(&self, hash: u64, is_equal: impl Fn(&T) -> bool) -> Option<Arc<T>> {
-        find(&self.shard(hash), hash, is_equal)
-    }
-
-    /// Returns the equal value if there is one. Otherwise adds `value`, and returns it.
-    pub(crate) fn share(&self, hash: u64, value: &Arc<T>, is_equal: impl Fn(&T) -> bool) -> Arc<T> {
-        let mut shard = self.shard(hash);
-        if let Some(equal) = find(&shard, hash, is_equal) {
-            return equal;
-        }
-        if shard.len() == shard.capacity() {
-            shard.retain(|(_, weak)| weak.strong_count() > 0);
-            // With room for as many again, the next sweep is paid for by the insertions before it.
-            let live = shard.len();
-            shard.shrink_to(2 * live, |(hash, _)| *hash);
-            shard.reserve(live, |(hash, _)| *hash);
-        }
-        shard.insert_unique(hash, (hash, Arc::downgrade(value)), |(hash, _)| *hash);
-        Arc::clone(value)
-    }
-
-    fn shard(&self, hash: u64) -> MutexGuard<'_, Shard<T>> {
-        // The table itself uses the lowest and the highest bits.
-        let shard = &self.shards[(hash >> 32) as usize % SHARDS];
-        lock(shard)
-    }
-}
-
-impl<T> Default for Interner<T> {
-    fn default() -> Self {
-        Self {
-            shards: std::array::from_fn(|_| Mutex::new(HashTable::new())),
-            hasher: RandomState::default(),
-        }
-    }
-}
-
-fn find<T>(shard: &Shard<T>, hash: u64, is_equal: impl Fn(&T) -> bool) -> Option<Arc<T>> {
-    let is_match = |(own, weak): &(u64, Weak<T>)| {
-        *own == hash && weak.upgrade().is_some_and(|value| is_equal(&value))
-    };
-    shard.find(hash, is_match)?.1.upgrade()
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::time::Duration;
 
     use super::*;
@@ -126,16 +62,5 @@ mod tests {
         let timed = ttls.map(|ttl| snapshot(&pool, &[cluster("a").ttl(ttl)]));
         let found = timed.map(|s| s.lookup(&CLUSTER, "a").present().unwrap().ttl().unwrap());
         assert_eq!(found, ttls);
-    }
-
-    #[test]
-    fn the_pool_does_not_grow_with_dropped_values() {
-        let pool = Arc::<Pool>::default();
-        for number in 0..5_000 {
-            snapshot(&pool, &[cluster(&number.to_string())]);
-        }
-        let shards = pool.resources.shards.iter();
-        let entries: usize = shards.map(|shard| shard.lock().unwrap().len()).sum();
-        assert!(entries < 10 * SHARDS, "{entries}");
     }
 }

@@ -1,11 +1,20 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::hash::{DefaultHasher, Hasher};
+use std::ops::Deref;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::interner::Interner;
 use crate::{Name, TypeUrl};
+
+/// The number of references from which a list is worth sharing.
+const MIN_SHARED: usize = 16;
+
+/// The long lists of references in the process.
+static LISTS: LazyLock<Interner<Box<[Reference]>>> = LazyLock::new(Interner::default);
 
 /// *For implementers:* Reads references to other resources from the body of a resource.
 ///
@@ -40,7 +49,7 @@ impl References for NoReferences {
 /// *For implementers:* The references of a resource, and the condition under which it is ready.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    references: Box<[Reference]>,
+    references: ReferenceList,
     ready_when: ReadyWhen,
     empty: bool,
     /// Zero without a lease. Milliseconds fit into the padding of the struct, of which each resource has one.
@@ -52,7 +61,7 @@ impl Facts {
     #[must_use]
     pub fn new(references: impl Into<Box<[Reference]>>, ready_when: ReadyWhen) -> Self {
         Self {
-            references: references.into(),
+            references: ReferenceList::Own(references.into()),
             ready_when,
             empty: false,
             lease_millis: 0,
@@ -109,6 +118,61 @@ impl Facts {
     #[must_use]
     pub fn ready_when(&self) -> ReadyWhen {
         self.ready_when
+    }
+
+    /// Shares a long list of references with the resources that have an equal one. The list of a route configuration is as large
+    /// as its body, and most of its versions have the same list.
+    pub(crate) fn shared(mut self) -> Self {
+        if let ReferenceList::Own(list) = &mut self.references
+            && list.len() >= MIN_SHARED
+        {
+            let list = Arc::new(std::mem::take(list));
+            let texts = list
+                .iter()
+                .map(|reference| (reference.name(), reference.path()));
+            let hash = LISTS.hash(Vec::from_iter(texts));
+            let shared = LISTS.share(hash, &list, |known| *known == *list);
+            self.references = ReferenceList::Shared(shared);
+        }
+        self
+    }
+}
+
+#[derive(Clone)]
+enum ReferenceList {
+    Own(Box<[Reference]>),
+    Shared(Arc<Box<[Reference]>>),
+}
+
+impl Default for ReferenceList {
+    fn default() -> Self {
+        Self::Own(Box::default())
+    }
+}
+
+impl Deref for ReferenceList {
+    type Target = [Reference];
+
+    #[inline]
+    fn deref(&self) -> &[Reference] {
+        match self {
+            Self::Own(list) => list,
+            Self::Shared(list) => list,
+        }
+    }
+}
+
+impl PartialEq for ReferenceList {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for ReferenceList {}
+
+impl fmt::Debug for ReferenceList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (**self).fmt(f)
     }
 }
 
@@ -266,4 +330,25 @@ pub enum ReadyWhen {
     /// Both [`Acked`](Self::Acked) and [`ChildAcked`](Self::ChildAcked). An ACK for the child is not sufficient,
     /// because the client still has to check health, resolve names or fetch secrets.
     BothAcked,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::well_known::CLUSTER;
+
+    fn facts(path: &'static str) -> Facts {
+        let reference = |number| Reference::new(CLUSTER, format!("c{number}"), path);
+        Facts::new(
+            Vec::from_iter((0..MIN_SHARED).map(reference)),
+            ReadyWhen::Acked,
+        )
+    }
+
+    #[test]
+    fn only_equal_lists_of_references_are_shared() {
+        let [first, equal, other] = ["a", "a", "b"].map(|path| facts(path).shared());
+        assert!(std::ptr::eq(first.references(), equal.references()));
+        assert_eq!([first, other], ["a", "b"].map(facts));
+    }
 }

@@ -2,7 +2,7 @@ use std::fmt;
 
 use bytes::{BufMut, BytesMut};
 
-use crate::resource::Entries;
+use crate::resource::{Entries, EntryBytes};
 use crate::wire::{field_len, put_field};
 use crate::{Name, ResourceError};
 
@@ -159,7 +159,7 @@ impl ResourceFailure {
         Entries {
             sotw_at,
             body_at: entries.len(),
-            bytes: entries.freeze(),
+            bytes: EntryBytes::Whole(entries.freeze()),
         }
     }
 }

@@ -142,11 +142,14 @@ impl ResourceBuilder {
     }
 
     fn equals(&self, resource: &Inner) -> bool {
+        let entries = &resource.entries;
         matches!(resource.extras().standing, Standing::Resource)
             && self.attributes == resource.extras().attributes
             && self.name == resource.name
             && self.type_url == resource.type_url
-            && self.body[..] == resource.entries.bytes[resource.entries.body_at..]
+            && entries
+                .bytes
+                .read(|bytes| self.body[..] == bytes[entries.body_at..])
     }
 
     pub(super) fn encode(self) -> Resource {

@@ -1,6 +1,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::Attributes;
+use super::entry_bytes::EntryBytes;
 use crate::wire::{field_len, put_field, put_head};
 use crate::{Name, TypeUrl, Version};
 
@@ -27,11 +28,11 @@ pub enum EntryForm {
 }
 
 /// The encoded entries of a resource, or of an error in its place, in both forms.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Entries {
     /// The delta entry. It contains the SotW entry at its end, except for errors, where the SotW entry follows the
     /// delta entry.
-    pub(crate) bytes: Bytes,
+    pub(crate) bytes: EntryBytes,
     /// Start of the SotW entry.
     pub(crate) sotw_at: usize,
     pub(crate) body_at: usize,
@@ -59,7 +60,7 @@ impl Entries {
         let body_at = entry.len();
         entry.extend_from_slice(body);
         Self {
-            bytes: entry.freeze(),
+            bytes: EntryBytes::of_resource(type_url, entry.freeze()),
             sotw_at,
             body_at,
         }

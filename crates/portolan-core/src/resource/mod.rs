@@ -2,6 +2,7 @@
 
 mod builder;
 mod entry;
+mod entry_bytes;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ pub use self::builder::ResourceBuilder;
 pub(crate) use self::entry::Entries;
 pub(crate) use self::entry::put_name;
 pub use self::entry::{EntryForm, empty_entry};
+pub(crate) use self::entry_bytes::EntryBytes;
 use crate::digest::Digest;
 use crate::well_known::VIRTUAL_HOST;
 use crate::{Facts, Name, References, ResourceError, ResourceFailure, TypeUrl, Version};
@@ -318,7 +320,8 @@ impl Resource {
     /// The encoded message.
     #[must_use]
     pub fn body(&self) -> Bytes {
-        self.0.entries.bytes.slice(self.0.entries.body_at..)
+        let entries = &self.0.entries;
+        entries.bytes.read(|bytes| bytes.slice(entries.body_at..))
     }
 
     /// The encoded entry in the `resources` field of a response, including field key and length. For an error, this is
@@ -327,22 +330,31 @@ impl Resource {
     #[must_use]
     pub fn entry(&self, form: EntryForm) -> Bytes {
         let entries = &self.0.entries;
-        match form {
-            EntryForm::Delta if !self.is_resource() => entries.bytes.slice(..entries.sotw_at),
-            EntryForm::Delta => entries.bytes.clone(),
-            EntryForm::Sotw => entries.bytes.slice(entries.sotw_at..),
-        }
+        entries.bytes.read(|bytes| match form {
+            EntryForm::Delta if !self.is_resource() => bytes.slice(..entries.sotw_at),
+            EntryForm::Delta => bytes.clone(),
+            EntryForm::Sotw => bytes.slice(entries.sotw_at..),
+        })
     }
 
-    /// Like [`entry`](Self::entry) for a resource. The first clone of `Bytes` would allocate a reference count.
+    /// Appends the [`entry`](Self::entry) of a resource.
     #[inline]
-    pub(crate) fn entry_slice(&self, form: EntryForm) -> &[u8] {
+    pub(crate) fn put_entry(&self, form: EntryForm, out: &mut Vec<u8>) {
         debug_assert!(self.is_resource());
         let entries = &self.0.entries;
-        match form {
-            EntryForm::Delta => &entries.bytes,
-            EntryForm::Sotw => &entries.bytes[entries.sotw_at..],
-        }
+        let start = match form {
+            EntryForm::Delta => 0,
+            EntryForm::Sotw => entries.sotw_at,
+        };
+        entries
+            .bytes
+            .read(|bytes| out.extend_from_slice(&bytes[start..]));
+    }
+
+    /// Lets a replaced route configuration share its virtual hosts with others. Reading it then costs a copy.
+    pub(crate) fn share_hosts(&self) {
+        let entries = &self.0.entries;
+        entries.bytes.share_hosts(entries.body_at);
     }
 
     /// Length of [`entry`](Self::entry) in bytes.
@@ -366,9 +378,11 @@ impl Resource {
     /// The references of the resource. They are read from the body at the first call.
     #[inline]
     pub fn facts(&self, references: &dyn References) -> &Facts {
-        self.0.facts.get_or_init(|| match self.is_resource() {
-            true => references.facts(&self.0.type_url, &self.body()),
-            false => Facts::default(),
+        self.0.facts.get_or_init(|| {
+            if !self.is_resource() {
+                return Facts::default();
+            }
+            references.facts(&self.0.type_url, &self.body()).shared()
         })
     }
 

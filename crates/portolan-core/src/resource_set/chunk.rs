@@ -99,7 +99,7 @@ impl Chunk {
         ENCODED.fetch_add(1, Ordering::Relaxed);
         let mut bytes = Vec::with_capacity(self.lens.get(form));
         for resource in self.resources.iter().filter(|r| !r.on_demand()) {
-            bytes.extend_from_slice(resource.entry_slice(form));
+            resource.put_entry(form, &mut bytes);
         }
         bytes.into()
     }

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use super::ResourceSet;
+use super::chunk::Chunk;
+use crate::well_known::ROUTE;
 
 /// Whether further streams are likely to send the same chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +51,8 @@ impl Readers {
 
 impl ResourceSet {
     /// Frees the encoded responses that this set does not share with `successor`. Call it before you store a replaced set for
-    /// long. If a stream still sends the set, the resources are encoded again.
+    /// long. If a stream still sends the set, the resources are encoded again. Replaced route configurations share their virtual
+    /// hosts from then on.
     ///
     /// Costs O(changed chunks) plus a pointer comparison per chunk.
     #[doc(hidden)]
@@ -68,9 +71,23 @@ impl ResourceSet {
                 ([chunk, ..], [added, rest @ ..]) if added.first() < chunk.first() => new = rest,
                 ([chunk, rest @ ..], _) => {
                     chunk.release();
+                    share_hosts_of_replaced(chunk, successor);
                     old = rest;
                 }
             }
+        }
+    }
+}
+
+fn share_hosts_of_replaced(chunk: &Chunk, successor: &ResourceSet) {
+    let resources = chunk.resources();
+    if *resources[0].type_url() != ROUTE {
+        return;
+    }
+    for resource in resources {
+        let next = successor.held(resource.name());
+        if !next.is_some_and(|next| next.is_same_value(resource)) {
+            resource.share_hosts();
         }
     }
 }

@@ -1,0 +1,46 @@
+//! Divides an encoded route configuration at its virtual hosts, which many route configurations share.
+
+use super::protobuf::fields;
+
+/// `RouteConfiguration.virtual_hosts`.
+const VIRTUAL_HOSTS: u32 = 2;
+
+/// Returns segments that give `routes` when they are joined. Each virtual host is a segment, with the key and the length of its
+/// field. So are the other fields between two hosts, and the rest of a malformed message.
+#[must_use]
+pub fn split_at_hosts(routes: &[u8]) -> Vec<&[u8]> {
+    let mut segments = Vec::new();
+    let mut segment_start = 0;
+    let mut field_start = 0;
+    for (number, _, encoded) in fields(routes).encoded().map_while(Result::ok) {
+        let field_end = field_start + encoded.len();
+        if number == VIRTUAL_HOSTS {
+            if segment_start < field_start {
+                segments.push(&routes[segment_start..field_start]);
+            }
+            segments.push(encoded);
+            segment_start = field_end;
+        }
+        field_start = field_end;
+    }
+    if segment_start < routes.len() {
+        segments.push(&routes[segment_start..]);
+    }
+    segments
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_host_is_a_segment_and_other_bytes_stay_together() {
+        let segments: [&[u8]; 4] = [
+            b"\x0a\x01r\x38\x01",
+            b"\x12\x01a",
+            b"\x12\x01b",
+            b"\x38\x01\x12\x09cut",
+        ];
+        assert_eq!(split_at_hosts(&segments.concat()), segments);
+    }
+}
