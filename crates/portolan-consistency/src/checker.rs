@@ -31,8 +31,6 @@ pub struct Checker {
     cycles: Cycles,
     on_demand_hosts: OnDemandHosts,
     store: Store,
-    #[cfg(feature = "explain")]
-    shadows: portolan_explain::ShadowSearch,
 }
 
 impl Checker {
@@ -47,8 +45,6 @@ impl Checker {
             cycles: Cycles::default(),
             on_demand_hosts: OnDemandHosts::default(),
             store: Store::default(),
-            #[cfg(feature = "explain")]
-            shadows: portolan_explain::ShadowSearch::default(),
         }
     }
 
@@ -127,7 +123,8 @@ impl Checker {
         if self.checks.policy(FindingKind::Shadowed) == Policy::Ignore {
             return;
         }
-        for (nth, (path, says)) in self.shadows.search(resource).into_iter().enumerate() {
+        let shadowed = self.checks.shadows.search(resource);
+        for (nth, (path, says)) in shadowed.into_iter().enumerate() {
             let key = FindingKey {
                 nth,
                 ..key(resource, FindingKind::Shadowed, "")

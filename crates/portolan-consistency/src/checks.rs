@@ -47,6 +47,9 @@ pub struct Checks {
     /// With a number that identifies the validator in the resources that it found valid.
     #[cfg(feature = "schema")]
     pub(crate) schema: Option<(Arc<crate::schema::Validator>, u32)>,
+    /// All groups share the search, because they share most virtual hosts.
+    #[cfg(feature = "explain")]
+    pub(crate) shadows: Arc<portolan_explain::ShadowSearch>,
 }
 
 impl Checks {
@@ -62,6 +65,8 @@ impl Checks {
             most_shown: 100,
             #[cfg(feature = "schema")]
             schema: None,
+            #[cfg(feature = "explain")]
+            shadows: Arc::default(),
         }
     }
 

@@ -1,7 +1,10 @@
 //! Routes that no request reaches, because earlier routes take all their requests.
 
 use std::collections::HashSet;
+use std::sync::Mutex;
 
+use portolan_core::internal::lock;
+use portolan_core::internal::protobuf::repeated;
 use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Resource, Snapshot};
 use portolan_types::envoy::config::route::v3::VirtualHost;
@@ -20,13 +23,15 @@ use crate::search::{Purpose, RequestSample, Solution, Solver};
 const STEPS: u64 = 200_000_000;
 const MAX_NAMED: usize = 3;
 const MAX_REMEMBERED: usize = 100_000;
+/// `VirtualHost.routes`.
+const ROUTES: u32 = 3;
 
 /// Searches successive resources. It remembers the virtual hosts without a shadowed route, so an edit of one virtual host in
-/// a large route configuration costs little.
+/// a large route configuration costs little, and groups with the same host search it once.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct ShadowSearch {
-    clean: HashSet<u64>,
+    clean: Mutex<HashSet<u64>>,
 }
 
 /// A `RouteConfiguration` whose virtual hosts stay encoded.
@@ -41,7 +46,7 @@ struct EncodedHosts {
 impl ShadowSearch {
     /// The path of each shadowed route in a resource, with a sentence about it. A last entry without a path means that the
     /// search has reached its limit.
-    pub fn search(&mut self, resource: &Resource) -> Vec<(String, String)> {
+    pub fn search(&self, resource: &Resource) -> Vec<(String, String)> {
         let url = resource.type_url();
         if ![ROUTE, VIRTUAL_HOST, LISTENER].contains(url) {
             return Vec::new();
@@ -78,29 +83,34 @@ impl ShadowSearch {
     }
 
     fn check_encoded(
-        &mut self,
+        &self,
         host: Bytes,
         ignores_parameters: bool,
         place: impl FnOnce() -> FieldPlace,
         budget: &Budget,
         found: &mut Vec<(String, String)>,
     ) {
-        let key = digest(&(&host, ignores_parameters));
-        let before = found.len();
-        if self.clean.contains(&key) {
+        let has_several_routes = repeated(&host, ROUTES).nth(1).is_some();
+        if !has_several_routes {
             return;
         }
+        let key = digest(&(&host, ignores_parameters));
+        if lock(&self.clean).contains(&key) {
+            return;
+        }
+        let before = found.len();
         let config = VirtualHost::decode(host).unwrap_or_default();
         check_host(
             &HostRoutes::new(config, place(), ignores_parameters),
             budget,
             found,
         );
-        if self.clean.len() >= MAX_REMEMBERED {
-            self.clean.clear();
-        }
         if found.len() == before && !budget.is_exceeded() {
-            self.clean.insert(key);
+            let mut clean = lock(&self.clean);
+            if clean.len() >= MAX_REMEMBERED {
+                clean.clear();
+            }
+            clean.insert(key);
         }
     }
 }

@@ -10,10 +10,8 @@ fn shadowed(matchers: &[Value]) -> Vec<(String, String)> {
         .enumerate()
         .map(|(at, it)| route(&format!("r{at}"), it.clone()));
     let snapshot = shop(&[], &routes.collect::<Vec<_>>());
-    let (table, mut search) = (
-        snapshot.lookup(&ROUTE, "routes").present().unwrap(),
-        ShadowSearch::default(),
-    );
+    let table = snapshot.lookup(&ROUTE, "routes").present().unwrap();
+    let search = ShadowSearch::default();
     let found = search.search(table);
     assert_eq!(found, search.search(table));
     found
