@@ -1,15 +1,26 @@
 //! The part of a group's state that survives a restart.
 
 mod clock_steps;
-mod codec;
+mod contents;
+mod decoder;
+#[cfg(feature = "disk")]
+mod downgrade;
+mod encoder;
+mod messages;
 mod secrets;
 mod state;
+mod stored_resource;
 mod timeline;
 mod updates;
 
-pub(crate) use self::codec::{Encoder, decode};
 #[cfg(feature = "disk")]
-pub(crate) use self::codec::{RestoredResources, decode_among};
+pub(crate) use self::contents::{Content, ContentId, ContentReader, KnownContents};
+pub(crate) use self::decoder::decode;
+#[cfg(feature = "disk")]
+pub(crate) use self::decoder::{contents_of, decode_with};
+#[cfg(feature = "disk")]
+pub(crate) use self::downgrade::{entry_in_format_1, index_in_format_1};
+pub(crate) use self::encoder::Encoder;
 pub(crate) use self::secrets::Secrets;
 pub(crate) use self::state::{Archive, Circumstances};
 pub(crate) use self::timeline::Period;

@@ -2,12 +2,13 @@
 
 use std::time::SystemTime;
 
+use portolan_core::well_known::ROUTE;
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
 use super::timeline::{Answers, Period};
 use super::updates::Updates;
 use crate::clock::LastStepBack;
-use crate::config::{Config, ConfigId, Target};
+use crate::config::{Config, ConfigId, Target, set_of};
 use crate::config_types::ConfigTypes;
 use crate::decisions::DecisionChange;
 use crate::ledger::GroupLedger;
@@ -125,6 +126,11 @@ impl Archive {
             let snapshots = [&previous.snapshot, &model.snapshot];
             self.updates
                 .note(snapshots, &settings.types, settings.clock.time());
+            // The cache does this only for the models that it has served.
+            let [old, new] = snapshots.map(|snapshot| set_of(snapshot, &ROUTE));
+            if !old.same_content(&new) {
+                old.release_encodings(&new);
+            }
         }
         let previous = self.model().map(|previous| previous.id);
         if group.is_first || previous != Some(model.id) {

@@ -259,17 +259,16 @@ impl Records {
         types: &ConfigTypes,
     ) -> Result<Upload, StoreError> {
         let configs = copies.iter().map(|config| config.id).collect();
-        let (mut encoder, types) = (Encoder::new(self.secrets), types.clone());
+        let encoder = Encoder::new(self.secrets);
+        let types = types.clone();
         // One group at a time, because a model can change thousands of them.
         let _encoding = self.encoding.lock().await;
         let encoding = spawn_blocking(move || {
-            let bytes = encoder
-                .encode(&Archive {
-                    copies,
-                    types,
-                    ..Archive::default()
-                })
-                .concat();
+            let bytes = encoder.encode_alone(&Archive {
+                copies,
+                types,
+                ..Archive::default()
+            });
             Upload {
                 configs,
                 checksum: digest([&bytes]),

@@ -154,14 +154,14 @@ async fn damaged_snapshots_and_unknown_files_are_not_used() {
     let file = directory.path().join("db");
     drop(fleet(on_disk(&directory), 0).await);
     let execute = |sql| Connection::open(&file).unwrap().execute_batch(sql).unwrap();
-    execute("UPDATE logs SET data = unhex(replace(hex(data), hex('first'), hex('worst')))");
+    execute("UPDATE contents SET data = unhex(replace(hex(data), hex('first'), hex('worst')))");
     assert!(restored(&directory).is_none());
     drop(fleet(on_disk(&directory), 0).await);
     assert!(restored(&directory).is_some());
 
     let error = |file: &Path| DiskStore::open(file).unwrap_err().to_string();
-    execute("PRAGMA user_version = 2");
-    assert!(error(&file).contains("db: format 2 is not supported"));
+    execute("PRAGMA user_version = 3");
+    assert!(error(&file).contains("db: format 3 is not supported"));
     fs::write(file.with_extension("txt"), "some other file").unwrap();
     assert!(error(&file.with_extension("txt")).contains("not a database"));
 }

@@ -43,6 +43,8 @@ async fn a_damaged_page_is_set_aside_and_neither_stops_endpoints_nor_ends_a_roll
         "sqlite_autoindex_decisions_1",
         "archives",
         "logs",
+        "contents",
+        "sqlite_autoindex_contents_1",
         "clock",
         "users",
     ] {
@@ -147,7 +149,7 @@ async fn a_truncated_file_is_set_aside_and_keeps_its_readable_rows() {
 async fn a_truncated_file_of_another_format_is_left_alone() {
     let mut bytes = rolled_back_file().await;
     bytes.truncate(8192);
-    for (format, expected) in [(0, "malformed"), (2, "format 2 is not supported")] {
+    for (format, expected) in [(0, "malformed"), (3, "format 3 is not supported")] {
         let directory = tempdir().unwrap();
         let file = directory.path().join("db");
         // The last byte of `user_version` in the header.

@@ -4,12 +4,14 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rusqlite::{Connection, ErrorCode, OptionalExtension, TransactionBehavior};
+use rusqlite::{Connection, OptionalExtension, TransactionBehavior};
 use tokio::sync::oneshot;
 
+use super::contents::{self, Contents};
 use super::files::Files;
 use super::log::{self, Log};
 use super::schema;
+use crate::archive::{Archive, ContentReader, decode_with};
 use crate::store::archives::{Removal, Save};
 
 /// A process confirms this often that it serves its groups. After three such times, it counts as stopped.
@@ -19,6 +21,7 @@ pub(super) struct Database {
     pub(super) connection: Connection,
     files: Files,
     logs: HashMap<String, Log>,
+    contents: Contents,
     /// The checksums of the groups at the start.
     restored: HashMap<String, i64>,
     /// A random id of this process; `None` if the file has no table of users.
@@ -43,31 +46,35 @@ impl Database {
             connection,
             files,
             logs: HashMap::new(),
+            contents: Contents::default(),
             restored: HashMap::new(),
             process,
         }
     }
 
-    /// Passes the log and the index of each group to `decode`, unless they are damaged. The memory has only one log at a time.
-    pub(super) fn restore<T>(
-        &mut self,
-        mut decode: impl FnMut(rusqlite::Result<Option<Vec<u8>>>) -> T,
-    ) -> rusqlite::Result<Vec<(String, T)>> {
+    /// Reads the archive of each group, or the reason why it is unreadable. The memory has only one log at a time.
+    pub(super) fn restore(&mut self) -> rusqlite::Result<Vec<(String, Result<Archive, String>)>> {
         let transaction = self.connection.transaction()?;
-        let read = |group: String| {
-            let found = log::read(&transaction, &group);
-            self.restored.extend(
-                found
-                    .iter()
-                    .flatten()
-                    .map(|(checksum, _)| (group.clone(), *checksum)),
-            );
-            (
-                group,
-                decode(found.map(|found| found.map(|(_, bytes)| bytes))),
-            )
-        };
-        Ok(log::groups(&transaction)?.into_iter().map(read).collect())
+        let groups = log::groups(&transaction)?;
+        self.contents.begin(&transaction)?;
+        let mut select = transaction.prepare(contents::SELECT);
+        let mut load = |id| contents::load(&mut select, id);
+        let mut reader = ContentReader::new(&mut load);
+        let mut restored = Vec::new();
+        for group in groups {
+            let archive = match log::read(&transaction, &group) {
+                Ok(Some(rows)) => {
+                    self.restored.insert(group.clone(), rows.checksum);
+                    decode_with(&rows.into_archive(), &mut reader)
+                        .map_err(|error| error.to_string())
+                }
+                Ok(None) => Err("the checksum of the stored publications is wrong".to_owned()),
+                Err(error) => Err(error.to_string()),
+            };
+            restored.push((group, archive));
+        }
+        self.contents.known = reader.into_known();
+        Ok(restored)
     }
 
     /// Commits writes together, and answers each of them. `describe` turns an error into its message.
@@ -109,8 +116,8 @@ impl Database {
             Err(error) => {
                 for write in writes {
                     // A rewritten log is shorter, and may fit. Further retries continue it.
-                    if let (Write::Save(group, _), Some(ErrorCode::DiskFull)) =
-                        (&write, error.sqlite_error_code())
+                    if let Write::Save(group, _) = &write
+                        && schema::is_full(&error)
                         && self.logs.get(group).is_some_and(|log| !log.is_new())
                     {
                         self.logs.remove(group);
@@ -157,6 +164,7 @@ impl Database {
         // The connections of a process share the `-shm` file in the mode of the first one, so the old one must close before the
         // new one reads.
         self.connection = schema::connect(path)?;
+        self.contents = Contents::default();
         schema::number(
             &self.connection,
             &format!("PRAGMA max_page_count = {max_pages}"),
@@ -169,6 +177,15 @@ impl Database {
     }
 
     fn transact(&mut self, writes: &[Write]) -> rusqlite::Result<Vec<bool>> {
+        let result = self.write_all(writes);
+        match &result {
+            Ok(_) => self.contents.committed(),
+            Err(error) => self.contents.rolled_back(schema::is_full(error)),
+        }
+        result
+    }
+
+    fn write_all(&mut self, writes: &[Write]) -> rusqlite::Result<Vec<bool>> {
         // A power failure may undo publications, but no decision.
         let has_decisions = writes
             .iter()
@@ -181,6 +198,8 @@ impl Database {
         let transaction = self
             .connection
             .transaction_with_behavior(TransactionBehavior::Immediate)?;
+        self.contents.begin(&transaction)?;
+        let mut has_logs = false;
         let mut results = Vec::new();
         for write in writes {
             results.push(match write {
@@ -203,7 +222,9 @@ impl Database {
                         .logs
                         .entry(group.clone())
                         .or_insert_with(|| Log::new(save.secrets));
-                    log.write(&transaction, group, &save.archive, save.secrets)?;
+                    let contents = &mut self.contents.known;
+                    log.write(&transaction, group, &save.archive, save.secrets, contents)?;
+                    has_logs = true;
                     if let Some(process) = self.process.filter(|_| log.is_new()) {
                         transaction
                             .prepare("REPLACE INTO users VALUES (?, ?, ?)")?
@@ -212,6 +233,9 @@ impl Database {
                     true
                 }
             });
+        }
+        if has_logs {
+            self.contents.write(&transaction)?;
         }
         transaction.commit().map(|()| results)
     }

@@ -1,11 +1,13 @@
 //! The rows of a group: a log of encoded sets in `logs`, and an index with a checksum over both in `archives`.
 
+use portolan_core::{EntryForm, Resource};
 use rusqlite::{Connection, OptionalExtension};
 
-use crate::archive::{Archive, Encoder, Secrets};
+use crate::archive::{Archive, Encoder, KnownContents, Secrets};
 use crate::config::digest;
 
-/// A log is rewritten when it has this many entries, or has grown by its first entry plus [`SLACK`] bytes.
+/// A log is rewritten when it has this many entries, or has grown by its first entry plus [`SLACK`] bytes. An entry counts with
+/// the resources that it refers to, because it keeps them in the file.
 const MAX_ENTRIES: usize = 1024;
 const SLACK: usize = 64 << 10;
 
@@ -16,12 +18,25 @@ pub(super) struct Log {
     written: usize,
     checksum: Option<i64>,
     /// The entries of failed writes. A retry only encodes the changes since.
-    unwritten: Vec<Vec<u8>>,
+    unwritten: Vec<Entry>,
     /// The bytes that can be appended before the log is rewritten.
     room: usize,
     /// The checksums of all entries, without and with the newest index.
     chain: i64,
     next_checksum: i64,
+}
+
+struct Entry {
+    bytes: Vec<u8>,
+    /// The resources that it refers to. Their contents fail together with the write, so a retry adds them again.
+    shared: Vec<Resource>,
+}
+
+/// The rows of a group with the right checksum.
+pub(super) struct Rows {
+    pub(super) checksum: i64,
+    pub(super) entries: Vec<Vec<u8>>,
+    pub(super) index: Vec<u8>,
 }
 
 impl Log {
@@ -49,38 +64,59 @@ impl Log {
         group: &str,
         archive: &Archive,
         secrets: Secrets,
+        contents: &mut KnownContents,
     ) -> rusqlite::Result<()> {
         // After a write of another process, the log starts again.
         let is_own = self.is_new() || checksum(transaction, group)? == self.checksum;
         if !is_own || self.room == 0 || self.written + self.unwritten.len() >= MAX_ENTRIES {
             *self = Self::new(secrets);
         }
-        let [entry, index] = self.encoder.encode(archive);
-        if !entry.is_empty() {
-            self.room = match self.written + self.unwritten.len() {
-                0 => entry.len() + SLACK,
-                _ => self.room.saturating_sub(entry.len()),
+        for resource in self.unwritten.iter().flat_map(|entry| &entry.shared) {
+            contents.add(resource);
+        }
+        let encoded = self.encoder.encode(archive, Some(contents));
+        if !encoded.entry.is_empty() {
+            let entry = Entry {
+                bytes: encoded.entry,
+                shared: encoded.shared,
             };
-            self.chain = link(self.chain, &entry);
+            self.room = match self.written + self.unwritten.len() {
+                0 => entry.size() + SLACK,
+                _ => self.room.saturating_sub(entry.size()),
+            };
+            self.chain = link(self.chain, &entry.bytes);
             self.unwritten.push(entry);
         }
         if self.is_new() {
             delete(transaction, group)?;
         }
-        let mut insert = transaction.prepare("INSERT INTO logs VALUES (?, ?, ?)")?;
-        for (number, entry) in (self.written as i64 + 1..).zip(&self.unwritten) {
-            insert.execute((group, number, entry))?;
-        }
-        self.next_checksum = link(self.chain, &index);
-        let mut replace = transaction.prepare("REPLACE INTO archives VALUES (?, ?, ?)")?;
-        replace
-            .execute((group, self.next_checksum, index))
-            .map(drop)
+        let entries = self.unwritten.iter().map(|entry| &entry.bytes);
+        append(transaction, group, self.written, entries)?;
+        self.next_checksum = link(self.chain, &encoded.index);
+        put_index(transaction, group, self.next_checksum, &encoded.index)
     }
 
     pub(super) fn committed(&mut self) {
         self.written += std::mem::take(&mut self.unwritten).len();
         self.checksum = Some(self.next_checksum);
+    }
+}
+
+impl Entry {
+    fn size(&self) -> usize {
+        let shared = self
+            .shared
+            .iter()
+            .map(|resource| resource.entry_len(EntryForm::Delta));
+        self.bytes.len() + shared.sum::<usize>()
+    }
+}
+
+impl Rows {
+    /// The log followed by the index, which is one message.
+    pub(super) fn into_archive(mut self) -> Vec<u8> {
+        self.entries.push(self.index);
+        self.entries.concat()
     }
 }
 
@@ -96,21 +132,61 @@ pub(super) fn checksum(connection: &Connection, group: &str) -> rusqlite::Result
     query.query_row([group], |row| row.get(0)).optional()
 }
 
-/// The checksum, and the log followed by the index. `None` if the checksum is wrong. The caller holds a transaction.
-pub(super) fn read(
-    transaction: &Connection,
-    group: &str,
-) -> rusqlite::Result<Option<(i64, Vec<u8>)>> {
-    let mut entries =
-        transaction.prepare("SELECT data FROM logs WHERE name = ? ORDER BY number")?;
-    let mut parts: Vec<Vec<u8>> = entries
+/// `None` if the checksum is wrong. The caller holds a transaction.
+pub(super) fn read(transaction: &Connection, group: &str) -> rusqlite::Result<Option<Rows>> {
+    let mut query = transaction.prepare("SELECT data FROM logs WHERE name = ? ORDER BY number")?;
+    let entries: Vec<Vec<u8>> = query
         .query_map([group], |row| row.get(0))?
         .collect::<Result<_, _>>()?;
     let mut query = transaction.prepare("SELECT checksum, data FROM archives WHERE name = ?")?;
-    let (checksum, index): (i64, _) = query.query_row([group], |row| row.try_into())?;
-    parts.push(index);
-    let found = parts.iter().fold(0, |chain, part| link(chain, part));
-    Ok((found == checksum).then(|| (checksum, parts.concat())))
+    let (checksum, index): (i64, Vec<u8>) = query.query_row([group], |row| row.try_into())?;
+    if checksum_of(&entries, &index) != checksum {
+        return Ok(None);
+    }
+    Ok(Some(Rows {
+        checksum,
+        entries,
+        index,
+    }))
+}
+
+/// Replaces all rows of a group.
+pub(super) fn replace(
+    transaction: &Connection,
+    group: &str,
+    entries: &[Vec<u8>],
+    index: &[u8],
+) -> rusqlite::Result<()> {
+    delete(transaction, group)?;
+    append(transaction, group, 0, entries.iter())?;
+    put_index(transaction, group, checksum_of(entries, index), index)
+}
+
+/// Adds entries to a log that has `existing` ones.
+fn append<'a>(
+    transaction: &Connection,
+    group: &str,
+    existing: usize,
+    entries: impl ExactSizeIterator<Item = &'a Vec<u8>>,
+) -> rusqlite::Result<()> {
+    if entries.len() == 0 {
+        return Ok(());
+    }
+    let mut insert = transaction.prepare("INSERT INTO logs VALUES (?, ?, ?)")?;
+    for (number, entry) in (existing as i64 + 1..).zip(entries) {
+        insert.execute((group, number, entry))?;
+    }
+    Ok(())
+}
+
+fn put_index(
+    transaction: &Connection,
+    group: &str,
+    checksum: i64,
+    index: &[u8],
+) -> rusqlite::Result<()> {
+    let mut replace = transaction.prepare("REPLACE INTO archives VALUES (?, ?, ?)")?;
+    replace.execute((group, checksum, index)).map(drop)
 }
 
 pub(super) fn delete(transaction: &Connection, group: &str) -> rusqlite::Result<()> {
@@ -121,6 +197,11 @@ pub(super) fn delete(transaction: &Connection, group: &str) -> rusqlite::Result<
         .prepare("DELETE FROM archives WHERE name = ?")?
         .execute([group])
         .map(drop)
+}
+
+fn checksum_of(entries: &[Vec<u8>], index: &[u8]) -> i64 {
+    let chain = entries.iter().fold(0, |chain, entry| link(chain, entry));
+    link(chain, index)
 }
 
 /// Continues a checksum. SQLite does not detect damage within values.
@@ -136,9 +217,10 @@ mod tests {
     use portolan_core::well_known::ENDPOINT;
     use portolan_testkit::fixture;
 
+    use super::super::contents::{self, Contents};
     use super::super::schema;
     use super::*;
-    use crate::archive::decode;
+    use crate::archive::{ContentReader, decode_with};
     use crate::config::Config;
 
     #[test]
@@ -150,6 +232,7 @@ mod tests {
             .insert(fixture::endpoints("large", "x".repeat(50_000)).into())
             .unwrap();
         let (mut snapshot, mut log) = (snapshot.build(), Log::new(Secrets::Omit));
+        let mut contents = Contents::default();
         for attempt in 0..3 {
             let mut next = snapshot.edit();
             next.upsert(fixture::endpoints("small", attempt).into())
@@ -160,17 +243,29 @@ mod tests {
                 ..Archive::default()
             };
             let transaction = connection.transaction().unwrap();
-            log.write(&transaction, "edge", &archive, Secrets::Omit)
-                .unwrap();
+            log.write(
+                &transaction,
+                "edge",
+                &archive,
+                Secrets::Omit,
+                &mut contents.known,
+            )
+            .unwrap();
+            contents.write(&transaction).unwrap();
             if attempt == 2 {
                 transaction.commit().unwrap();
+            } else {
+                contents.rolled_back(false);
             }
         }
         assert_eq!(
-            Vec::from_iter(log.unwritten.iter().map(|entry| entry.len() > 500)),
+            Vec::from_iter(log.unwritten.iter().map(|entry| entry.size() > 500)),
             [true, false, false]
         );
-        let restored = decode(&read(&connection, "edge").unwrap().unwrap().1).unwrap();
+        let bytes = read(&connection, "edge").unwrap().unwrap().into_archive();
+        let mut select = connection.prepare(contents::SELECT);
+        let mut load = |id| contents::load(&mut select, id);
+        let restored = decode_with(&bytes, &mut ContentReader::new(&mut load)).unwrap();
         assert_eq!(
             restored.model().unwrap().snapshot.version_info(&ENDPOINT),
             snapshot.version_info(&ENDPOINT)

@@ -1,6 +1,8 @@
 //! The store in an SQLite file.
 
+mod contents;
 mod database;
+mod downgrade;
 mod files;
 mod log;
 mod repair;

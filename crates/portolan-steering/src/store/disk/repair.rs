@@ -1,5 +1,6 @@
 //! Checks a file at the start, and sets damaged parts aside.
 
+use std::collections::HashSet;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,11 +11,11 @@ use rusqlite::types::Value;
 use rusqlite::{Connection, ErrorCode, params_from_iter};
 
 use super::files::with_suffix;
-use super::log;
-use super::schema;
+use super::{contents, log, schema};
+use crate::archive::{ContentId, contents_of};
 
 /// Each one has three columns.
-const TABLES: [&str; 3] = ["archives", "logs", "decisions"];
+const TABLES: [&str; 4] = ["archives", "logs", "decisions", "contents"];
 
 /// The result of a check that found damage.
 #[derive(Debug)]
@@ -56,9 +57,17 @@ pub(super) fn check(connection: &Connection) -> rusqlite::Result<Option<String>>
             return Ok(Some(result.replace('\n', " ")));
         }
         schema::number(&transaction, "SELECT revision FROM clock")?;
-        Ok(unreadable_groups(&transaction)?
+        let contents = contents::check(&transaction)?;
+        if !contents.damaged_rows.is_empty() {
+            return Ok(Some(
+                "the checksum of a stored resource is wrong".to_owned(),
+            ));
+        }
+        Ok(unreadable_groups(&transaction, &contents.intact)?
             .first()
-            .map(|group| format!("the checksum of the group {group:?} is wrong")))
+            .map(|group| {
+                format!("the checksum of the group {group:?} is wrong, or it lacks a resource")
+            }))
     };
     inspect().or_else(|error: rusqlite::Error| match error.sqlite_error_code() {
         // An error without a code concerns the type or the number of values.
@@ -132,9 +141,13 @@ fn rebuild(path: &Path) -> Result<(usize, i64), Box<dyn Error>> {
         "DELETE FROM decisions WHERE typeof(key) != 'text' OR typeof(revision) != 'integer' OR typeof(value) != 'blob';
          DELETE FROM archives WHERE typeof(name) != 'text';",
     )?;
-    unreadable_groups(&transaction)?
-        .iter()
-        .try_for_each(|group| log::delete(&transaction, group))?;
+    let contents = contents::check(&transaction)?;
+    for row in contents.damaged_rows {
+        transaction.execute("DELETE FROM contents WHERE rowid = ?", [row])?;
+    }
+    for group in unreadable_groups(&transaction, &contents.intact)? {
+        log::delete(&transaction, &group)?;
+    }
     transaction.execute_batch("DELETE FROM logs WHERE name NOT IN (SELECT name FROM archives)")?;
     // Other processes may know revisions that are lost, so the next ones must be higher than any of them.
     let micros = SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros();
@@ -172,8 +185,19 @@ fn salvage(connection: &Connection, table: &str) -> Vec<Vec<Value>> {
     found
 }
 
-fn unreadable_groups(transaction: &Connection) -> rusqlite::Result<Vec<String>> {
+/// The groups with a wrong checksum, or with a resource that is missing or damaged.
+fn unreadable_groups(
+    transaction: &Connection,
+    intact: &HashSet<ContentId>,
+) -> rusqlite::Result<Vec<String>> {
+    let is_readable = |group: &str| {
+        let Ok(Some(rows)) = log::read(transaction, group) else {
+            return false;
+        };
+        let mut ids = rows.entries.iter().flat_map(|entry| contents_of(entry));
+        ids.all(|id| intact.contains(&id))
+    };
     let mut groups = log::groups(transaction)?;
-    groups.retain(|group| !matches!(log::read(transaction, group), Ok(Some(_))));
+    groups.retain(|group| !is_readable(group));
     Ok(groups)
 }

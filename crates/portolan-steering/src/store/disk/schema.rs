@@ -8,16 +8,19 @@ use std::time::{Duration, Instant};
 use rusqlite::config::DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
 use rusqlite::{Connection, ErrorCode};
 
-pub(super) const FORMAT: i64 = 1;
+/// Format 2 adds the table `contents` to format 1.
+pub(super) const FORMAT: i64 = 2;
 
 const TABLES: &str = "
     BEGIN IMMEDIATE;
     CREATE TABLE IF NOT EXISTS archives (name TEXT PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL);
     CREATE TABLE IF NOT EXISTS logs (name TEXT, number INTEGER, data BLOB NOT NULL, PRIMARY KEY (name, number));
     CREATE TABLE IF NOT EXISTS decisions (key TEXT PRIMARY KEY, revision INTEGER NOT NULL, value BLOB NOT NULL);
-    CREATE TABLE IF NOT EXISTS clock AS SELECT 0 AS revision;
-    PRAGMA user_version = 1;
-    COMMIT;";
+    CREATE TABLE IF NOT EXISTS clock AS SELECT 0 AS revision;";
+
+const CONTENTS: &str = "
+    CREATE TABLE IF NOT EXISTS contents (id BLOB PRIMARY KEY, segments BLOB NOT NULL, data BLOB NOT NULL);
+    PRAGMA user_version = 2;";
 
 /// The processes that serve each group. Earlier releases ignore the table, so it is a part of format 1.
 const USERS: &str = "CREATE TABLE IF NOT EXISTS users (name TEXT, process INTEGER, seen INTEGER NOT NULL, PRIMARY KEY (name, process)) WITHOUT ROWID";
@@ -64,10 +67,29 @@ pub(super) fn format(connection: &Connection) -> rusqlite::Result<i64> {
             0 => connection
                 .execute_batch("PRAGMA journal_mode = WAL")
                 .and_then(|()| connection.execute_batch(TABLES))
+                .and_then(|()| connection.execute_batch(CONTENTS))
+                .and_then(|()| connection.execute_batch("COMMIT"))
                 .map(|()| FORMAT),
             format => Ok(format),
         }
     })
+}
+
+/// Turns a file of format 1 into one of format 2, and returns the format. The transaction writes the first group that refers to
+/// contents, so a full disk or a crash leaves a valid file of one format or the other. Groups of format 1 stay readable in both.
+pub(super) fn upgrade(transaction: &Connection) -> rusqlite::Result<i64> {
+    match number(transaction, "PRAGMA user_version")? {
+        1 => transaction.execute_batch(CONTENTS).map(|()| FORMAT),
+        format => Ok(format),
+    }
+}
+
+pub(super) fn has_contents(connection: &Connection) -> rusqlite::Result<bool> {
+    Ok(number(connection, "PRAGMA user_version")? > 1)
+}
+
+pub(super) fn unsupported(format: i64) -> String {
+    format!("format {format} is not supported; this release reads formats 1 and {FORMAT}")
 }
 
 /// Sets the options that a backup or an earlier release lacks.
@@ -88,6 +110,10 @@ pub(super) fn number(connection: &Connection, query: &str) -> rusqlite::Result<i
 
 pub(super) fn is_read_only(error: &rusqlite::Error) -> bool {
     error.sqlite_error_code() == Some(ErrorCode::ReadOnly)
+}
+
+pub(super) fn is_full(error: &rusqlite::Error) -> bool {
+    error.sqlite_error_code() == Some(ErrorCode::DiskFull)
 }
 
 pub(super) fn is_busy(error: &rusqlite::Error) -> bool {

@@ -10,12 +10,12 @@ use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
 use super::database::{self, Database, Write};
+use super::downgrade;
 use super::files::Files;
 use super::repair::{self, Damage};
 use super::schema::{self, FORMAT};
 use super::waited::Waited;
 use super::writer::Writer;
-use crate::archive::{RestoredResources, decode_among};
 use crate::store::archives::{ArchiveStore, Receipt, Restored, Save};
 use crate::store::interface::{DecisionStore, StoreFuture};
 use crate::store_error::StoreError;
@@ -61,6 +61,8 @@ impl DiskStore {
     /// readable parts. The log and [`Steering::holds`](crate::Steering::holds) report that. A damaged or an empty file may have lost
     /// rollbacks, so it counts as a failing store until the configuration of a group changes.
     ///
+    /// The first write of a group turns a file of format 1 into one of format 2; see [`downgrade`](Self::downgrade).
+    ///
     /// # Errors
     /// The directory does not exist, the file is not writable or is not a database, or a newer release has written it.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
@@ -73,14 +75,9 @@ impl DiskStore {
             Err(_) => schema::stays_empty(path),
         };
         let mut connection = schema::connect(path).map_err(failed)?;
-        match repair::format(path, &connection).map_err(failed)? {
-            FORMAT => {}
-            other => {
-                return Err(error_at(
-                    path,
-                    format!("format {other} is not supported; this release reads format {FORMAT}"),
-                ));
-            }
+        let format = repair::format(path, &connection).map_err(failed)?;
+        if !(1..=FORMAT).contains(&format) {
+            return Err(error_at(path, schema::unsupported(format)));
         }
         let mut damage = None;
         if let Some(problem) = repair::check(&connection).map_err(failed)? {
@@ -108,6 +105,18 @@ impl DiskStore {
             write_wait: Duration::from_millis(250),
         }
         .with_max_size(1 << 30)
+    }
+
+    /// Converts a store to format 1, so that the releases which refuse format 2 can open it. Nothing is lost. Call it while no
+    /// process uses the file, because the next write of this release converts the file back.
+    ///
+    /// In format 1, each group has a copy of its resources, so the file grows if groups share them.
+    ///
+    /// # Errors
+    /// The file is missing, damaged, locked or not a store, or the disk is full. The file then keeps its format and its content.
+    pub fn downgrade(path: impl AsRef<Path>) -> Result<(), StoreError> {
+        let path = path.as_ref();
+        downgrade::to_format_1(path).map_err(|error| error_at(path, error))
     }
 
     /// Limits the size of the database, in bytes. Default: 1 GiB. At the limit, the store behaves as on a full disk. The
@@ -240,13 +249,11 @@ impl DecisionStore for DiskStore {
 
 impl ArchiveStore for DiskStore {
     fn restore(&self) -> Result<Vec<Restored>, StoreError> {
-        let (path, mut known) = (Arc::clone(&self.path), RestoredResources::default());
-        let decode = move |bytes: rusqlite::Result<Option<Vec<u8>>>| {
-            let bytes = bytes.map_err(|error| error_at(&path, error))?;
-            let damaged = || error_at(&path, "the checksum of the stored publications is wrong");
-            decode_among(&bytes.ok_or_else(damaged)?, &mut known)
-        };
-        self.run(|database| database.restore(decode))
+        let mut restored = Vec::new();
+        for (group, archive) in self.run(Database::restore)? {
+            restored.push((group, archive.map_err(|error| error_at(&self.path, error))));
+        }
+        Ok(restored)
     }
 
     fn submit(&self, group: &str, save: Save) {

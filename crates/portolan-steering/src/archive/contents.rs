@@ -1,0 +1,248 @@
+//! The resources and virtual hosts that all groups of a disk store share. Each is stored once, under the hash of its bytes.
+//!
+//! Two sidecars have the cluster `a`, and route configurations with the hosts `a, b` and `a, c`. The store then has one content for
+//! the cluster, three for the hosts, and one for each route configuration, which lists the ids of its hosts. The logs of the two
+//! groups have only ids. This file does no I/O.
+
+#![cfg_attr(
+    not(feature = "disk"),
+    expect(dead_code, reason = "only the disk shares contents")
+)]
+
+use std::collections::{HashMap, HashSet};
+use std::error::Error;
+use std::time::Duration;
+
+use bytes::Bytes;
+use portolan_core::internal::split_at_hosts;
+use portolan_core::well_known::ROUTE;
+use portolan_core::{Identity, Name, Resource, TypeUrl};
+use prost::Message;
+use sha2::{Digest, Sha256};
+
+use super::stored_resource::{RestoredResources, StoredResource};
+
+/// The number of remembered ids at which [`KnownContents`] starts again.
+const MAX_KNOWN: usize = 1 << 19;
+
+pub(super) type Fault = Box<dyn Error + Send + Sync>;
+
+/// The first half of the SHA-256 hash of a content. A tenant must not be able to craft a collision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ContentId(pub(crate) [u8; 16]);
+
+impl ContentId {
+    /// Reads concatenated ids. The checksum of their row vouches for their length.
+    pub(crate) fn list(bytes: &[u8]) -> impl Iterator<Item = Self> {
+        bytes.as_chunks().0.iter().copied().map(Self)
+    }
+
+    /// The id of a [`Content`] with these fields.
+    pub(crate) fn of(segments: &[u8], data: &[u8]) -> Self {
+        let hash = Sha256::new()
+            .chain_update((segments.len() as u64).to_le_bytes())
+            .chain_update(segments)
+            .chain_update(data)
+            .finalize();
+        let mut id = [0; 16];
+        id.copy_from_slice(&hash[..16]);
+        Self(id)
+    }
+}
+
+/// A resource, or a segment of the body of a route configuration.
+#[derive(Debug)]
+pub(crate) struct Content {
+    /// For a route configuration, the ids of the segments that form its body. Otherwise empty.
+    pub(crate) segments: Vec<u8>,
+    /// A [`StoredResource`], or the bytes of a segment.
+    pub(crate) data: Bytes,
+}
+
+/// The contents that the store is known to have, and those that the current transaction must add. It only saves work: a forgotten
+/// content is written again.
+#[derive(Debug, Default)]
+pub(crate) struct KnownContents {
+    /// If a route configuration is here, the store has its segments too.
+    stored: HashSet<ContentId>,
+    /// Finds the id of a resource without encoding it.
+    resources: HashMap<Identity, KnownResource>,
+    new: Vec<(ContentId, Content)>,
+}
+
+/// An id, and the properties of its resource that [`Identity`] leaves out.
+#[derive(Debug)]
+struct KnownResource {
+    id: ContentId,
+    type_url: TypeUrl,
+    name: Name,
+    ttl: Option<Duration>,
+}
+
+impl KnownContents {
+    /// Like [`add`](Self::add), but refuses a secret. Only a resource that the store lacks is searched for one.
+    pub(super) fn add_unless(
+        &mut self,
+        resource: &Resource,
+        is_secret: fn(&Resource) -> bool,
+    ) -> Option<ContentId> {
+        match self.id_of(resource) {
+            Some(id) => Some(id),
+            None if is_secret(resource) => None,
+            None => Some(self.add(resource)),
+        }
+    }
+
+    fn id_of(&self, resource: &Resource) -> Option<ContentId> {
+        let known = self.resources.get(&resource.identity())?;
+        let is_equal = known.name == *resource.name()
+            && known.type_url == *resource.type_url()
+            && known.ttl == resource.ttl();
+        (is_equal && self.stored.contains(&known.id)).then_some(known.id)
+    }
+
+    /// Returns the id of a resource. The parts of it that the store may lack become [`new`](Self::new_contents).
+    pub(crate) fn add(&mut self, resource: &Resource) -> ContentId {
+        if let Some(id) = self.id_of(resource) {
+            return id;
+        }
+        let mut stored = StoredResource::of(resource);
+        let mut segments = Vec::new();
+        if *resource.type_url() == ROUTE {
+            let body = std::mem::take(&mut stored.body);
+            for segment in split_at_hosts(&body) {
+                let id = self.add_content(Content {
+                    segments: Vec::new(),
+                    data: body.slice_ref(segment),
+                });
+                segments.extend(id.0);
+            }
+        }
+        let data = stored.encode_to_vec().into();
+        let id = self.add_content(Content { segments, data });
+        self.remember(resource, id);
+        id
+    }
+
+    fn add_content(&mut self, content: Content) -> ContentId {
+        let id = ContentId::of(&content.segments, &content.data);
+        if self.stored.insert(id) {
+            self.new.push((id, content));
+        }
+        id
+    }
+
+    fn remember(&mut self, resource: &Resource, id: ContentId) {
+        let known = KnownResource {
+            id,
+            type_url: resource.type_url().clone(),
+            name: resource.name().clone(),
+            ttl: resource.ttl(),
+        };
+        self.resources.insert(resource.identity(), known);
+    }
+
+    /// The contents that the current transaction must write.
+    pub(crate) fn new_contents(&self) -> &[(ContentId, Content)] {
+        &self.new
+    }
+
+    pub(crate) fn committed(&mut self) {
+        self.new = Vec::new();
+        if self.stored.len() > MAX_KNOWN || self.resources.len() > MAX_KNOWN {
+            *self = Self::default();
+        }
+    }
+
+    pub(crate) fn rolled_back(&mut self) {
+        for (id, _) in std::mem::take(&mut self.new) {
+            self.stored.remove(&id);
+        }
+        // A disk that stays full would otherwise collect a resource for each change.
+        if self.resources.len() > MAX_KNOWN {
+            self.resources = HashMap::new();
+        }
+    }
+
+    /// Forgets the contents that a sweep has deleted.
+    pub(crate) fn keep_only(&mut self, used: &HashSet<ContentId>) {
+        self.stored.retain(|id| used.contains(id));
+        self.resources.retain(|_, known| used.contains(&known.id));
+        self.new.retain(|(id, _)| used.contains(id));
+    }
+}
+
+/// Turns ids into resources. Each content is loaded once, so the restored groups share their equal resources.
+pub(crate) struct ContentReader<'a> {
+    load: &'a mut dyn FnMut(ContentId) -> Result<Content, Fault>,
+    segments: HashMap<ContentId, Bytes>,
+    resources: HashMap<ContentId, Resource>,
+    known: KnownContents,
+    /// The resources that a log contains itself.
+    pub(super) inline: RestoredResources,
+}
+
+impl<'a> ContentReader<'a> {
+    /// `load` need not check what it returns.
+    pub(crate) fn new(load: &'a mut dyn FnMut(ContentId) -> Result<Content, Fault>) -> Self {
+        Self {
+            load,
+            segments: HashMap::new(),
+            resources: HashMap::new(),
+            known: KnownContents::default(),
+            inline: RestoredResources::default(),
+        }
+    }
+
+    /// The contents that were read, which a write after the restart need not repeat.
+    pub(crate) fn into_known(self) -> KnownContents {
+        self.known
+    }
+
+    pub(super) fn resource(&mut self, url: &TypeUrl, id: ContentId) -> Result<Resource, Fault> {
+        // A content has no type, so resources of two types can have the same one.
+        if let Some(known) = self.resources.get(&id)
+            && known.type_url() == url
+        {
+            return Ok(known.clone());
+        }
+        let resource = self.stored_resource(id)?.restore(url, &mut self.inline)?;
+        self.known.remember(&resource, id);
+        self.resources.insert(id, resource.clone());
+        Ok(resource)
+    }
+
+    pub(super) fn stored_resource(&mut self, id: ContentId) -> Result<StoredResource, Fault> {
+        let content = self.checked(id)?;
+        let mut stored = StoredResource::decode(content.data)?;
+        if !content.segments.is_empty() {
+            let mut body = Vec::new();
+            for segment in ContentId::list(&content.segments) {
+                self.append_segment(segment, &mut body)?;
+            }
+            stored.body = body.into();
+        }
+        self.known.stored.insert(id);
+        Ok(stored)
+    }
+
+    fn append_segment(&mut self, id: ContentId, body: &mut Vec<u8>) -> Result<(), Fault> {
+        if let Some(segment) = self.segments.get(&id) {
+            body.extend_from_slice(segment);
+            return Ok(());
+        }
+        let segment = self.checked(id)?.data;
+        body.extend_from_slice(&segment);
+        self.segments.insert(id, segment);
+        self.known.stored.insert(id);
+        Ok(())
+    }
+
+    fn checked(&mut self, id: ContentId) -> Result<Content, Fault> {
+        let content = (self.load)(id)?;
+        if ContentId::of(&content.segments, &content.data) != id {
+            return Err("the checksum of a stored resource is wrong".into());
+        }
+        Ok(content)
+    }
+}

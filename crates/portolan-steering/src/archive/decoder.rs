@@ -1,0 +1,269 @@
+//! Reads the [messages](super::messages) of an archive.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use portolan_core::{Coverage, Resource, ResourceSet, Snapshot, TypeUrl};
+use prost::Message;
+
+use super::contents::{Content, ContentId, ContentReader, Fault};
+use super::messages::{
+    Header, SHARING_FORMAT, StoredArchive, StoredConfig, StoredSet, StoredUpdate,
+};
+use super::state::Archive;
+use super::updates::Updates;
+use crate::config::{Config, ConfigId, Omitted, label_of};
+use crate::config_types::ConfigTypes;
+use crate::store_error::StoreError;
+
+/// Reads an archive that contains its resources: a log that is followed by its index.
+pub(crate) fn decode(bytes: &[u8]) -> Result<Archive, StoreError> {
+    decode_with(bytes, &mut ContentReader::new(&mut no_contents))
+}
+
+fn no_contents(_: ContentId) -> Result<Content, Fault> {
+    Err("the archive refers to a resource that it does not contain".into())
+}
+
+/// Like [`decode`], for one of the archives of a disk store.
+pub(crate) fn decode_with(
+    bytes: &[u8],
+    reader: &mut ContentReader<'_>,
+) -> Result<Archive, StoreError> {
+    let Header { format } = Header::decode(bytes).map_err(StoreError::new)?;
+    if format > SHARING_FORMAT {
+        return Err(StoreError::new(format!(
+            "format {format} is not supported; this release reads formats 1 and {SHARING_FORMAT}"
+        )));
+    }
+    let stored = StoredArchive::decode(bytes).map_err(StoreError::new)?;
+    stored.restore(reader).map_err(StoreError::new)
+}
+
+/// The contents that an entry of a log refers to. It skips the resources that the entry contains.
+#[cfg(feature = "disk")]
+pub(crate) fn contents_of(entry: &[u8]) -> impl Iterator<Item = ContentId> {
+    use portolan_core::internal::protobuf::repeated;
+
+    /// `StoredArchive::sets`.
+    const SETS: u32 = 1;
+    /// `StoredSet::shared`.
+    const SHARED: u32 = 6;
+    let lists = repeated(entry, SETS).flat_map(|set| repeated(set, SHARED));
+    lists.flat_map(ContentId::list)
+}
+
+impl StoredArchive {
+    fn restore(self, reader: &mut ContentReader<'_>) -> Result<Archive, Fault> {
+        let sets = restore_sets(self.sets, reader)?;
+        let set = |position: u32| {
+            sets.get(position as usize)
+                .cloned()
+                .ok_or("the index refers to a missing set")
+        };
+        let config = |stored: StoredConfig| -> Result<Config, Fault> {
+            let mut snapshot = Snapshot::builder();
+            snapshot.set_coverage(Coverage::only(stored.empty.into_iter().map(TypeUrl::from)));
+            let mut omitted = BTreeMap::new();
+            for (position, label) in stored.sets {
+                let (url, set, versions) = set(position)?;
+                if !versions.is_empty() {
+                    omitted.insert(url.clone(), versions);
+                }
+                snapshot.put_set(&url, set)?;
+                if !label.is_empty() {
+                    snapshot.set_label(url, label);
+                }
+            }
+            let since = UNIX_EPOCH + Duration::from_nanos(stored.since_nanos);
+            let snapshot = snapshot.build();
+            Ok(Config {
+                id: ConfigId(stored.id),
+                label: stored.label.or_else(|| label_of(&snapshot)),
+                snapshot,
+                since,
+                omitted,
+            })
+        };
+        let mut archive = Archive {
+            history: self
+                .history
+                .into_iter()
+                .map(config)
+                .collect::<Result<_, _>>()?,
+            copies: self
+                .copies
+                .into_iter()
+                .map(config)
+                .collect::<Result<_, _>>()?,
+            sent: self
+                .sent
+                .into_iter()
+                .map(|position| set(position).map(|(url, set, _)| (url, set)))
+                .collect::<Result<_, _>>()?,
+            key: self.key,
+            last_used: self
+                .last_used_nanos
+                .map(|nanos| UNIX_EPOCH + Duration::from_nanos(nanos)),
+            last_step_back: self
+                .last_step_back
+                .and_then(|json| serde_json::from_slice(&json).ok()),
+            types: ConfigTypes::default(),
+            timeline: Vec::new(),
+            answers: serde_json::from_slice(&self.answers).unwrap_or_default(),
+            updates: Updates(Vec::from_iter(
+                self.updates.into_iter().map(StoredUpdate::restore),
+            )),
+            earlier: None,
+            ledger: serde_json::from_slice(&self.ledger)?,
+        };
+        archive.ledger.restarted();
+        match serde_json::from_slice(&self.timeline) {
+            Ok(timeline) => archive.timeline = timeline,
+            Err(_) => archive.estimate_timeline(),
+        }
+        Ok(archive)
+    }
+}
+
+/// Applies the differences of a log. Returns each set with the versions of its omitted resources.
+fn restore_sets(
+    log: Vec<StoredSet>,
+    reader: &mut ContentReader<'_>,
+) -> Result<Vec<(TypeUrl, ResourceSet, Omitted)>, Fault> {
+    let mut last = BTreeMap::<TypeUrl, (ResourceSet, Omitted)>::new();
+    let mut sets = Vec::new();
+    for mut stored in log {
+        let url = TypeUrl::from(stored.type_url);
+        let mut upserts = Vec::new();
+        for resource in stored.upserts {
+            upserts.push(resource.restore(&url, &mut reader.inline)?);
+        }
+        for id in ContentId::list(&stored.shared) {
+            upserts.push(reader.resource(&url, id)?);
+        }
+        let (set, omitted) = last.entry(url.clone()).or_default();
+        let upserted = upserts.iter().map(|resource| resource.name().as_str());
+        let others = stored.removals.iter().chain(&stored.pending);
+        for name in upserted.chain(others.map(String::as_str)) {
+            if omitted.contains_key(name) {
+                Arc::make_mut(omitted).remove(name);
+            }
+        }
+        let mut edit = set.edit();
+        for name in stored.removals {
+            edit.remove(name);
+        }
+        for name in stored.pending {
+            if let Some(version) = stored.omitted.remove(&name) {
+                Arc::make_mut(omitted).insert(name.as_str().into(), version.into());
+            }
+            edit.upsert(Resource::pending(&url, name)?);
+        }
+        for resource in upserts {
+            edit.upsert(resource);
+        }
+        let next = edit.finish();
+        // Without this, a restart would need the memory for whole copies of all past route configurations.
+        set.release_encodings(&next);
+        *set = next;
+        sets.push((url, set.clone(), Arc::clone(omitted)));
+    }
+    Ok(sets)
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::ResourceFailure;
+    use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
+    use portolan_testkit::fixture;
+
+    use super::*;
+    use crate::archive::{Encoder, Secrets};
+
+    fn archive(snapshot: &Snapshot) -> Archive {
+        Archive {
+            history: vec![Config::new(snapshot.clone(), UNIX_EPOCH)],
+            ..Archive::default()
+        }
+    }
+
+    #[test]
+    fn attributes_errors_labels_and_coverage_are_restored() {
+        let ttl = Duration::from_millis(1500);
+        let mut snapshot = Snapshot::builder();
+        snapshot.cover_only([ENDPOINT]).set_label(CLUSTER, "v7");
+        snapshot
+            .insert(
+                fixture::cluster("a")
+                    .alias("b")
+                    .version("own")
+                    .ttl(ttl)
+                    .on_demand(true)
+                    .into(),
+            )
+            .unwrap();
+        snapshot
+            .upsert_failure(CLUSTER, "c", ResourceFailure::unavailable("down"))
+            .unwrap();
+        let snapshot = snapshot.build();
+        let bytes = Encoder::new(Secrets::Store).encode_alone(&archive(&snapshot));
+        let restored = decode(&bytes).unwrap().history.remove(0).snapshot;
+        assert!(restored.same_content(&snapshot));
+        assert!(restored.set(&LISTENER).is_none());
+        assert_eq!(restored.version_info(&CLUSTER), "v7");
+        assert_eq!(
+            restored.lookup(&CLUSTER, "a").present().unwrap().ttl(),
+            Some(ttl)
+        );
+        assert!((0..bytes.len()).all(|len| decode(&bytes[..len]).is_err()));
+    }
+
+    #[test]
+    fn archives_share_only_their_equal_resources() {
+        let mut load = no_contents;
+        let mut reader = ContentReader::new(&mut load);
+        let [first, equal, other] = [b"1", b"1", b"2"].map(|body| {
+            let mut snapshot = Snapshot::builder();
+            let cluster = Resource::builder(CLUSTER, "a", &body[..]).version("own");
+            snapshot.insert(cluster).unwrap();
+            let bytes = Encoder::new(Secrets::Store).encode_alone(&archive(&snapshot.build()));
+            let restored = decode_with(&bytes, &mut reader).unwrap();
+            let cluster = restored.history[0].snapshot.lookup(&CLUSTER, "a");
+            cluster.present().unwrap().body()
+        });
+        assert_eq!(first.as_ptr(), equal.as_ptr());
+        assert_eq!([&first[..], &other[..]], [b"1", b"2"]);
+    }
+
+    #[test]
+    fn the_format_is_read_before_the_content() {
+        let unreadable = [0x12, 0x01, 0xff];
+        let newer = [&unreadable[..], &Header { format: 3 }.encode_to_vec()].concat();
+        assert!(
+            decode(&newer)
+                .unwrap_err()
+                .to_string()
+                .starts_with("format 3 is not supported")
+        );
+    }
+
+    #[test]
+    fn the_bytes_written_for_a_change_do_not_grow_with_the_snapshot() {
+        let written = [10, 5_000].map(|size| {
+            let mut snapshot = Snapshot::builder();
+            for number in 0..size {
+                snapshot
+                    .insert(fixture::endpoints(format!("c{number}"), "old").into())
+                    .unwrap();
+            }
+            let (snapshot, mut encoder) = (snapshot.build(), Encoder::new(Secrets::Omit));
+            encoder.encode(&archive(&snapshot), None);
+            let mut next = snapshot.edit();
+            next.upsert(fixture::endpoints("c1", "new").into()).unwrap();
+            encoder.encode_alone(&archive(&next.build())).len()
+        });
+        assert_eq!(written[0], written[1]);
+    }
+}

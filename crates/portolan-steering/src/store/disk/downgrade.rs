@@ -1,0 +1,50 @@
+//! Converts a file to format 1, for the return to an earlier release.
+
+use std::error::Error;
+use std::fmt::Display;
+use std::path::Path;
+
+use rusqlite::TransactionBehavior;
+
+use super::schema::{self, FORMAT};
+use super::{contents, log};
+use crate::archive::{ContentReader, entry_in_format_1, index_in_format_1};
+
+/// Gives each group a copy of its resources. One transaction does that, so an interrupted conversion changes nothing.
+pub(super) fn to_format_1(path: &Path) -> Result<(), Box<dyn Error + Send + Sync>> {
+    // SQLite would create a missing file.
+    std::fs::metadata(path)?;
+    let mut connection = schema::connect(path)?;
+    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    match schema::number(&transaction, "PRAGMA user_version")? {
+        0 => return Err("the file is not a store".into()),
+        1 => return Ok(()),
+        FORMAT => {}
+        other => return Err(schema::unsupported(other).into()),
+    }
+    {
+        let mut select = transaction.prepare(contents::SELECT);
+        let mut load = |id| contents::load(&mut select, id);
+        let mut reader = ContentReader::new(&mut load);
+        for group in log::groups(&transaction)? {
+            let damaged = |cause: &dyn Display| {
+                format!(
+                    "the group {group:?} is damaged: {cause}; start this release once, so that it repairs the file"
+                )
+            };
+            let Some(mut rows) = log::read(&transaction, &group)? else {
+                return Err(damaged(&"its checksum is wrong").into());
+            };
+            for entry in &mut rows.entries {
+                *entry = entry_in_format_1(entry, &mut reader).map_err(|cause| damaged(&cause))?;
+            }
+            rows.index = index_in_format_1(&rows.index);
+            log::replace(&transaction, &group, &rows.entries, &rows.index)?;
+        }
+    }
+    transaction.execute_batch("DROP TABLE contents; PRAGMA user_version = 1")?;
+    transaction.commit()?;
+    // As after a normal stop, a copy of the one file is then a backup.
+    schema::number(&connection, "PRAGMA wal_checkpoint(TRUNCATE)")?;
+    Ok(())
+}
