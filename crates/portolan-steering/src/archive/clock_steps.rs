@@ -114,7 +114,7 @@ mod tests {
     }
 
     fn restart(archive: &Archive) -> Archive {
-        decode(&Encoder::new(Secrets::Store).encode(archive).concat()).unwrap()
+        decode(&Encoder::new(Secrets::Store).encode_alone(archive)).unwrap()
     }
 
     #[track_caller]

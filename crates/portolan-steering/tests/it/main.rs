@@ -6,6 +6,7 @@ mod bed;
 mod crash;
 mod declared_types;
 mod disk;
+mod disk_contents;
 mod disk_faults;
 mod expiry;
 mod fleet_rollback;

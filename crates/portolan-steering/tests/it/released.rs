@@ -1,7 +1,9 @@
 //! The data that released versions stored opens whole. A change that makes one of these tests fail needs a migration.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
@@ -14,6 +16,8 @@ use portolan_steering::{
 };
 use serde_json::{Map, Value, json};
 use tempfile::tempdir;
+
+use crate::disk::open;
 
 /// The groups of the disk store with their histories. The first id is that of the model.
 const HISTORIES: [(&str, &[&str]); 4] = [
@@ -152,12 +156,85 @@ fn the_ids_of_configurations_are_those_of_the_release() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_store_of_format_1_opens_whole() {
+async fn a_disk_store_of_format_1_opens_whole_before_and_after_each_conversion() {
     let directory = tempdir().unwrap();
     let file = directory.path().join("state.db");
     fs::write(&file, fs::read(data("state.db")).unwrap()).unwrap();
-    let release =
-        Release::start(Steering::builder().with_disk(DiskStore::open(&file).unwrap())).await;
+    assert_opens_whole(&file).await;
+    assert_eq!(format_of(&file), 2);
+    assert_opens_whole(&file).await;
+    DiskStore::downgrade(&file).unwrap();
+    assert_eq!(format_of(&file), 1);
+    assert_opens_whole(&file).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_store_of_format_2_opens_whole() {
+    let directory = tempdir().unwrap();
+    let file = directory.path().join("state.db");
+    fs::write(&file, fs::read(data("../format-2/state.db")).unwrap()).unwrap();
+    assert_eq!(format_of(&file), 2);
+    assert_opens_whole(&file).await;
+}
+
+/// The child converts the file back and forth, group by group.
+#[tokio::test(start_paused = true)]
+async fn kill_9_during_a_conversion_loses_nothing() {
+    const FILE: &str = "PORTOLAN_CONVERTED_STORE";
+    if let Ok(file) = std::env::var(FILE) {
+        for _ in 0..1000 {
+            DiskStore::downgrade(&file).unwrap();
+            let release = Release::start(Steering::builder().with_disk(open(&file))).await;
+            for (group, _) in HISTORIES {
+                let model = model(group);
+                eprintln!("writing {group}");
+                release.publish(group, model).await;
+            }
+            drop(release);
+            settle().await;
+            eprintln!("downgrading");
+        }
+        return;
+    }
+    let mut random = fastrand::Rng::with_seed(1);
+    for kill in 0..portolan_cases::count(40) {
+        let directory = tempdir().unwrap();
+        let file = directory.path().join("state.db");
+        fs::write(&file, fs::read(data("state.db")).unwrap()).unwrap();
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args([
+                "released::kill_9_during_a_conversion_loses_nothing",
+                "--exact",
+                "--nocapture",
+            ])
+            .env(FILE, &file)
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+        let line = lines.nth(kill as usize % 5).unwrap().unwrap();
+        std::thread::sleep(Duration::from_micros(random.u64(..5_000)));
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(
+            line.starts_with("writing") || line == "downgrading",
+            "{line}"
+        );
+        assert_opens_whole(&file).await;
+    }
+}
+
+fn format_of(file: &Path) -> i64 {
+    let connection = rusqlite::Connection::open(file).unwrap();
+    connection
+        .query_row("PRAGMA user_version", [], |row| row.get(0))
+        .unwrap()
+}
+
+/// Compares a store with `state.db` of format 1, and publishes the model of each group.
+async fn assert_opens_whole(file: &Path) {
+    let release = Release::start(Steering::builder().with_disk(open(file))).await;
     release.assert_histories(true);
     release.assert_decisions();
     // The group `omitted` lacks its secrets until it has a model.
@@ -177,6 +254,8 @@ async fn a_disk_store_of_format_1_opens_whole() {
     }
     release.assert_histories(false);
     release.assert_decisions();
+    drop(release);
+    settle().await;
 }
 
 #[tokio::test(start_paused = true)]

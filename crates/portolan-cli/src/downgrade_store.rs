@@ -1,0 +1,32 @@
+//! `portolan downgrade-store`: converts a store for the return to an earlier release.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use portolan::steering::DiskStore;
+
+use crate::print::{complain, say};
+
+/// Converts a store to format 1, so that an earlier release can open it.
+///
+/// Stop the control plane first. The store keeps its snapshots, histories, rollbacks and quarantines. If the command fails or is
+/// interrupted, the store stays as it was.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The file of `serve --store`, or of a program's `DiskStore`.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+}
+
+pub(crate) fn run(args: &Args) -> ExitCode {
+    match DiskStore::downgrade(&args.file) {
+        Ok(()) => {
+            say(format_args!("{} has format 1", args.file.display()));
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            complain(format_args!("error: {error}"));
+            ExitCode::FAILURE
+        }
+    }
+}

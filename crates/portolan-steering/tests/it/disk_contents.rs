@@ -1,0 +1,223 @@
+//! The groups of a disk store share their equal resources and virtual hosts.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use portolan_core::well_known::{ROUTE, SECRET};
+use portolan_core::{Resource, Snapshot, SnapshotWriter};
+use portolan_steering::{DiskStore, HoldCause, Steering};
+use portolan_testkit::fixture;
+use rusqlite::Connection;
+use tempfile::tempdir;
+
+use crate::bed::{Replica, run, with};
+use crate::disk::{on_disk, open};
+
+/// A sidecar with 30 services from `first` on: a cluster, endpoints and a virtual host for each.
+fn sidecar(first: usize, revision: usize) -> Snapshot {
+    let mut snapshot = Snapshot::builder();
+    let mut routes = b"\x0a\x01r".to_vec();
+    for service in (first..first + 30).map(|number| format!("service-{number}")) {
+        snapshot.insert(fixture::cluster(&*service).into()).unwrap();
+        let endpoints = fixture::endpoints(&*service, "x".repeat(300));
+        snapshot.insert(endpoints.into()).unwrap();
+        let host = format!("{:-<100}", format!("{service} revision {revision} "));
+        routes.extend([0x12, 102, 0x0a, 100]);
+        routes.extend(host.bytes());
+    }
+    snapshot
+        .insert(Resource::builder(ROUTE, "r", routes))
+        .unwrap();
+    snapshot.build()
+}
+
+fn publish(replica: &Replica, group: &str, snapshot: &Snapshot) {
+    let _ = replica.0.set(&group.to_owned(), snapshot.clone());
+    assert_eq!(replica.0.steering().status(group).unwrap().errors, [""; 0]);
+}
+
+async fn stop(replica: Replica) {
+    drop(replica);
+    run(&mut [], 1).await;
+}
+
+fn number(directory: impl AsRef<Path>, query: &str) -> i64 {
+    let connection = Connection::open(directory.as_ref().join("db")).unwrap();
+    connection.query_row(query, [], |row| row.get(0)).unwrap()
+}
+
+fn assert_restored(replica: &Replica, group: &str, expected: &Snapshot) {
+    let restored = replica.0.get(&group.to_owned());
+    assert!(
+        restored.is_some_and(|restored| bodies(&restored) == bodies(expected)),
+        "{group}"
+    );
+}
+
+fn bodies(snapshot: &Snapshot) -> Vec<(String, Vec<u8>)> {
+    let resources = snapshot.sets().flat_map(|(_, set)| set.iter());
+    let content = |resource: &Resource| (format!("{resource:?}"), resource.body().to_vec());
+    resources.map(content).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn equal_resources_and_hosts_are_stored_once_and_a_downgrade_copies_them() {
+    let directory = tempdir().unwrap();
+    let replica = Replica::start(on_disk(&directory));
+    for first in 0..40 {
+        publish(&replica, &format!("g{first}"), &sidecar(first, 0));
+    }
+    stop(replica).await;
+    let (services, routes, name_of_routes) = (69, 40, 1);
+    assert_eq!(
+        number(&directory, "SELECT count(*) FROM contents"),
+        3 * services + routes + name_of_routes
+    );
+
+    let file = directory.path().join("db");
+    let shared_size = fs::metadata(&file).unwrap().len();
+    for _ in 0..2 {
+        DiskStore::downgrade(&file).unwrap();
+        assert_eq!(number(&directory, "PRAGMA user_version"), 1);
+    }
+    assert!(fs::metadata(&file).unwrap().len() > 2 * shared_size);
+    let replica = Replica::start(on_disk(&directory));
+    assert!(!replica.holds().contains(&HoldCause::StoreDamaged));
+    for first in 0..40 {
+        assert_restored(&replica, &format!("g{first}"), &sidecar(first, 0));
+    }
+}
+
+#[test]
+fn a_downgrade_refuses_other_files_and_creates_none() {
+    let directory = tempdir().unwrap();
+    let file = directory.path().join("db");
+    let error = || DiskStore::downgrade(&file).unwrap_err().to_string();
+    assert!(error().starts_with(file.to_str().unwrap()));
+    assert!(!file.exists());
+    let execute = |sql| Connection::open(&file).unwrap().execute_batch(sql).unwrap();
+    execute("CREATE TABLE other (a)");
+    assert!(error().contains("not a store"));
+    execute("PRAGMA user_version = 3");
+    assert!(error().contains("format 3 is not supported"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_content_costs_only_the_groups_that_have_it() {
+    // `service-0 ` is in a virtual host of `first`, and in no other resource.
+    let host = "instr(data, CAST('service-0 revision' AS BLOB))";
+    let faults = [
+        format!(
+            "UPDATE contents SET data = unhex(replace(hex(data), hex('revision'), hex('REVISION'))) WHERE {host}"
+        ),
+        format!("UPDATE contents SET data = 7 WHERE {host}"),
+        format!("UPDATE contents SET id = randomblob(16) WHERE {host}"),
+        format!("DELETE FROM contents WHERE {host}"),
+        format!(
+            "UPDATE contents SET segments = substr(segments, 17) WHERE instr(segments, (SELECT id FROM contents WHERE {host}))"
+        ),
+        "UPDATE logs SET data = substr(data, 2) WHERE name = 'first'".to_owned(),
+    ];
+    for fault in faults {
+        let directory = tempdir().unwrap();
+        let file = directory.path().join("db");
+        let replica = Replica::start(on_disk(&directory));
+        publish(&replica, "first", &sidecar(0, 0));
+        publish(&replica, "second", &sidecar(1, 0));
+        stop(replica).await;
+
+        // The second store is open before the damage, so its restore must notice what its check could not.
+        let checked_before = open(&file);
+        let changed = Connection::open(&file)
+            .unwrap()
+            .execute(&fault, [])
+            .unwrap();
+        assert_eq!(changed, 1, "{fault}");
+        let replica = Replica::start(Steering::builder().with_disk(checked_before));
+        assert!(replica.0.get(&"first".to_owned()).is_none(), "{fault}");
+        stop(replica).await;
+        let error = DiskStore::downgrade(&file).unwrap_err().to_string();
+        assert!(error.contains(r#"the group "first" is damaged"#), "{error}");
+
+        let replica = Replica::start(on_disk(&directory));
+        assert!(
+            replica.holds().contains(&HoldCause::StoreDamaged),
+            "{fault}"
+        );
+        assert!(replica.0.get(&"first".to_owned()).is_none(), "{fault}");
+        assert_restored(&replica, "second", &sidecar(1, 0));
+        publish(&replica, "first", &sidecar(0, 0));
+        stop(replica).await;
+        assert_restored(
+            &Replica::start(on_disk(&directory)),
+            "first",
+            &sidecar(0, 0),
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_secret_stays_in_the_log_of_its_group() {
+    let directory = tempdir().unwrap();
+    let replica = Replica::start(on_disk(&directory).with_stored_secrets());
+    let key = fixture::runtime("r").service("-----BEGIN PRIVATE KEY-----hunter2");
+    let snapshot = with(&Snapshot::empty(), [fixture::secret("s"), key]);
+    publish(&replica, "g", &snapshot);
+    stop(replica).await;
+    assert_eq!(number(&directory, "SELECT count(*) FROM contents"), 0);
+    let restored = Replica::start(on_disk(&directory)).0.get(&"g".to_owned());
+    assert!(restored.unwrap().set(&SECRET).unwrap().contains("s"));
+}
+
+/// Two processes publish, return to old contents, clear groups and restart. Each of them sweeps contents that the other remembers.
+#[tokio::test(start_paused = true)]
+async fn sweeps_keep_each_content_in_use_and_limit_the_file() {
+    for seed in 0..portolan_cases::count(8) as u64 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let directory = tempdir().unwrap();
+        let start = || {
+            let disk = open(directory.path().join("db")).with_max_size(1 << 20);
+            Replica::start(Steering::builder().with_history(2).with_disk(disk.unwrap()))
+        };
+        let mut processes = [start(), start()];
+        let mut expected = BTreeMap::new();
+        let mut process = 0;
+        for step in 0..400 {
+            if random.u8(..8) == 0 {
+                process = 1 - process;
+            }
+            let group = format!("g{process}-{}", random.u8(..2));
+            match random.u8(..40) {
+                0 => {
+                    stop(std::mem::replace(&mut processes[process], start())).await;
+                }
+                1 => {
+                    processes[process].0.clear(&group);
+                    expected.remove(&group);
+                }
+                _ => {
+                    let revision = if random.bool() {
+                        step
+                    } else {
+                        random.usize(..3)
+                    };
+                    let snapshot = sidecar(random.usize(..3), revision);
+                    publish(&processes[process], &group, &snapshot);
+                    expected.insert(group, snapshot);
+                }
+            }
+            if step % 20 == 19 {
+                let reader = start();
+                assert!(
+                    !reader.holds().contains(&HoldCause::StoreDamaged),
+                    "seed {seed}, step {step}"
+                );
+                for (group, snapshot) in &expected {
+                    assert_restored(&reader, group, snapshot);
+                }
+                stop(reader).await;
+            }
+        }
+    }
+}
