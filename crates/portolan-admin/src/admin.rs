@@ -18,8 +18,8 @@ use tonic::service::Routes;
 
 use crate::blocking::Blocking;
 use crate::commands::Desk;
+use crate::diagnoses::Origins;
 use crate::fleet::{self, Fleet};
-use crate::gaps::Origins;
 use crate::groups::{self, GroupStore, Groups};
 use crate::history::Histories;
 use crate::http_server::serve_http;

@@ -18,8 +18,8 @@ use crate::api::{
     ChangeCounts, DifferenceEnd, DifferenceJson, GroupJson, GroupProblemsJson, GroupsJson,
 };
 use crate::blocking::Blocking;
+use crate::diagnoses::{Origins, lines, titles};
 use crate::findings::Findings;
-use crate::gaps::{Origins, lines, titles};
 use crate::history::Types;
 use crate::query::Query;
 use crate::reply::{Json, Problem};
@@ -171,9 +171,9 @@ pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<Group
                 *nodes.entry(group.to_owned()).or_default() += 1;
             }
         }
-        let gaps = groups.origins.gaps();
+        let diagnoses = groups.origins.diagnoses();
         let steering = groups.origins.steering.as_ref();
-        let problems = titles(&gaps);
+        let problems = titles(&diagnoses);
         let mut all = groups.store.groups();
         let cached: HashSet<_> = all.iter().map(|group| group.name.clone()).collect();
         // The cache forgets a group without nodes, but steering keeps it.
@@ -242,12 +242,14 @@ pub(crate) async fn get(
     Path(name): Path<String>,
 ) -> Result<Json<GroupDetails>, Problem> {
     let read = |groups: &Groups| {
-        let gaps = groups.origins.gaps();
+        let diagnoses = groups.origins.diagnoses();
         // The cache has no group without nodes, but that can have a history, or a problem in its source.
         let is_known = || {
             let steering = groups.origins.steering.as_ref();
             steering.is_some_and(|steering| steering.placement(&name).is_some())
-                || gaps.iter().any(|gap| gap.group.as_ref() == Some(&name))
+                || diagnoses
+                    .iter()
+                    .any(|diagnosis| diagnosis.group.as_ref() == Some(&name))
         };
         let publications = match groups.publications(&name) {
             Err(_) if is_known() => Vec::new(),
@@ -272,7 +274,11 @@ pub(crate) async fn get(
             .unwrap_or_default();
         Ok(GroupDetails {
             problems: GroupProblemsJson {
-                problems: lines(gaps.iter().filter(|gap| gap.group.as_ref() == Some(&name))),
+                problems: lines(
+                    diagnoses
+                        .iter()
+                        .filter(|diagnosis| diagnosis.group.as_ref() == Some(&name)),
+                ),
             },
             findings: findings.as_deref().map(Findings::of).unwrap_or_default(),
             resources: last.map_or_else(Vec::new, |last| {

@@ -17,8 +17,8 @@ use portolan_server::{NodeStatus, StreamStatus};
 use portolan_steering::{ConfigId, HoldCause, Steering};
 
 use crate::api::{NamedReason, NamedReasons, NodeState, NodeVerdict, ProgressJson};
+use crate::diagnoses::DiagnosisKind;
 use crate::fleet::{Fleet, Note, Notes};
-use crate::gaps::GapKind;
 use crate::groups::group_of;
 use crate::history::{Histories, is_configuration};
 use crate::query::Query;
@@ -95,10 +95,13 @@ impl ProgressJson {
             }
         }
 
-        let gaps = fleet.origins.gaps();
+        let diagnoses = fleet.origins.diagnoses();
         let mut ended_groups = BTreeSet::new();
-        for gap in gaps.iter().filter(|gap| gap.kind == GapKind::NoSuchGroup) {
-            ended_groups.extend(gap.group.as_deref());
+        for diagnosis in diagnoses
+            .iter()
+            .filter(|diagnosis| diagnosis.kind == DiagnosisKind::NoSuchGroup)
+        {
+            ended_groups.extend(diagnosis.group.as_deref());
         }
         let status = fleet.xds.status();
         let types = status.resource_types();
@@ -133,21 +136,24 @@ impl ProgressJson {
 
         let has_nodes = |name: &str| groups_with_nodes.contains(name);
         let now = SystemTime::now();
-        for (name, drain) in fleet.drains.notes(&fleet.origins, &gaps, has_nodes, now) {
+        for (name, drain) in fleet
+            .drains
+            .notes(&fleet.origins, &diagnoses, has_nodes, now)
+        {
             notes.add(Some(&name), &drain);
         }
         progress.notes = notes.into_json();
-        for gap in &gaps {
+        for diagnosis in &diagnoses {
             // A command for one node changes no hold.
-            if node.is_some() || group.is_some_and(|group| !gap.concerns(group)) {
+            if node.is_some() || group.is_some_and(|group| !diagnosis.concerns(group)) {
                 continue;
             }
-            let name = gap.group.as_deref().or(gap.source.as_deref());
+            let name = diagnosis.group.as_deref().or(diagnosis.source.as_deref());
             let name = name.unwrap_or_default();
-            if gap.cause == HoldCause::Rollout.name() {
-                progress.rolling_out.push(name, &gap.reason);
-            } else if gap.kind.holds_configuration() {
-                progress.held.push(name, &gap.reason);
+            if diagnosis.cause == HoldCause::Rollout.name() {
+                progress.rolling_out.push(name, &diagnosis.reason);
+            } else if diagnosis.kind.holds_configuration() {
+                progress.held.push(name, &diagnosis.reason);
             }
         }
         if let Some((steering, group)) = steering.zip(group) {

@@ -12,7 +12,7 @@ use crate::api::{
     DecisionJson, GroupRolloutJson, RollbackJson, SharedRolloutJson, StageJson, SteeredFleetJson,
     SteeredGroupJson, SteeringJson, StepJson,
 };
-use crate::gaps::GapKind;
+use crate::diagnoses::DiagnosisKind;
 use crate::reply::{Json, Problem};
 use crate::time;
 use crate::type_names::type_name;
@@ -38,7 +38,7 @@ async fn list(State(steering): State<Option<Steering>>) -> Json<SteeringJson> {
                 .rollback
                 .as_ref()
                 .and_then(|rollback| rollback.shared);
-            let is_warning = |hold: &Hold| GapKind::of_hold(hold.cause).is_warning();
+            let is_warning = |hold: &Hold| DiagnosisKind::of_hold(hold.cause).is_warning();
             (
                 status.holds.iter().all(is_warning),
                 rollout.or(rollback).is_some(),

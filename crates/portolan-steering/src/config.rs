@@ -115,7 +115,7 @@ impl Config {
     }
 
     /// Whether a store left out resources.
-    pub(crate) fn has_gaps(&self) -> bool {
+    pub(crate) fn lacks_resources(&self) -> bool {
         ![ConfigId::of, ConfigId::without_chains]
             .iter()
             .any(|id_of| id_of(&self.snapshot) == self.id)
@@ -181,8 +181,8 @@ mod tests {
             id,
             ..Config::new(with_chain(b"a"), SystemTime::UNIX_EPOCH)
         };
-        assert!(!stored_as(ConfigId::of(&Snapshot::builder().build())).has_gaps());
-        assert!(!stored_as(ConfigId::of(&with_chain(b"a"))).has_gaps());
-        assert!(stored_as(ConfigId::of(&with_chain(b"b"))).has_gaps());
+        assert!(!stored_as(ConfigId::of(&Snapshot::builder().build())).lacks_resources());
+        assert!(!stored_as(ConfigId::of(&with_chain(b"a"))).lacks_resources());
+        assert!(stored_as(ConfigId::of(&with_chain(b"b"))).lacks_resources());
     }
 }

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::Desk;
 use super::request::Arguments;
-use crate::gaps::GapKind;
+use crate::diagnoses::DiagnosisKind;
 use crate::reply::Problem;
 
 /// How long a command waits for the model sources, and then for their translation.
@@ -41,25 +41,27 @@ impl Desk {
         arguments: &Arguments,
         groups: &[GroupStatus],
     ) -> Result<Vec<String>, Problem> {
-        let gaps = self.fleet.origins.gaps();
-        let unavailable = gaps.iter().filter(|gap| gap.kind == GapKind::Unavailable);
+        let diagnoses = self.fleet.origins.diagnoses();
+        let unavailable = diagnoses
+            .iter()
+            .filter(|diagnosis| diagnosis.kind == DiagnosisKind::Unavailable);
         let mut warnings: Vec<_> = unavailable
-            .map(|gap| {
+            .map(|diagnosis| {
                 format!(
                     "the source is unavailable, so its last changes may be missing: {}",
-                    gap.reason
+                    diagnosis.reason
                 )
             })
             .collect();
-        let gaps: Vec<_> = gaps
+        let diagnoses: Vec<_> = diagnoses
             .iter()
-            .filter(|gap| gap.kind.outdates_model())
+            .filter(|diagnosis| diagnosis.kind.outdates_model())
             .collect();
         let outdated = groups.iter().find_map(|group| {
             let name = &group.name;
-            if let Some(gap) = gaps.iter().find(|gap| gap.concerns(name)) {
-                let title = gap.kind.advice().0;
-                let reason = &gap.reason;
+            if let Some(diagnosis) = diagnoses.iter().find(|diagnosis| diagnosis.concerns(name)) {
+                let title = diagnosis.kind.advice().0;
+                let reason = &diagnosis.reason;
                 return Some(format!(
                     "group {name:?} lacks the last change of the source. {title}: {reason}"
                 ));

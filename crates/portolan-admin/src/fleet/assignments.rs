@@ -6,7 +6,7 @@ use portolan_steering::Steering;
 
 use super::listed_node::ListedNode;
 use crate::api::{AssignmentJson, NodeRole, NodeState};
-use crate::gaps::{Gap, GapKind};
+use crate::diagnoses::{Diagnosis, DiagnosisKind};
 
 /// By group: the assignment of its nodes, and that of single nodes.
 #[derive(Debug, Default)]
@@ -15,15 +15,15 @@ pub(super) struct Assignments<'a>(
 );
 
 impl<'a> Assignments<'a> {
-    pub(super) fn new(gaps: &'a [Gap], steering: &Steering) -> Self {
-        let is_steered = |gap: &&Gap| {
+    pub(super) fn new(diagnoses: &'a [Diagnosis], steering: &Steering) -> Self {
+        let is_steered = |diagnosis: &&Diagnosis| {
             matches!(
-                gap.kind,
-                GapKind::Rollback | GapKind::NoEarlierConfig | GapKind::Progress
+                diagnosis.kind,
+                DiagnosisKind::Rollback | DiagnosisKind::NoEarlierConfig | DiagnosisKind::Progress
             )
         };
-        let groups = gaps.iter().filter(is_steered).filter_map(|gap| {
-            let group = gap.group.as_deref()?;
+        let groups = diagnoses.iter().filter(is_steered).filter_map(|diagnosis| {
+            let group = diagnosis.group.as_deref()?;
             let placement = steering.placement(group)?;
             let others = match placement.canaries {
                 Some(_) => NodeRole::Waiting,

@@ -14,7 +14,7 @@ use portolan_core::{Generation, LogLimit, ResourceSet, Snapshot, Version};
 use portolan_steering::{ConfigId, Steering};
 
 use super::notes::Note;
-use crate::gaps::{Gap, GapKind, Origins};
+use crate::diagnoses::{Diagnosis, DiagnosisKind, Origins};
 use crate::history::drained_listeners;
 
 /// The number of listeners that a note names.
@@ -45,7 +45,7 @@ impl Drains {
     pub(crate) fn notes(
         &self,
         origins: &Origins,
-        gaps: &[Gap],
+        diagnoses: &[Diagnosis],
         has_nodes: impl Fn(&str) -> bool,
         now: SystemTime,
     ) -> Vec<(String, Note)> {
@@ -65,8 +65,11 @@ impl Drains {
         // The cache has no publication for the canaries.
         if let Some(steering) = &origins.steering {
             let mut rolling_out = BTreeSet::new();
-            for gap in gaps.iter().filter(|gap| gap.kind == GapKind::Progress) {
-                rolling_out.extend(gap.group.clone());
+            for diagnosis in diagnoses
+                .iter()
+                .filter(|diagnosis| diagnosis.kind == DiagnosisKind::Progress)
+            {
+                rolling_out.extend(diagnosis.group.clone());
             }
             for (name, group) in groups.iter() {
                 // This rollout may have ended since the last call.

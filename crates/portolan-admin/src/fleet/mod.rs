@@ -22,7 +22,7 @@ use self::drains::Drains;
 use self::listed_node::ListedNode;
 pub(crate) use self::notes::{Note, Notes};
 use self::reading::Reading;
-use crate::gaps::Origins;
+use crate::diagnoses::Origins;
 use crate::query::Query;
 use crate::replica::{Replica, Replicas, Scope};
 use crate::reply::{Problem, json};

@@ -13,7 +13,7 @@ use super::assignments::Assignments;
 use super::listed_node::ListedNode;
 use super::{Fleet, Notes};
 use crate::api::{Attention, FleetJson, NodeCounts, NodeState, PATIENCE, ProblemJson, ReplicaJson};
-use crate::gaps::{Gap, GapKind, lines};
+use crate::diagnoses::{Diagnosis, DiagnosisKind, lines};
 use crate::replica::{Replica, Scope};
 
 /// The list of another replica, or the reason why it is unreachable.
@@ -34,8 +34,8 @@ impl Reading {
         let at = Instant::now();
         let now = SystemTime::now();
         let mut others = ListedNode::of_ended_streams(&fleet.xds, now);
-        let gaps = fleet.origins.gaps();
-        let mut problems = lines(&gaps);
+        let diagnoses = fleet.origins.diagnoses();
+        let mut problems = lines(&diagnoses);
         let mut notes = Notes::default();
         let mut other_replicas = Vec::new();
         for answer in answers {
@@ -59,13 +59,13 @@ impl Reading {
             problems.extend(lines(&lost_nodes(fleet, &nodes, now)));
         }
         let steering = fleet.origins.steering.as_ref();
-        let assignments = steering.map(|steering| Assignments::new(&gaps, steering));
+        let assignments = steering.map(|steering| Assignments::new(&diagnoses, steering));
         let assignments = assignments.unwrap_or_default();
         let mut summary = NodeCounts::default();
         for node in &nodes {
             summary.add(node.state, age(node.since, now), assignments.of(node));
         }
-        add_own_notes(&mut notes, fleet, &gaps, &nodes, now);
+        add_own_notes(&mut notes, fleet, &diagnoses, &nodes, now);
         keep_most_urgent(&mut nodes, max, &assignments, now);
         let listed = FleetJson {
             generated_at: now,
@@ -95,7 +95,7 @@ impl Reading {
 fn add_own_notes(
     notes: &mut Notes,
     fleet: &Fleet,
-    gaps: &[Gap],
+    diagnoses: &[Diagnosis],
     nodes: &[&ListedNode],
     now: SystemTime,
 ) {
@@ -109,7 +109,10 @@ fn add_own_notes(
         }
     }
     let has_nodes = |group: &str| groups.contains(group);
-    for (group, drain) in fleet.drains.notes(&fleet.origins, gaps, has_nodes, now) {
+    for (group, drain) in fleet
+        .drains
+        .notes(&fleet.origins, diagnoses, has_nodes, now)
+    {
         notes.add(Some(&group), &drain);
     }
 }
@@ -220,8 +223,8 @@ fn encode(fleet: &FleetJson, nodes: &[&ListedNode], assignments: &Assignments<'_
     json
 }
 
-/// The gap of a fleet that had nodes, and has had none for a while.
-fn lost_nodes(fleet: &Fleet, nodes: &[&ListedNode], now: SystemTime) -> Option<Gap> {
+/// The diagnosis of a fleet that had nodes, and has had none for a while.
+fn lost_nodes(fleet: &Fleet, nodes: &[&ListedNode], now: SystemTime) -> Option<Diagnosis> {
     if nodes
         .iter()
         .any(|node| node.state != NodeState::Disconnected)
@@ -248,7 +251,12 @@ fn lost_nodes(fleet: &Fleet, nodes: &[&ListedNode], now: SystemTime) -> Option<G
         }
     };
     if age(since, now) > PATIENCE {
-        Some(Gap::new(GapKind::NoNodes, "no_nodes", &reason, since))
+        Some(Diagnosis::new(
+            DiagnosisKind::NoNodes,
+            "no_nodes",
+            &reason,
+            since,
+        ))
     } else {
         None
     }

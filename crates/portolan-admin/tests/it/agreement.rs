@@ -1,4 +1,4 @@
-//! Metrics, `part_status` and `wait` cannot read the gaps, because they work without these routes. In random histories of edits,
+//! Metrics, `part_status` and `wait` cannot read the diagnoses, because they work without these routes. In random histories of edits,
 //! failures, NACKs and commands, they agree with the routes and with the nodes. `PORTOLAN_SEEDS=0..500` runs other histories.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,8 +148,8 @@ fn counted_causes(metrics: &str) -> BTreeMap<String, String> {
     let count = |line: &str| {
         let (name, rest) = line.split_once("{cause=\"")?;
         let (cause, count) = rest.split_once("\"} ")?;
-        let is_gap = ["portolan_stuck_groups", "portolan_steering_holds"].contains(&name);
-        (is_gap && count != "0").then(|| (cause.to_owned(), count.to_owned()))
+        let is_diagnosis = ["portolan_stuck_groups", "portolan_steering_holds"].contains(&name);
+        (is_diagnosis && count != "0").then(|| (cause.to_owned(), count.to_owned()))
     };
     metrics.lines().filter_map(count).collect()
 }

@@ -1,6 +1,6 @@
 //! Decides whether the memory of a node id's previous stream describes the client that connects.
 //!
-//! Say a stream ends after the client ACKed the clusters `v1`, while `v2` is in flight. The same process will report `v1` or `v2`.
+//! Suppose a stream ends after the client ACKed the clusters `v1`, while `v2` is in flight. The same process will report `v1` or `v2`.
 //! A client that reports `v3` has been at another replica since, or is another proxy with the same id. A client that reports no
 //! version has restarted. In both cases the server forgets the transition of that stream.
 

@@ -1,7 +1,7 @@
 //! Tracks the resources whose ACK proves nothing, for a client that skips a resource if its bytes equal the last ones it received.
 //!
 //! Envoy does so with secrets and extension configurations, even if it NACKed these bytes. It then keeps its previous version, or
-//! has none. Say the secret `b` has a wrong key:
+//! has none. Suppose the secret `b` has a wrong key:
 //!
 //! | response | answer | counts as NACKed |
 //! |---|---|---|

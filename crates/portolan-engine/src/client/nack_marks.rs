@@ -1,6 +1,6 @@
 //! Stores a [NACK](RememberedNack) in the client, as a suffix of the version that it ACKs: a *mark*.
 //!
-//! Say Envoy NACKs version `1` of the secrets `a` and `b`. The server re-sends them with the version `1;doubt=63f66d12.b6a562e7`,
+//! Suppose Envoy NACKs version `1` of the secrets `a` and `b`. The server re-sends them with the version `1;doubt=63f66d12.b6a562e7`,
 //! which has a hash of each. Envoy skips the bytes, ACKs, and reports that version on its next stream. So another replica, or this
 //! server after a restart, knows the NACK too. Replicas of different releases read a mark, so its form is fixed.
 

@@ -1,6 +1,6 @@
 //! Writes the [record](DeliveryRecord) of a client at the end of a turn.
 //!
-//! Say a publication moves the TCP listener `db` from the cluster `blue` to `green`, and removes `blue`:
+//! Suppose a publication moves the TCP listener `db` from the cluster `blue` to `green`, and removes `blue`:
 //!
 //! | after | `unanswered` | `delayed_updates` | `is_answered` |
 //! |---|---|---|---|

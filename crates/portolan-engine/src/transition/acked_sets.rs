@@ -1,6 +1,6 @@
 //! Shows where the routes of a reconnected SotW client lead.
 //!
-//! Say the client reports the version of a set in which `main` refers to `v1`, and `main` has changed since. The server must not send
+//! Suppose the client reports the version of a set in which `main` refers to `v1`, and `main` has changed since. The server must not send
 //! that old `main`, because the client may have unsubscribed from it in between. So the permitted set has `main` as an unknown
 //! version. But the client most likely still routes to `v1`, which decides whether the new `main` may wait.
 

@@ -1,7 +1,7 @@
 //! Finds the backends that change under a delayed unit. Clusters and endpoints are never delayed, so old routes reach their new
 //! versions.
 //!
-//! Say the old routes send `/public` to `web`. A publication gives `web` the endpoints of the admin service and routes `/admin` there,
+//! Suppose the old routes send `/public` to `web`. A publication gives `web` the endpoints of the admin service and routes `/admin` there,
 //! and moves `/public` to the new cluster `site`. While the routes wait for `site`, `/public` reaches the admin service, which neither
 //! publication allows. So the unit gets an [`Obstacle`]. It gets none if both versions treat the requests for `web` alike.
 

@@ -207,7 +207,7 @@ fn previous_set(client: &dyn ClientState, permitted: Option<&Snapshot>) -> Optio
 
 /// Corrects the last permitted set for resources that were removed before their newest version was sent.
 ///
-/// Say the client has version 1 of a listener. Version 2 is permitted, but waits for the ACK of an earlier response, and then a
+/// Suppose the client has version 1 of a listener. Version 2 is permitted, but waits for the ACK of an earlier response, and then a
 /// publication removes the listener. The clusters of version 1 must stay while it drains, and those of version 2 need not.
 fn as_sent(client: &dyn ClientState, permitted: ResourceSet, to: &ResourceSet) -> ResourceSet {
     let Some(sent) = client.delivered().base() else {

@@ -1,6 +1,6 @@
 //! Delays the removal of clusters and their endpoints while the client may have resources that refer to them.
 //!
-//! Say a publication removes `v1`, and moves the route configuration `main` from there to `v2`. With the default times:
+//! Suppose a publication removes `v1`, and moves the route configuration `main` from there to `v2`. With the default times:
 //!
 //! | time | event | `v1` stays because of | deadline |
 //! |---|---|---|---|

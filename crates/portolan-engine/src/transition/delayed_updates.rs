@@ -1,6 +1,6 @@
 //! Delays units with new references to clusters until the clusters are active.
 //!
-//! Each plan decides anew about each unit, and only the clocks carry over. Say a publication moves the route configuration `a` to
+//! Each plan decides anew about each unit, and only the clocks carry over. Suppose a publication moves the route configuration `a` to
 //! the new cluster `fast`, and `b` of another listener to the new cluster `slow`:
 //!
 //! | time | event | `a` | `b` |

@@ -1,6 +1,6 @@
 //! Tracks the route configurations that connections of replaced listeners continue to use.
 //!
-//! Say a listener changes from the route configuration `old` to `new`, and the publication removes `old`. The connections of the
+//! Suppose a listener changes from the route configuration `old` to `new`, and the publication removes `old`. The connections of the
 //! replaced listener use `old` until they have drained, and Envoy stays subscribed to it for as long. So `old` remains permitted, with
 //! its virtual hosts and clusters, until Envoy unsubscribes or the time limit ends.
 

@@ -1,6 +1,6 @@
 //! Tracks the previous versions of referrers that the client may still use, by the resources that only they refer to.
 //!
-//! Say a plan permits a new `main` that no longer refers to `v1`. The old `main` is then a *former user* of `v1`. A removal of `v1`,
+//! Suppose a plan permits a new `main` that no longer refers to `v1`. The old `main` is then a *former user* of `v1`. A removal of `v1`,
 //! by this publication or a later one, waits for it:
 //!
 //! | the new `main` is | the old one counts |

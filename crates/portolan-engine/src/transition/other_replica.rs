@@ -4,7 +4,7 @@
 //! built that set, but versions depend only on the content. If this server missed some of the publications, the subscribed
 //! endpoints show which of the other clusters the client has.
 //!
-//! Say the history has `{v1}`, `{v2}` and `{v3}`. The search starts from `{v3}`, and tries `{v2, v3}` and `{v1, v2, v3}`. It then
+//! Suppose the history has `{v1}`, `{v2}` and `{v3}`. The search starts from `{v3}`, and tries `{v2, v3}` and `{v1, v2, v3}`. It then
 //! starts from `{v2}`, and tries `{v1, v2}`.
 
 use alloc::vec::Vec;

@@ -3,7 +3,7 @@
 //! A resource is pending in this set if the server does not know the client's version of it. The client keeps the resource
 //! until the server replaces or removes it, and its references are unknown.
 //!
-//! Say the publication has the clusters `a` and `b`, and a delta client lists `a` in a version from the history, and `c` in a version
+//! Suppose the publication has the clusters `a` and `b`, and a delta client lists `a` in a version from the history, and `c` in a version
 //! that the server has never seen. Its set then has the old `a`, no `b`, and a pending `c`.
 
 use alloc::collections::BTreeSet;

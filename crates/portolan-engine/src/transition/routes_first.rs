@@ -1,6 +1,6 @@
 //! Decides when a reconnecting client that subscribes to clusters by name is sent clusters.
 //!
-//! Say a gRPC client has a route to `v1`, and while it is disconnected the route moves to `v2` and `v1` is removed. The client
+//! Suppose a gRPC client has a route to `v1`, and while it is disconnected the route moves to `v2` and `v1` is removed. The client
 //! reconnects and requests `v1` first. A response would delete `v1` under the old route. So the server sends the listener and the
 //! route, and answers the request for clusters when the client has ACKed them and has requested `v2`.
 

@@ -1,6 +1,6 @@
 //! Groups changed referrers into units: a listener with everything that it uses before or after the change.
 //!
-//! Say the listeners `http` and `https` both use the route configuration `main`, and `admin` uses `internal`. A publication changes
+//! Suppose the listeners `http` and `https` both use the route configuration `main`, and `admin` uses `internal`. A publication changes
 //! `https`, `main` and `internal`:
 //!
 //! | name of the unit | members | resources |

@@ -1,6 +1,6 @@
 //! Determines from the client's ACKs whether a cluster is warming or active.
 //!
-//! The protocol has no message for that. Say response 7 has the new EDS clusters `fast` and `slow`, and response 8 has the endpoints
+//! The protocol has no message for that. Suppose response 7 has the new EDS clusters `fast` and `slow`, and response 8 has the endpoints
 //! of `fast`. Envoy ACKs 7 only when no cluster is warming, so `slow` holds that ACK back. But Envoy ACKs 8 at once, and it has only
 //! requested these endpoints because it took `fast`. So `fast` counts as active with the ACK of 8.
 //!

@@ -22,7 +22,7 @@ const MAX_PERIODS: usize = 64;
 pub(crate) struct Archive {
     /// The distinct configurations of the last models, oldest first.
     pub(crate) history: Vec<Config>,
-    /// The configurations that decisions refer to, and the [stand-ins](Answers::stand_in) of the history.
+    /// The configurations that decisions refer to, and the configurations that were [sent instead](Answers::sent_instead) of those in the history.
     pub(crate) copies: Vec<Config>,
     /// The sets that streams sent last, oldest first. A SotW client reconnects with the version of such a set.
     pub(crate) sent: Vec<(TypeUrl, ResourceSet)>,
@@ -83,15 +83,15 @@ impl Archive {
     /// same version, and otherwise stays pending. Another version may be the very mistake that was rolled back.
     pub(crate) fn filled(&self, id: ConfigId) -> Option<Snapshot> {
         let config = self.config(id)?;
-        if !config.has_gaps() || self.types.id(&config.snapshot) == id {
+        if !config.lacks_resources() || self.types.id(&config.snapshot) == id {
             return Some(config.snapshot.clone());
         }
         let fill = |is_right: &dyn Fn(&Resource) -> bool| {
-            let gaps = config
+            let incomplete = config
                 .snapshot
                 .sets()
                 .filter(|(url, set)| self.types.contains(url) && set.has_pending());
-            config.snapshot.with_sets(gaps.map(|(url, set)| {
+            config.snapshot.with_sets(incomplete.map(|(url, set)| {
                 let mut filled = set.edit();
                 for name in set.pending() {
                     let mut found = self
@@ -143,14 +143,19 @@ impl Archive {
         if let Some(same) = self.model().filter(|previous| previous.id == model.id) {
             (model.since, model.label) = (same.since, same.label.clone().or(model.label));
         }
-        let stood_in = self.answers.iter().any(|it| it.stand_in == Some(model.id));
-        if self.config(model.id).is_none() || (stood_in && self.answers_to(model.id).is_none()) {
-            self.answers.retain(|it| it.config != model.id);
+        let was_sent_instead = self
+            .answers
+            .iter()
+            .any(|known| known.sent_instead == Some(model.id));
+        if self.config(model.id).is_none()
+            || (was_sent_instead && self.answers_to(model.id).is_none())
+        {
+            self.answers.retain(|known| known.config != model.id);
             self.answers.push(Answers {
                 config: model.id,
-                has_ack: stood_in,
+                has_ack: was_sent_instead,
                 has_nack: false,
-                stand_in: None,
+                sent_instead: None,
                 last_nacked: None,
                 had_no_nodes: !group.has_nodes,
             });
@@ -165,7 +170,7 @@ impl Archive {
 
     /// The next write stores the answer. After a restart, the nodes repeat it.
     pub(crate) fn note_answer(&mut self, config: ConfigId, content: ConfigId, is_nack: bool) {
-        if let Some(answers) = self.answers.iter_mut().find(|it| it.config == config) {
+        if let Some(answers) = self.answers.iter_mut().find(|known| known.config == config) {
             answers.has_ack |= !is_nack;
             answers.has_nack |= is_nack;
             answers.last_nacked = is_nack.then_some(content).or(answers.last_nacked);
@@ -173,20 +178,26 @@ impl Archive {
     }
 
     pub(crate) fn answers_to(&self, config: ConfigId) -> Option<&Answers> {
-        self.answers.iter().find(|it| it.config == config)
+        self.answers.iter().find(|known| known.config == config)
     }
 
-    /// The nodes get `stand_in` for this configuration, or else all of it. Returns whether that is news.
-    pub(crate) fn note_stand_in(&mut self, config: ConfigId, stand_in: Option<Config>) -> bool {
-        let id = stand_in.as_ref().map(|it| it.id);
+    /// The nodes get `sent_instead` for this configuration, or else all of it. Returns whether that is news.
+    pub(crate) fn note_sent_instead(
+        &mut self,
+        config: ConfigId,
+        sent_instead: Option<Config>,
+    ) -> bool {
+        let id = sent_instead.as_ref().map(|known| known.id);
         let mut answers = self.answers.iter_mut();
-        let Some(answers) = answers.find(|it| it.config == config && it.stand_in != id) else {
+        let Some(answers) =
+            answers.find(|known| known.config == config && known.sent_instead != id)
+        else {
             return false;
         };
         // After the release of a quarantine, the nodes answer the whole configuration anew.
         answers.has_nack &= id.is_some();
-        answers.stand_in = id;
-        self.copies.extend(stand_in);
+        answers.sent_instead = id;
+        self.copies.extend(sent_instead);
         self.update_copies();
         true
     }
@@ -208,7 +219,7 @@ impl Archive {
         if let Some((first, last)) = same.filter(|(first, last)| first.id == last.id) {
             (first.since, first.label) = (last.since, last.label.clone());
         }
-        let is_new = |it: &Answers| earlier.config(it.config).is_none();
+        let is_new = |answers: &Answers| earlier.config(answers.config).is_none();
         self.answers.retain(is_new);
         self.answers.append(&mut earlier.answers);
         let is_older = |old: &Config| self.history.iter().all(|new| new.id != old.id);
@@ -223,8 +234,8 @@ impl Archive {
 
     pub(crate) fn update_copies(&mut self) {
         let mut needed = self.ledger.configs();
-        let stand_in = |it: &Config| self.answers_to(it.id)?.stand_in;
-        needed.extend(self.history.iter().filter_map(stand_in));
+        let sent_instead = |it: &Config| self.answers_to(it.id)?.sent_instead;
+        needed.extend(self.history.iter().filter_map(sent_instead));
         let needed = needed.into_iter();
         self.copies = needed.filter_map(|id| self.config(id).cloned()).collect();
     }

@@ -25,8 +25,8 @@ pub(crate) struct Answers {
     pub(crate) has_ack: bool,
     pub(crate) has_nack: bool,
     /// The replacement that nodes got when the configuration was last served, because parts of it were quarantined.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) stand_in: Option<ConfigId>,
+    #[serde(rename = "stand_in", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sent_instead: Option<ConfigId>,
     /// The content of the last NACK, which differs from `config` if parts were withheld.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_nacked: Option<ConfigId>,
@@ -38,8 +38,8 @@ pub(crate) struct Answers {
 impl Answers {
     /// The NACKs that led to a quarantine do not count against the rest of the configuration.
     pub(crate) fn is_nacked(&self) -> bool {
-        match self.stand_in {
-            Some(_) => self.last_nacked == self.stand_in,
+        match self.sent_instead {
+            Some(_) => self.last_nacked == self.sent_instead,
             None => self.has_nack,
         }
     }

@@ -98,7 +98,7 @@ impl Membership {
         }
         // The group works without a record. With one, a replica without a disk can serve its earlier configurations.
         let is_one_of_few = state.fleet.sharing_groups.load(Ordering::Relaxed) <= FEW;
-        (never_shares || is_one_of_few) && records.has_room(Claim::Spare)
+        (never_shares || is_one_of_few) && records.has_room(Claim::Optional)
     }
 
     pub(super) fn set_judged_alone(&mut self, target: Option<ConfigId>) {

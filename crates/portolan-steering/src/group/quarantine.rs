@@ -96,7 +96,7 @@ pub(super) fn archive_served_variant(state: &mut GroupState, served: ConfigId) {
     let Some(answers) = state.archive.answers_to(served) else {
         return;
     };
-    let archived = answers.stand_in;
+    let archived = answers.sent_instead;
     // `None` if the nodes get the whole configuration.
     let mut reduced = None;
     if state.has_quarantine() {
@@ -125,5 +125,5 @@ pub(super) fn archive_served_variant(state: &mut GroupState, served: ConfigId) {
             ..types.config(variant.snapshot, config.since)
         });
     }
-    state.is_unsaved |= state.archive.note_stand_in(served, sent);
+    state.is_unsaved |= state.archive.note_sent_instead(served, sent);
 }

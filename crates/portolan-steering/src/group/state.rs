@@ -219,7 +219,7 @@ impl GroupState {
     ///
     /// A rollback must send that one. The nodes would NACK the invalid pieces, and so keep the newer pieces that they should lose.
     pub(crate) fn sent_instead_of(&mut self, config: ConfigId) -> Option<ConfigId> {
-        let sent = self.archive.answers_to(config)?.stand_in?;
+        let sent = self.archive.answers_to(config)?.sent_instead?;
         self.archive.config(sent)?;
         if self.served() == Some(config) {
             return None;

@@ -55,7 +55,7 @@ pub(crate) struct Record {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Claim {
     /// The group works without one. The records of former nodes therefore leave room for the other claims.
-    Spare = 5_000,
+    Optional = 5_000,
     /// The group has its own rollout or quorum. Earlier releases wrote up to half of this number.
     Own = 20_000,
 }

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use portolan_core::ValueId;
 use portolan_core::internal::lock;
 
-use super::{Gap, GapKind, Origins};
+use super::{Diagnosis, DiagnosisKind, Origins};
 use crate::secret_summary::Lifetime;
 
 type Lifetimes = Arc<[(String, Lifetime)]>;
@@ -17,12 +17,12 @@ type Lifetimes = Arc<[(String, Lifetime)]>;
 pub(super) struct Certificates(Mutex<HashMap<ValueId, Lifetimes>>);
 
 impl Certificates {
-    pub(super) fn gaps(&self, origins: &Origins, now: SystemTime) -> Vec<Gap> {
+    pub(super) fn diagnoses(&self, origins: &Origins, now: SystemTime) -> Vec<Diagnosis> {
         let own = origins.xds.own_certificates();
         let own = own.iter().filter_map(|chain| Lifetime::of_chain(chain));
         let subject = || "the certificate of the control plane".to_owned();
-        let mut gaps: Vec<_> = own
-            .filter_map(|certificate| gap(certificate, now, subject))
+        let mut diagnoses: Vec<_> = own
+            .filter_map(|certificate| diagnosis(certificate, now, subject))
             .collect();
         let known = lock(&self.0).clone();
         let mut seen = HashMap::new();
@@ -38,26 +38,30 @@ impl Certificates {
                 .entry(set.id())
                 .or_insert_with(|| known.get(&set.id()).cloned().unwrap_or_else(read));
             for (name, lifetime) in lifetimes.iter() {
-                let gap = gap(*lifetime, now, || format!("the secret {name:?}"));
-                gaps.extend(gap.map(|gap| gap.in_group(&group)));
+                let diagnosis = diagnosis(*lifetime, now, || format!("the secret {name:?}"));
+                diagnoses.extend(diagnosis.map(|diagnosis| diagnosis.in_group(&group)));
             }
         }
         *lock(&self.0) = seen;
-        gaps
+        diagnoses
     }
 }
 
-fn gap(lifetime: Lifetime, now: SystemTime, subject: impl FnOnce() -> String) -> Option<Gap> {
+fn diagnosis(
+    lifetime: Lifetime,
+    now: SystemTime,
+    subject: impl FnOnce() -> String,
+) -> Option<Diagnosis> {
     let (kind, cause, verb, since) = if lifetime.end < now {
         (
-            GapKind::Expired,
+            DiagnosisKind::Expired,
             "certificate_expired",
             "expired",
             lifetime.end,
         )
     } else if lifetime.last_tenth < now {
         (
-            GapKind::Expiring,
+            DiagnosisKind::Expiring,
             "certificate_expiring",
             "expires",
             lifetime.last_tenth,
@@ -70,5 +74,5 @@ fn gap(lifetime: Lifetime, now: SystemTime, subject: impl FnOnce() -> String) ->
         subject(),
         crate::time::text(lifetime.end)
     );
-    Some(Gap::new(kind, cause, &reason, since))
+    Some(Diagnosis::new(kind, cause, &reason, since))
 }

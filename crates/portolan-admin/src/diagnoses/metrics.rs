@@ -1,4 +1,4 @@
-//! The metric for the gaps that neither the publish loop nor steering counts.
+//! The metric for the diagnoses that neither the publish loop nor steering counts.
 
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
@@ -7,7 +7,7 @@ use portolan_core::recording::{describe_gauge, gauge};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-use super::GapKind;
+use super::DiagnosisKind;
 use crate::Admin;
 
 const CERTIFICATES: &str = "portolan_certificates";
@@ -22,19 +22,23 @@ impl Admin {
             "Certificates that have expired, or are in the last tenth of their life"
         );
         let gauges = [
-            (GapKind::Expired, "expired"),
-            (GapKind::Expiring, "expiring"),
+            (DiagnosisKind::Expired, "expired"),
+            (DiagnosisKind::Expiring, "expiring"),
         ]
         .map(|(kind, state)| (kind, gauge!(CERTIFICATES, "state" => state)));
         tokio::spawn(async move {
             while timeout(INTERVAL, &mut task).await.is_err() {
                 let origins = self.origins.clone();
-                let read = move || origins.certificates.gaps(&origins, SystemTime::now());
-                let gaps = spawn_blocking(read).await;
+                let read = move || origins.certificates.diagnoses(&origins, SystemTime::now());
+                let diagnoses = spawn_blocking(read).await;
                 for (kind, gauge) in &gauges {
                     // A secret that many groups share counts once.
-                    let gaps = gaps.iter().flatten().filter(|gap| gap.kind == *kind);
-                    let reasons: HashSet<_> = gaps.map(|gap| &gap.reason).collect();
+                    let diagnoses = diagnoses
+                        .iter()
+                        .flatten()
+                        .filter(|diagnosis| diagnosis.kind == *kind);
+                    let reasons: HashSet<_> =
+                        diagnoses.map(|diagnosis| &diagnosis.reason).collect();
                     gauge.set(reasons.len() as f64);
                 }
             }

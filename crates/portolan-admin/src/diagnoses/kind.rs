@@ -1,11 +1,11 @@
-//! The kinds of gaps. Causes with the same remedy share a kind. `docs/operate/debugging.md` has the details.
+//! The kinds of diagnoses. Causes with the same remedy share a kind. `docs/operate/debugging.md` has the details.
 
 use portolan_steering::HoldCause;
 use portolan_translator::Cause;
 
 /// In the order in which a change passes from the source to the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum GapKind {
+pub(crate) enum DiagnosisKind {
     Unavailable,
     Invalid,
     Fault,
@@ -33,7 +33,7 @@ pub(crate) enum GapKind {
     Unknown,
 }
 
-impl GapKind {
+impl DiagnosisKind {
     pub(super) fn of_problem(cause: Cause) -> Self {
         match cause {
             Cause::SourceUnavailable | Cause::SourceSilent => Self::Unavailable,
@@ -110,119 +110,119 @@ impl GapKind {
     }
 }
 
-const ADVICE: [(GapKind, &str, &str); 23] = [
+const ADVICE: [(DiagnosisKind, &str, &str); 23] = [
     (
-        GapKind::Unavailable,
+        DiagnosisKind::Unavailable,
         "The source is unavailable",
         "Restore the connection to the source, and check whether it hangs. The control plane keeps retrying.",
     ),
     (
-        GapKind::Invalid,
+        DiagnosisKind::Invalid,
         "The source is invalid",
         "Correct the source. Until then, the nodes keep their configuration.",
     ),
     (
-        GapKind::Fault,
+        DiagnosisKind::Fault,
         "The control plane fails on a change",
         "Revert the last change of the source, and correct the code that failed. If a call never returns, restart the control plane.",
     ),
     (
-        GapKind::GateUnavailable,
+        DiagnosisKind::GateUnavailable,
         "A gate cannot check the change",
         "Remove the cause that the reason names, such as a full disk. The control plane keeps retrying, and the nodes keep their configuration.",
     ),
     (
-        GapKind::Deletion,
+        DiagnosisKind::Deletion,
         "A mass deletion is denied",
         "Restore the resources or endpoints in the source. If the deletion is intended, confirm it.",
     ),
     (
-        GapKind::InvalidPart,
+        DiagnosisKind::InvalidPart,
         "A part of the source is invalid",
         "Correct this part. Until then, it stays as it was, together with the listeners and routes that depend on it, or is missing if it is new.",
     ),
     (
-        GapKind::OmittedPart,
+        DiagnosisKind::OmittedPart,
         "An invalid object is left out",
         "Correct this object in the source.",
     ),
     (
-        GapKind::NoSuchGroup,
+        DiagnosisKind::NoSuchGroup,
         "Nodes are in a group that does not exist",
         "Stop these nodes, or add their group to the source. They keep their configuration and their keys, and get nothing further.",
     ),
     (
-        GapKind::Store,
+        DiagnosisKind::Store,
         "A store fails",
         "If the reason names a step, take it. Otherwise, check the disk and whether another process locks the file. Repair the store before you restart the control plane, which keeps retrying.",
     ),
     (
-        GapKind::StoreDamaged,
+        DiagnosisKind::StoreDamaged,
         "Parts of the store were damaged",
         "Check the disk and your rollbacks, and then delete the file that ends in .damaged.",
     ),
     (
-        GapKind::Restored,
+        DiagnosisKind::Restored,
         "A stored snapshot is served",
         "Make the source available and valid. Until then, running nodes keep their configuration and count as behind, because they get no response. New nodes get the snapshot from before the restart, with its secrets only if these are stored.",
     ),
     (
-        GapKind::Rollback,
+        DiagnosisKind::Rollback,
         "A rollback is in effect",
         "Remove the cause that the reason names. If the rollback lasts until it is released, release it afterwards. Endpoints are not rolled back.",
     ),
     (
-        GapKind::NoEarlierConfig,
+        DiagnosisKind::NoEarlierConfig,
         "New nodes wait during a rollback",
         "Correct the source, and release the fleet if it is rolled back. To send the source to one group now, release this group.",
     ),
     (
-        GapKind::ReplicasDiffer,
+        DiagnosisKind::ReplicasDiffer,
         "Replicas have different models",
         "Check the source of each replica.",
     ),
     (
-        GapKind::MissingSecret,
+        DiagnosisKind::MissingSecret,
         "An older configuration lacks a secret",
         "Add the secret to the source again, or end the rollback.",
     ),
     (
-        GapKind::Quarantine,
+        DiagnosisKind::Quarantine,
         "Resources are quarantined",
         "Correct them in the source, or release the quarantine. During a rollback, end the rollback first.",
     ),
     (
-        GapKind::Settings,
+        DiagnosisKind::Settings,
         "The settings do not fit a group",
         "Put more nodes into a small group, or change the rollout or the quorum. Give each group its own name.",
     ),
     (
-        GapKind::Expired,
+        DiagnosisKind::Expired,
         "A certificate has expired",
         "Renew the certificate. Handshakes with it fail, and a rollback does not restore secrets.",
     ),
     (
-        GapKind::Expiring,
+        DiagnosisKind::Expiring,
         "A certificate is due for renewal",
         "Check why the certificate was not renewed. It is in the last tenth of its life.",
     ),
     (
-        GapKind::MissingExtension,
+        DiagnosisKind::MissingExtension,
         "Nodes lack an extension",
         "Run an Envoy that has the extension, or remove it from the source. These nodes NACK each resource that uses it.",
     ),
     (
-        GapKind::UnreportedLoad,
+        DiagnosisKind::UnreportedLoad,
         "Rollouts cannot see the errors of a cluster",
         "A change that makes these requests fail passes the check of error rates. Watch the proxies' own metrics during a rollout, or add a health check that reads them.",
     ),
     (
-        GapKind::Refused,
+        DiagnosisKind::Refused,
         "Connections are refused",
         "Raise the limit of open files or of connections, or add a replica. The refused proxies get no configuration, and are not listed here.",
     ),
     (
-        GapKind::NoNodes,
+        DiagnosisKind::NoNodes,
         "All nodes have disconnected",
         "Check the proxies and their way to the control plane. Running proxies keep their configuration, but get no new endpoints.",
     ),

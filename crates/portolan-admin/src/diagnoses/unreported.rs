@@ -9,7 +9,7 @@ use portolan_core::well_known::CLUSTER;
 use portolan_core::{Name, ValueId};
 use portolan_server::StatusRegistry;
 
-use super::{Gap, GapKind, Origins};
+use super::{Diagnosis, DiagnosisKind, Origins};
 
 #[derive(Debug, Default)]
 pub(super) struct UnreportedClusters(Mutex<Known>);
@@ -23,7 +23,7 @@ struct Known {
 }
 
 impl UnreportedClusters {
-    pub(super) fn gaps(&self, origins: &Origins, now: SystemTime) -> Vec<Gap> {
+    pub(super) fn diagnoses(&self, origins: &Origins, now: SystemTime) -> Vec<Diagnosis> {
         let Some(store) = &origins.groups else {
             return Vec::new();
         };
@@ -33,7 +33,7 @@ impl UnreportedClusters {
         let snapshots = store.snapshots();
         let mut known = lock(&self.0);
         let mut seen = Known::default();
-        let mut gaps = Vec::new();
+        let mut diagnoses = Vec::new();
         for (group, snapshot) in snapshots {
             let Some(clusters) = snapshot.set(&CLUSTER) else {
                 continue;
@@ -53,11 +53,16 @@ impl UnreportedClusters {
                 reason += &format!(" and {} more", names.len() - 1);
             }
             let since = known.since.get(&group).copied().unwrap_or(now);
-            let gap = Gap::new(GapKind::UnreportedLoad, "unreported_load", &reason, since);
-            gaps.push(gap.in_group(&group));
+            let diagnosis = Diagnosis::new(
+                DiagnosisKind::UnreportedLoad,
+                "unreported_load",
+                &reason,
+                since,
+            );
+            diagnoses.push(diagnosis.in_group(&group));
             seen.since.insert(group, since);
         }
         *known = seen;
-        gaps
+        diagnoses
     }
 }

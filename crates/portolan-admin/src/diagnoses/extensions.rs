@@ -9,13 +9,13 @@ use portolan_core::{Name, ResourceSet, TypeUrl, ValueId};
 use portolan_files::missing_extensions;
 use portolan_server::{ExtensionCohort, ExtensionTypes};
 
-use super::{Gap, GapKind, Origins};
+use super::{Diagnosis, DiagnosisKind, Origins};
 use crate::type_names::type_name;
 
 /// These types have no extension points, and change most often.
 const WITHOUT_EXTENSIONS: [TypeUrl; 4] = [ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET];
 
-/// The number of missing extensions that the gaps of a cohort name for each type. A problem shows no more reasons.
+/// The number of missing extensions that the diagnoses of a cohort name for each type. A problem shows no more reasons.
 const MAX_MISSING: usize = 5;
 
 /// The types of the missing extensions, each with the first resource that needs it.
@@ -23,10 +23,10 @@ type Lacks = Arc<[(String, Name)]>;
 
 /// The result for each set and list of extensions that the last call has seen, so that only a changed set is searched.
 #[derive(Debug, Default)]
-pub(super) struct ExtensionGaps(Mutex<HashMap<(ValueId, u64), Lacks>>);
+pub(super) struct ExtensionDiagnoses(Mutex<HashMap<(ValueId, u64), Lacks>>);
 
-impl ExtensionGaps {
-    pub(super) fn gaps(&self, origins: &Origins) -> Vec<Gap> {
+impl ExtensionDiagnoses {
+    pub(super) fn diagnoses(&self, origins: &Origins) -> Vec<Diagnosis> {
         let cohorts = origins.xds.status().extension_cohorts();
         let Some(store) = origins.groups.as_ref().filter(|_| !cohorts.is_empty()) else {
             return Vec::new();
@@ -34,7 +34,7 @@ impl ExtensionGaps {
         let snapshots: HashMap<_, _> = store.snapshots().into_iter().collect();
         let known = lock(&self.0).clone();
         let mut seen = HashMap::new();
-        let mut gaps = Vec::new();
+        let mut diagnoses = Vec::new();
         for cohort in &cohorts {
             let snapshot = snapshots.get(&*cohort.group);
             let sets = snapshot.iter().flat_map(|snapshot| snapshot.sets());
@@ -44,23 +44,31 @@ impl ExtensionGaps {
                 let lacks = seen
                     .entry(key)
                     .or_insert_with(|| known.get(&key).cloned().unwrap_or_else(search));
-                gaps.extend(lacks.iter().map(|lack| gap(origins, cohort, url, lack)));
+                diagnoses.extend(
+                    lacks
+                        .iter()
+                        .map(|lack| diagnosis(origins, cohort, url, lack)),
+                );
             }
         }
         *lock(&self.0) = seen;
-        if !gaps.is_empty() {
-            // A gap is not older than the configuration that has it.
+        if !diagnoses.is_empty() {
+            // A diagnosis is not older than the configuration that has it.
             let groups = store.groups();
             let times = groups.iter().filter_map(|group| {
                 Some((&*group.name, group.configuration(None)?.1.published()?))
             });
             let times: HashMap<_, _> = times.collect();
-            for gap in &mut gaps {
-                let published = gap.group.as_deref().and_then(|group| times.get(group));
-                gap.since = published.map_or(gap.since, |published| gap.since.max(*published));
+            for diagnosis in &mut diagnoses {
+                let published = diagnosis
+                    .group
+                    .as_deref()
+                    .and_then(|group| times.get(group));
+                diagnosis.since =
+                    published.map_or(diagnosis.since, |published| diagnosis.since.max(*published));
             }
         }
-        gaps
+        diagnoses
     }
 }
 
@@ -75,12 +83,12 @@ fn search(set: &ResourceSet, types: &ExtensionTypes) -> Lacks {
     lacks.into_iter().take(MAX_MISSING).collect()
 }
 
-fn gap(
+fn diagnosis(
     origins: &Origins,
     cohort: &ExtensionCohort,
     url: &TypeUrl,
     (extension, resource): &(String, Name),
-) -> Gap {
+) -> Diagnosis {
     let status = origins.xds.status().node(&cohort.first_node);
     let version = status
         .as_ref()
@@ -96,6 +104,6 @@ fn gap(
     let kind = type_name(url);
     let resource = resource.as_str();
     let reason = format!("{node:?}{version} {lack} {extension}, which {kind} {resource:?} uses");
-    let kind = GapKind::MissingExtension;
-    Gap::new(kind, "missing_extension", &reason, cohort.since).in_group(&cohort.group)
+    let kind = DiagnosisKind::MissingExtension;
+    Diagnosis::new(kind, "missing_extension", &reason, cohort.since).in_group(&cohort.group)
 }

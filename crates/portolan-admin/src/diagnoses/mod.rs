@@ -21,19 +21,19 @@ use portolan_steering::{Hold, Steering, Until};
 use portolan_translator::{Cause, Problem, PublishStatus};
 
 use self::certificates::Certificates;
-use self::extensions::ExtensionGaps;
-pub(crate) use self::kind::GapKind;
+use self::extensions::ExtensionDiagnoses;
+pub(crate) use self::kind::DiagnosisKind;
 pub(crate) use self::lines::{lines, titles};
 use self::unreported::UnreportedClusters;
 use crate::api::Remedy;
 use crate::groups::GroupStore;
 
-/// The number of withheld resources that a gap names.
+/// The number of withheld resources that a diagnosis names.
 const MAX_WITHHELD: usize = 5;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Gap {
-    pub(crate) kind: GapKind,
+pub(crate) struct Diagnosis {
+    pub(crate) kind: DiagnosisKind,
     /// The name in JSON and in metrics.
     pub(crate) cause: &'static str,
     /// `None` for the whole fleet.
@@ -50,8 +50,13 @@ pub(crate) struct Gap {
     withheld: (Vec<String>, usize),
 }
 
-impl Gap {
-    pub(crate) fn new(kind: GapKind, cause: &'static str, reason: &str, since: SystemTime) -> Self {
+impl Diagnosis {
+    pub(crate) fn new(
+        kind: DiagnosisKind,
+        cause: &'static str,
+        reason: &str,
+        since: SystemTime,
+    ) -> Self {
         Self {
             kind,
             cause,
@@ -79,61 +84,63 @@ impl Gap {
     fn of_problem(problem: &Problem) -> Vec<Self> {
         let cause = problem.cause;
         let name = &*problem.name;
-        let kind = GapKind::of_problem(cause);
-        let mut gap = Self::new(kind, cause.name(), &problem.reason, problem.since);
+        let kind = DiagnosisKind::of_problem(cause);
+        let mut diagnosis = Self::new(kind, cause.name(), &problem.reason, problem.since);
         let is_local = matches!(cause, Cause::Repaired | Cause::PartOmitted);
-        gap.frozen = (!is_local).then_some(problem.withheld.is_none());
+        diagnosis.frozen = (!is_local).then_some(problem.withheld.is_none());
         if let Some(names) = &problem.withheld {
             let first = names.first().iter().take(MAX_WITHHELD);
-            gap.withheld = (first.map(ToString::to_string).collect(), names.total());
+            diagnosis.withheld = (first.map(ToString::to_string).collect(), names.total());
         }
-        gap.remedy = problem.deletion.map(|id| Remedy {
+        diagnosis.remedy = problem.deletion.map(|id| Remedy {
             command: "confirm".to_owned(),
             group: Some(name.to_owned()),
             id: Some(id.to_string()),
         });
         if !cause.is_in_source() {
-            return vec![gap.in_group(name)];
+            return vec![diagnosis.in_group(name)];
         }
-        gap.source = Some(name.to_owned());
+        diagnosis.source = Some(name.to_owned());
         match problem.groups.as_deref() {
-            None => vec![gap],
+            None => vec![diagnosis],
             // Each group still gets its other changes.
             Some([]) => vec![Self {
-                kind: GapKind::InvalidPart,
+                kind: DiagnosisKind::InvalidPart,
                 frozen: None,
-                ..gap
+                ..diagnosis
             }],
             Some(groups) => groups
                 .iter()
-                .map(|group| gap.clone().in_group(group))
+                .map(|group| diagnosis.clone().in_group(group))
                 .collect(),
         }
     }
 
     fn of_hold(hold: &Hold, steering: &Steering, is_fleet_rolled_back: bool) -> Self {
-        let kind = GapKind::of_hold(hold.cause);
-        let mut gap = Self::new(kind, hold.cause.name(), &hold.reason, hold.since);
-        let is_of_store = matches!(kind, GapKind::Store | GapKind::StoreDamaged);
-        gap.group = (!is_of_store || !hold.group.is_empty()).then(|| hold.group.clone());
+        let kind = DiagnosisKind::of_hold(hold.cause);
+        let mut diagnosis = Self::new(kind, hold.cause.name(), &hold.reason, hold.since);
+        let is_of_store = matches!(kind, DiagnosisKind::Store | DiagnosisKind::StoreDamaged);
+        diagnosis.group = (!is_of_store || !hold.group.is_empty()).then(|| hold.group.clone());
         let until = || steering.placement(&hold.group)?.until;
         // Each group gets its own command unless one decision holds them all, because another team may have rolled a group back.
         let command = match kind {
             // The correction ends such a rollback. A release would send the bad model again.
-            GapKind::Rollback if until() == Some(Until::ModelChanges) => None,
+            DiagnosisKind::Rollback if until() == Some(Until::ModelChanges) => None,
             // Without a rollback of the fleet, a failed rollout holds the group. A release would repeat it in all its groups.
-            GapKind::NoEarlierConfig if !is_fleet_rolled_back => None,
-            GapKind::Rollback | GapKind::NoEarlierConfig => Some(("release", is_fleet_rolled_back)),
+            DiagnosisKind::NoEarlierConfig if !is_fleet_rolled_back => None,
+            DiagnosisKind::Rollback | DiagnosisKind::NoEarlierConfig => {
+                Some(("release", is_fleet_rolled_back))
+            }
             // During a rollback, the command sends the parts of an earlier configuration, which the source may have reverted.
-            GapKind::Quarantine if until().is_none() => Some(("release-quarantine", false)),
+            DiagnosisKind::Quarantine if until().is_none() => Some(("release-quarantine", false)),
             _ => None,
         };
-        gap.remedy = command.map(|(command, is_for_all)| Remedy {
+        diagnosis.remedy = command.map(|(command, is_for_all)| Remedy {
             command: command.to_owned(),
             group: (!is_for_all).then(|| hold.group.clone()),
             id: None,
         });
-        gap
+        diagnosis
     }
 }
 
@@ -145,7 +152,7 @@ pub(crate) struct Origins {
     pub(crate) publishing: Option<PublishStatus>,
     pub(crate) steering: Option<Steering>,
     certificates: Arc<Certificates>,
-    extensions: Arc<ExtensionGaps>,
+    extensions: Arc<ExtensionDiagnoses>,
     unreported: Arc<UnreportedClusters>,
 }
 
@@ -162,52 +169,62 @@ impl Origins {
         }
     }
 
-    /// The gaps of this replica, ordered by kind, and then oldest first. The time grows with the groups.
-    pub(crate) fn gaps(&self) -> Vec<Gap> {
+    /// The diagnoses of this replica, ordered by kind, and then oldest first. The time grows with the groups.
+    pub(crate) fn diagnoses(&self) -> Vec<Diagnosis> {
         let problems = self.publishing.iter().flat_map(PublishStatus::problems);
-        let mut gaps: Vec<_> = problems
-            .flat_map(|problem| Gap::of_problem(&problem))
+        let mut diagnoses: Vec<_> = problems
+            .flat_map(|problem| Diagnosis::of_problem(&problem))
             .collect();
         // An invalid folder freezes nothing if no group of its name is served.
         let is_unserved = |name: &str| {
             (self.groups.as_ref()).is_some_and(|groups| groups.publications(name).is_none())
         };
-        for gap in gaps.iter_mut().filter(|gap| gap.source.is_some()) {
-            gap.frozen = gap
+        for diagnosis in diagnoses
+            .iter_mut()
+            .filter(|diagnosis| diagnosis.source.is_some())
+        {
+            diagnosis.frozen = diagnosis
                 .frozen
-                .filter(|_| !gap.group.as_deref().is_some_and(is_unserved));
+                .filter(|_| !diagnosis.group.as_deref().is_some_and(is_unserved));
         }
-        freeze_behind_sources(&mut gaps);
+        freeze_behind_sources(&mut diagnoses);
         if let Some(steering) = &self.steering {
             let is_fleet_rolled_back = steering.fleet_status().rollback.is_some();
             let holds = steering.holds().into_iter();
-            gaps.extend(holds.map(|hold| Gap::of_hold(&hold, steering, is_fleet_rolled_back)));
+            diagnoses.extend(
+                holds.map(|hold| Diagnosis::of_hold(&hold, steering, is_fleet_rolled_back)),
+            );
         }
-        gaps.extend(self.certificates.gaps(self, SystemTime::now()));
-        gaps.extend(self.extensions.gaps(self));
-        gaps.extend(self.unreported.gaps(self, SystemTime::now()));
+        diagnoses.extend(self.certificates.diagnoses(self, SystemTime::now()));
+        diagnoses.extend(self.extensions.diagnoses(self));
+        diagnoses.extend(self.unreported.diagnoses(self, SystemTime::now()));
         if let Some(refused) = self.xds.refused_connections() {
             let cause = "connections_refused";
-            gaps.push(Gap::new(
-                GapKind::Refused,
+            diagnoses.push(Diagnosis::new(
+                DiagnosisKind::Refused,
                 cause,
                 &refused.reason,
                 refused.since,
             ));
         }
-        gaps.sort_by_key(|gap| (gap.kind, gap.since));
-        gaps
+        diagnoses.sort_by_key(|diagnosis| (diagnosis.kind, diagnosis.since));
+        diagnoses
     }
 }
 
 /// No endpoints pass a denial while the source of the group is stuck.
-fn freeze_behind_sources(gaps: &mut [Gap]) {
-    let of_sources = gaps.iter().filter(|gap| gap.source.is_some());
-    let stuck = of_sources.filter(|gap| gap.frozen == Some(true));
-    let stuck: BTreeSet<_> = stuck.map(|gap| gap.group.clone()).collect();
-    for gap in gaps.iter_mut().filter(|gap| gap.frozen == Some(false)) {
-        if stuck.contains(&None) || stuck.contains(&gap.group) {
-            (gap.frozen, gap.withheld) = (Some(true), (Vec::new(), 0));
+fn freeze_behind_sources(diagnoses: &mut [Diagnosis]) {
+    let of_sources = diagnoses
+        .iter()
+        .filter(|diagnosis| diagnosis.source.is_some());
+    let stuck = of_sources.filter(|diagnosis| diagnosis.frozen == Some(true));
+    let stuck: BTreeSet<_> = stuck.map(|diagnosis| diagnosis.group.clone()).collect();
+    for diagnosis in diagnoses
+        .iter_mut()
+        .filter(|diagnosis| diagnosis.frozen == Some(false))
+    {
+        if stuck.contains(&None) || stuck.contains(&diagnosis.group) {
+            (diagnosis.frozen, diagnosis.withheld) = (Some(true), (Vec::new(), 0));
         }
     }
 }
