@@ -8,6 +8,7 @@ use crate::config::STEERED;
 /// A client has answered all responses. The lists contain steered types.
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
+    /// The loaded snapshot without the updates and removals that a transition delays. The client has answered this snapshot.
     pub(super) permitted: Snapshot,
     pub(super) nacked: Vec<TypeUrl>,
     /// The NACKed resources. For clusters and listeners, these are all of a NACKed response.

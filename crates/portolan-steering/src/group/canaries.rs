@@ -4,7 +4,8 @@
 //! and subscribes to `r1`, `b` has not answered, and `c` is no canary and subscribes to `r2`. The [`Judge`] adds the reports of the
 //! other replicas, and returns the next change. Here it waits for `b`, and then drafts `c` if no canary has tested `r2`.
 //!
-//! A group that shares its rollout has no judge. The pass of the fleet adds its streams to the tally of the cohort.
+//! A group that shares its rollout has no judge. The pass of the fleet adds its streams to the tally of the cohort, which
+//! `coordinator/cohorts.rs` passes to another `Judge`. A new condition for a step must work with both tallies.
 
 use std::sync::Arc;
 use std::time::Duration;

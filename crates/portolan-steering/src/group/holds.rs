@@ -50,6 +50,7 @@ impl Group {
         holds.add_notice(HoldCause::NameClash, &notices.name_clash);
         holds.add_phase(state, model.since);
         for suspect in &state.decisions().quarantine.0 {
+            // A suspect is no hold while it lacks a quorum, or if only other replicas still need it.
             if !self.quarantine.protected_clients(state, suspect).is_empty() {
                 let since = suspect.since.or_else(|| state.decisions().since());
                 let reason = describe_quarantine(state, suspect);

@@ -19,9 +19,29 @@
 //! Steps 1, 4 and 6 are *decisions*. The group obeys most of its decisions at once, and the driver exchanges them with the other replicas
 //! through the store.
 //!
+//! # Terms
+//!
+//! `docs/internals/terms.md` defines *ledger*, *hold*, *cohort*, *probe*, *piece* and *turn*. This module also uses these words:
+//!
+//! | word | meaning |
+//! |---|---|
+//! | steered type | a resource type that belongs to the configuration. Endpoints, secrets and runtime layers do not |
+//! | model | the newest snapshot from the publisher, or from the disk after a restart |
+//! | served configuration | the configuration of all nodes except canaries |
+//! | base | the configuration of the nodes that do not get the model. `ConfigId::UNKNOWN` if this replica never had one |
+//! | denied configuration | a configuration that was rolled back. A denial by a gate is unrelated |
+//! | history, timeline | the configurations of the last models; the periods in which each configuration was the served one |
+//! | record of a group | its entry in the decision store. A *local* ledger has none. `TurnEnd::record` is unrelated |
+//! | fleet, order | the decisions that concern many groups; an operator's rollback of all groups |
+//! | pass | one run of the driver over a group, or of the coordinator over all groups |
+//! | labelled, drafted canary | a node that a step selects by its attributes; a node that the judge adds to a step |
+//! | finding, suspect | a version of a piece that nodes NACK; a finding with its votes |
+//! | unit | the pieces that the quarantine must withhold together, such as virtual hosts that exchange domains |
+//!
 //! # Files
 //!
-//! [`Group`] only routes events. The rules are in the types that it owns, which work on one [`GroupState`](state::GroupState).
+//! [`Group`] receives the events. Most rules are in the types that it owns and in free functions, which all work on one
+//! [`GroupState`](state::GroupState).
 //!
 //! | subject | files |
 //! |---|---|

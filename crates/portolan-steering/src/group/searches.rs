@@ -150,7 +150,7 @@ fn fallback(
     if state.settings.types.id(&config) != nacked.origin {
         return None;
     }
-    // As replacements, these pieces would bring some of a failed change to all nodes.
+    // The client may still have pieces of a rolled-back configuration. As replacements, those pieces would reach all nodes.
     if stream.has_rolled_back_pieces {
         return None;
     }

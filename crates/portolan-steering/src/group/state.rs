@@ -45,7 +45,7 @@ pub(crate) struct GroupState {
 /// The origin of the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// The disk, unless there is no model.
+    /// The disk. Also the value of a group without a model.
     Disk,
     /// The disk. The model source has a model, and its translation decides whether the group still exists.
     DiskUntilTranslated,
@@ -62,7 +62,8 @@ impl GroupState {
         archive.types = settings.types.clone();
         let clock_steps = match archive.model() {
             Some(_) => settings.clock.step_count(),
-            // A new group has no time to move, but it must know a step back whose correction is still to come.
+            // A new group replays all earlier steps of the clock. It has no times to correct yet, but its archive must note the last
+            // step back, because a later step forward can undo that step.
             None => 0,
         };
         let ledger = &archive.ledger;

@@ -1,4 +1,5 @@
-//! The nodes that have disconnected lately. A proxy without a stream keeps serving, so a rotation of roots must know what it lacks.
+//! The nodes that have disconnected lately. A proxy without a stream keeps serving, so the status of a part counts the
+//! disconnected nodes that lack its results. A rotation of root certificates needs that count.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use tokio::time::Instant;
 
 use super::reply::StreamState;
 
-/// After this time, a node was probably stopped. The fleet page lists it as long.
+/// After this time, a node was probably stopped. The fleet page lists a disconnected node for the same time.
 const MEMORY: Duration = Duration::from_secs(600);
 /// Clients choose their ids, so their number has a limit.
 const MAX_NODES: usize = 10_000;

@@ -8,6 +8,10 @@
 //! | Has each node applied this publication? | [`Publisher::wait`](crate::Publisher::wait) | settlements |
 //! | How many nodes have ACKed the result of this part? | [`Publisher::part_status`](crate::Publisher::part_status) | also records |
 //!
+//! A *part* is one function of a tracked translator. Its *result* has the resources that it adds, and a *value* that other parts put
+//! into their resources. A *member* or *named piece* is a virtual host or filter chain that a part has named. A client *rejects* a
+//! resource for as long as its NACK of that resource applies.
+//!
 //! # Example
 //!
 //! The only stream of node `a` has settled on publication 4. Publication 5 changes the cluster of the part `shop` and that of
@@ -80,9 +84,9 @@ use crate::tracked::PartStatus;
 /// [`Publisher::wait`](crate::Publisher::wait) can wait until nodes have ACKed a model. It is a
 /// [delivery sink](DeliverySink) of the cache.
 ///
-/// For each open stream the tracker keeps the node id, the last settled publication and the client's newest NACKs. It
-/// deletes them ten minutes after the node has disconnected, and keeps at most 10,000 such nodes. A wait keeps the ids of
-/// its nodes. Locks are held only for map operations.
+/// For each open stream the tracker keeps the node id, the last settled publication and the client's newest NACKs. A
+/// disconnected node counts for ten more minutes, and the tracker keeps at most 10,000 such nodes. A wait keeps the ids of
+/// its nodes. No lock is held across an `await`. The status of a part locks each group while it visits the group's streams.
 ///
 /// ```
 /// use std::time::Duration;

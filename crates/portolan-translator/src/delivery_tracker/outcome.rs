@@ -26,7 +26,7 @@ pub enum NodeOutcome {
     Superseded {
         /// The newer publication.
         by: Generation,
-        /// The NACKs of the newer publication.
+        /// The NACKs of the newer publication, as far as they are known: after a reconnect a client need not repeat them.
         rejections: Vec<Rejection>,
     },
     /// At the deadline the node had not received or not answered all resources.

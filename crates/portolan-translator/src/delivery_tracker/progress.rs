@@ -57,7 +57,7 @@ impl Progress {
         Some(extended.generation())
     }
 
-    /// Stores the cache's last answer at the end of the stream, and frees the reference to the cache.
+    /// Extends the last settlement by the publications that did not affect the closed stream, and frees the reference to the cache.
     pub(super) fn close(&mut self) {
         if let Some(last) = self.last
             && let Some(unaffected_through) = self.unaffected_through()

@@ -60,6 +60,6 @@ pub(crate) struct Culprit {
 /// The role of a subject in a NACK that keeps it from a client.
 pub(super) enum Concern<'a> {
     Caused(&'a Rejection),
-    /// Another result can be the cause. The message is `None` if it is unknown.
+    /// Another result can be the cause. The message is `None` if it is unknown, or if it may concern another tenant's member.
     Suspected(Option<&'a Rejection>),
 }
