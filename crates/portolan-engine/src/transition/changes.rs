@@ -23,7 +23,8 @@ pub(super) struct TypeChange<'a> {
     pub(super) resource_type: ResourceType,
     /// `None` if the client has not requested the type yet.
     pub(super) client: Option<&'a dyn ClientState>,
-    /// A pending entry is a resource that a reconnected client has in a version which the server does not know.
+    /// A pending entry is a resource that a reconnected client has in a version which the server does not know, or one that was
+    /// still being looked up.
     pub(super) from: ResourceSet,
     pub(super) to: &'a ResourceSet,
     pub(super) diff: Arc<Diff>,

@@ -6,8 +6,9 @@
 //!
 //! | fact | conclusion |
 //! |---|---|
-//! | A new process requests listeners or routes first. | elsewhere, because Envoy initialises its clusters before |
-//! | The previous stream knew the answer. | the same |
+//! | A new process requests listeners or routes first. | elsewhere, because Envoy initialises its clusters first |
+//! | The client requested clusters on its previous stream. | on this stream |
+//! | The previous stream concluded that the clusters come from elsewhere. | elsewhere |
 //! | The node has a CDS stream to this server. | elsewhere |
 //! | No request for clusters follows within the time limit of a wait. | elsewhere |
 

@@ -4,7 +4,12 @@
 //! publications is cached in their values and shared by all streams: their differences, the new references, and
 //! intermediate sets such as the union of their clusters.
 //!
-//! A *referrer* is a resource of a type that may refer to clusters, such as a listener or a route configuration.
+//! A *referrer* is a resource of a type that may refer to clusters, such as a listener or a route configuration. A *backend* is
+//! a cluster or a load assignment. A *turn* is one pass of the session over the types of its stream. An *override* ends all delays,
+//! after an urgent publication or a call of `end_delays`.
+//!
+//! A *pending* entry is a name without content. In a publication, it is a resource that is being looked up. In the client's previous
+//! set, it can also be a resource whose version the server does not know (`resumed_resources`).
 //!
 //! Three rules keep a transition from doing worse than sending everything in order:
 //!

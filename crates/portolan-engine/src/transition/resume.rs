@@ -47,7 +47,7 @@ pub(super) struct Resumed<'a> {
 /// The progress of a reconnect.
 #[derive(Debug, Default)]
 pub(super) struct Resume {
-    /// They are final when the client has requested clusters, and are then removed.
+    /// The claim of each requested type. After the request for clusters, the next plan that is not paused reads and removes them.
     claims: Vec<(TypeUrl, Claim)>,
     /// Whether a claim was added since the last plan.
     has_new_claim: bool,

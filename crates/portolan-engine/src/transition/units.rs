@@ -200,7 +200,8 @@ fn changes_unknown_version_above_routes(cx: &Context<'_>, changes: &[TypeChange<
         None => u16::MAX,
     };
     for change in changes {
-        // Route configurations and virtual hosts refer to no resource that another listener could use.
+        // Route configurations and virtual hosts usually refer to no referrer that another listener could use. This check ignores
+        // the exception: an extension configuration of a per-route composite filter.
         let is_above_routes = change.resource_type.rank() < route_rank;
         if is_above_routes && change.diff.names().any(|name| change.from.is_pending(name)) {
             return true;

@@ -18,7 +18,7 @@ use crate::schema::{
 };
 use crate::wire;
 
-/// With more combinations of a prefix and a suffix wildcard than this, a resource is not divided.
+/// With more combinations of a prefix and a suffix wildcard than this, a resource whose claims change waits as a whole.
 const MAX_PAIRS: usize = 10_000;
 
 /// The `detail` of the default filter chain. It is no valid encoding.
@@ -199,6 +199,7 @@ impl Claims {
         wire::put_bytes(TRANSPORT_PROTOCOL.1, b"tls", &mut tls);
         let takes_all =
             bucket.contains_key(&b""[..]) || (bucket.contains_key(&tls) && name != Some(&b"*"[..]));
+        // The other matchers can reject the connection, and Envoy then selects the default chain.
         if !takes_all && let Some(owners) = self.owners(&default_claim()) {
             bucket.insert(DEFAULT_DETAIL.to_vec(), owners.clone());
         }

@@ -28,6 +28,11 @@
 //! in its old version, or *left out* if it has none. A piece *holds* another one if that must wait with it. A piece is *above*
 //! another one if a request passes it first. A *placeholder* is a member that rejects the requests for a left-out member.
 //!
+//! A *claim* is a domain of a virtual host, or a match of a filter chain. A placeholder *closes* the claims that it takes over.
+//! *Partners* are listeners that exchange connections. A *caller* is a piece whose requests reach an internal listener through a
+//! cluster. The *reader* is the `References` that finds the references in a resource. A *plain server* sends each publication
+//! unchanged, and withholds nothing after a NACK.
+//!
 //! # Shared files
 //!
 //! | file | job |
@@ -39,6 +44,17 @@
 //! | `exchanges.rs` | finds the members that take requests from each other |
 //! | `sockets.rs` | finds the listeners that take connections from each other |
 //! | `unstored.rs` | reads references without storing them |
+//!
+//! # Adding a kind of member
+//!
+//! `divided.rs` selects and names the members, and `piece.rs` prints them. The other files make three assumptions:
+//!
+//! - Each member of a listener is a filter chain (`claims_of`, `write_chain`).
+//! - Members are alternatives that a request selects by their claims, after it has passed the rest (`above`, `conflicts`). A
+//!   listener filter runs before the chains instead, so it belongs to the rest.
+//! - The order of members has no meaning, because `join` sorts them by name.
+//!
+//! `Piece::members` ignores the rules, and `portolan-steering` and `portolan-translator` call it too.
 
 mod alike;
 mod claims;
@@ -111,10 +127,12 @@ impl<'a> Pieces<'a> {
         }
     }
 
-    /// For a change of which a client has NACKed one type and applied the others, so that the measure is a plain server.
+    /// For a change of which a client has NACKed one type and applied the others. A mixture is allowed if a plain server causes
+    /// it too.
     ///
     /// A virtual host then holds no listener, and no names are closed, because a withheld piece can be a valid one. Listeners
-    /// are not divided, and the walk ends at clusters. Stored fingerprints depend on the [members](Self::members) of these rules.
+    /// are not divided, and the walk ends at clusters. The quarantine of `portolan-steering` stores fingerprints that depend on the
+    /// [members](Self::members) of these rules.
     #[must_use]
     pub fn after_nack(
         old: &'a Snapshot,

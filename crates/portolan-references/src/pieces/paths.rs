@@ -110,7 +110,9 @@ impl<'a> Pieces<'a> {
         found
     }
 
-    /// The extension configurations of a stop in the new version. The walk skips routes, which are large and have none.
+    /// The extension configurations of a stop in the new version. The walk skips the routes below it, which are large.
+    ///
+    /// A per-route composite filter can refer to an extension configuration too. The result has it only for a stop in those routes.
     pub(super) fn filters_of(&self, stop: &Stop) -> impl Iterator<Item = Piece> + use<> {
         let (mut references, mut found) = (self.references_of(NEW, stop), BTreeSet::new());
         references.retain(|to| ![ROUTE, SCOPED_ROUTE, VIRTUAL_HOST].contains(to.target()));

@@ -50,7 +50,10 @@ impl Pieces<'_> {
         members
     }
 
-    /// Like [`Self::waiting_with`], with the unchanged pieces whose next change would wait. They hold no others.
+    /// Like [`Self::waiting_with`], with the unchanged pieces whose next change would wait. They hold no others, unless they are
+    /// pinned: the new version takes requests from them, and the mixture does not.
+    ///
+    /// The result can have any kind of piece. `Piece::members` lists the virtual hosts or filter chains of a resource.
     pub fn members(&self, seeds: impl IntoIterator<Item = Piece>) -> BTreeMap<Piece, Piece> {
         let mut search = Search::default();
         for seed in seeds {

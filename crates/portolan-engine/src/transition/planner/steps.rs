@@ -317,6 +317,8 @@ impl Planner {
         };
         let keeps_referrer = self.removals.plan(cx, changes, &inputs, plan);
         let has_requested_clusters = changes.clusters.client.is_some();
+        // Kept endpoints prolong the warming, and so postpone the request for clusters. A unit that was sent early may need new
+        // clusters now, so the endpoints do not stay after the planner stepped aside.
         if !has_requested_clusters && !self.updates.is_empty() && !self.has_stepped_aside() {
             keep_endpoints(cx, plan);
         }
