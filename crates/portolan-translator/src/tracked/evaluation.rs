@@ -31,7 +31,8 @@ pub(super) struct Evaluation {
     pub(super) revision: u64,
     /// The function of the group.
     root: InstanceId,
-    /// The runs of this job. A part keeps no run alive, and it refers only to that of the newest model.
+    /// The runs that this job has made. `Instance::latest` cannot replace this map: it is a weak reference, and a job for a newer model
+    /// can overwrite it.
     made: RefCell<Map<InstanceId, Arc<Run>>>,
     stack: RefCell<Vec<Frame>>,
 }

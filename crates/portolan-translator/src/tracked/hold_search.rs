@@ -354,6 +354,7 @@ impl HoldSearch<'_> {
             }
         }
         for ((url, name), adder) in self.parts.adders(&missing) {
+            // If another group has already published a snapshot without any version of this resource, this group can too.
             let other_groups_lack_it = matches!(adder.run.published_instead.get(), Some(None));
             if !other_groups_lack_it {
                 return holds.pieces.get(&Piece::whole(&url, name)).cloned();

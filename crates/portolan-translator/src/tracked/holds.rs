@@ -34,7 +34,8 @@ pub(super) struct Holds {
     pub(super) failures: BTreeSet<PartError>,
     /// The error of a listener without which the group must not publish its first snapshot.
     pub(super) missing_listener: Option<PartError>,
-    /// Whether the snapshot has a published listener or route that the group could not build again.
+    /// Whether the snapshot has a published listener or route that the group could not build again. Such a group must remain even
+    /// without nodes. A *unit* is a set of changes that a request can pass together.
     pub(super) keeps_unit: bool,
 }
 

@@ -133,7 +133,7 @@ impl Members {
         found
     }
 
-    /// The members that have read a key which has changed since the last update, each behind its order.
+    /// The members that have read a key which has changed since the last update, as entries for the queue of an update.
     fn outdated(&self, evaluation: &Evaluation) -> BTreeSet<(u64, InstanceId)> {
         let graph = &evaluation.graph;
         let candidates = match graph.outdated_since(self.revision, self.all.len()) {
@@ -201,7 +201,7 @@ impl Member {
         readers.map(|(user, _)| *user)
     }
 
-    /// The members that this one includes or whose values it reads.
+    /// The members that this one includes or whose values it reads, in its present run or in its kept run.
     pub(super) fn used(&self) -> Vec<InstanceId> {
         self.visits().iter().map(|visit| visit.part.id()).collect()
     }
@@ -264,7 +264,10 @@ pub(super) struct Reach {
     pub(super) consumers: Types,
     /// Whether a function reads its value.
     is_read: bool,
-    /// Whether the kept run of a failed part includes it, directly or not.
+    /// Whether the kept run of a failed part includes it, directly or not. Only `detach` clears the flag, after a lost use.
+    ///
+    /// Known bug: in a cycle, the flag returns to the member that passed it on. That member then has a kept run and loses no use,
+    /// so the flag can outlast the failure.
     is_below_failure: bool,
 }
 

@@ -27,7 +27,13 @@
 // - A *run* is the immutable result of one call of a part's function. It is valid for a range of revisions, so jobs for different
 //   models work at the same time, and no lock is held while a function runs.
 // - A *member* is a part in one group. (In `Piece::member`, the word means a virtual host or a filter chain.)
+// - A *use* is a call that includes a part or reads its value. The *users* of a member are the members with such a call. Elsewhere,
+//   "the user" is the author of the translator.
+// - A *job* translates and publishes one model for one group. Each *round* of a job builds a snapshot, and runs the checks on it.
+// - A *deciding* resource, such as a listener or a route configuration, handles a request before the request reaches a cluster.
 // - A *piece* is a resource, a virtual host or a filter chain. A *held* piece keeps its published version, or is left out.
+// - A *seed* is a piece that is held for a cause of its own, or as a sibling. Other changed pieces *wait* with it: they are held too.
+// - A *borrowed* resource is the last good version from a failed or denied part, in a group that has published no version of it.
 // - An *adder* is a part that adds a resource. An *owner* is a part that names a virtual host or a filter chain.
 // - A *fallback* is the hidden part behind a call of `include_last_good`.
 //

@@ -93,7 +93,7 @@ impl PartState {
 pub(super) enum Stage {
     /// The group depends on the outcome, but does not have the resources.
     Unused,
-    /// The job of the group is running.
+    /// The job of the group is running. A part that waits for another part is `Held` instead.
     Waiting,
     /// The first publication with the result.
     Published(Generation),
