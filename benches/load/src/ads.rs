@@ -95,6 +95,11 @@ impl AdsStreams {
         }
     }
 
+    /// Returns the bytes that the server has sent since the previous call, including HTTP/2 and TLS.
+    pub(crate) fn take_received(&mut self) -> usize {
+        std::mem::take(&mut self.socket.received)
+    }
+
     /// Writes as much as possible, and returns the events to wait for.
     fn write(&mut self) -> io::Result<Interest> {
         loop {

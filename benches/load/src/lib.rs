@@ -23,7 +23,7 @@ pub use proxy::{Proxy, ProxyStream};
 pub use resources::{assignment, cluster};
 pub use response::Response;
 pub use server::Server;
-pub use sidecars::{MeshChange, Sidecars};
+pub use sidecars::{MeshChange, Received, Sidecars};
 pub use sparse::Sparse;
 pub use tls::Certificates;
 

@@ -151,10 +151,20 @@ impl Server {
     /// # Errors
     /// The server has ended.
     pub fn peak_memory(&self) -> Result<u64, Error> {
+        self.mebibytes("VmHWM:")
+    }
+
+    /// The resident memory, in MiB.
+    ///
+    /// # Errors
+    /// The server has ended.
+    pub fn memory(&self) -> Result<u64, Error> {
+        self.mebibytes("VmRSS:")
+    }
+
+    fn mebibytes(&self, key: &str) -> Result<u64, Error> {
         let status = self.read("status")?;
-        let mut words = status
-            .split_whitespace()
-            .skip_while(|word| *word != "VmHWM:");
+        let mut words = status.split_whitespace().skip_while(|word| *word != key);
         Ok(words.nth(1).ok_or("the server has ended")?.parse::<u64>()? / 1024)
     }
 

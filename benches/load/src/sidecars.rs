@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use portolan::core::TypeUrl;
@@ -24,23 +24,37 @@ use tokio::time::sleep;
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::ads::AdsStreams;
-use crate::mesh::{self, COMMON, EDITED};
+use crate::mesh::{self, ADDED, COMMON, EDITED};
 use crate::{Certificates, Error, Response, resource_name};
 
 /// In the order of Envoy's first requests.
 static TYPES: [TypeUrl; 4] = [CLUSTER, ENDPOINT, LISTENER, ROUTE];
+/// The index of [`ENDPOINT`] in [`TYPES`].
+const ENDPOINTS: usize = 1;
 
 /// A revision of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum MeshChange {
-    /// The number of a service, and the revision of its endpoints. Only [`COMMON`] and [`EDITED`] are counted.
+    /// The number of a service, and the revision of its endpoints. Only [`COMMON`], [`EDITED`] and [`ADDED`] are counted.
     Endpoints(usize, usize),
     /// The revision of the routes.
     Routes(usize),
+    /// The virtual host of [`ADDED`].
+    AddedHost,
 }
 
-/// Sidecars in the groups `g0`, `g1` and so on, until they are dropped. A sidecar that loses its stream reconnects with its
+/// The responses to all sidecars so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Received {
+    /// Includes HTTP/2 and TLS.
+    pub bytes: usize,
+    /// The time of the latest ACK.
+    pub last_ack: Instant,
+}
+
+/// Sidecars, until they are dropped. The group of sidecar 0 is `g0`. A sidecar that loses its stream reconnects with its
 /// versions within 500 ms, the first interval of Envoy's backoff.
 #[derive(Debug)]
 pub struct Sidecars {
@@ -52,17 +66,19 @@ pub struct Sidecars {
 struct Shared {
     server: SocketAddr,
     variant: Variant,
+    received: watch::Sender<Received>,
     tls: Option<Arc<ClientConfig>>,
     /// The number of sidecars that have ACKed each change.
     acks: watch::Sender<BTreeMap<MeshChange, usize>>,
 }
 
 impl Sidecars {
-    /// Starts the sidecars with these numbers, which connect at once.
+    /// Starts the sidecars with these numbers, which connect at once. Each `group_size` of them share a group.
     #[must_use]
     pub fn start(
         server: SocketAddr,
         numbers: std::ops::Range<usize>,
+        group_size: usize,
         variant: Variant,
         tls: Option<&Certificates>,
     ) -> Self {
@@ -71,9 +87,15 @@ impl Sidecars {
             variant,
             tls: tls.map(|certificates| Arc::clone(&certificates.client)),
             acks: watch::Sender::default(),
+            received: watch::Sender::new(Received {
+                bytes: 0,
+                last_ack: Instant::now(),
+            }),
         });
         let sidecar = |number| Sidecar {
             number,
+            group: number - number % group_size,
+            has_added: false,
             shared: Arc::clone(&shared),
             resources: Default::default(),
             changes: Vec::new(),
@@ -82,6 +104,12 @@ impl Sidecars {
             _clients: numbers.map(sidecar).map(Sidecar::run).collect(),
             shared,
         }
+    }
+
+    /// The responses so far.
+    #[must_use]
+    pub fn received(&self) -> Received {
+        *self.shared.received.borrow()
     }
 
     /// Waits until this number of sidecars have written their ACK of a change.
@@ -94,6 +122,9 @@ impl Sidecars {
 
 struct Sidecar {
     number: usize,
+    group: usize,
+    /// Whether the sidecar has the cluster of [`ADDED`].
+    has_added: bool,
     shared: Arc<Shared>,
     /// For each of the [`TYPES`].
     resources: [Versions; 4],
@@ -105,8 +136,17 @@ struct Sidecar {
 struct Versions {
     /// `None` before the first response.
     of_type: Option<String>,
+    /// The nonce of the latest response on the current stream.
+    nonce: String,
     /// Only in delta.
     by_name: HashMap<String, String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Request {
+    First,
+    Ack,
+    SubscribeToAdded,
 }
 
 impl Sidecar {
@@ -123,20 +163,33 @@ impl Sidecar {
         let tls = shared.tls.as_ref();
         let mut ads = AdsStreams::open(from, shared.server, shared.variant, 1, tls).await?;
         ads.readers[0].keeps_bodies = true;
+        self.resources.iter_mut().for_each(|it| it.nonce.clear());
         let mut requested = 0;
         loop {
             // A new Envoy requests a type when it has the previous one.
             let received = self.resources.iter().take_while(|it| it.of_type.is_some());
             let due = TYPES.len().min(received.count() + 1);
             while requested < due {
-                ads.send(0, &self.request(requested, None), &Bytes::new())?;
+                ads.send(0, &self.request(requested, Request::First), &Bytes::new())?;
                 requested += 1;
             }
             let mut response = ads.next().await?;
             let at = TYPES.iter().position(|it| it.as_str() == response.type_url);
             let at = at.ok_or("unknown type")?;
+            let had_added = self.has_added;
             let changes = self.apply(at, &mut response)?;
-            ads.send(0, &self.request(at, Some(response.nonce)), &Bytes::new())?;
+            if self.has_added && !had_added {
+                ads.send(
+                    0,
+                    &self.request(ENDPOINTS, Request::SubscribeToAdded),
+                    &Bytes::new(),
+                )?;
+            }
+            ads.send(0, &self.request(at, Request::Ack), &Bytes::new())?;
+            shared.received.send_modify(|received| {
+                received.bytes += ads.take_received();
+                received.last_ack = Instant::now();
+            });
             for change in changes {
                 if !self.changes.contains(&change) {
                     self.changes.push(change);
@@ -150,7 +203,9 @@ impl Sidecar {
     fn apply(&mut self, at: usize, response: &mut Response) -> Result<Vec<MeshChange>, Error> {
         let (versions, mut changes) = (&mut self.resources[at], Vec::new());
         versions.of_type = Some(response.version.clone());
-        let counted = [COMMON, EDITED].map(|service| (service, resource_name(service)));
+        versions.nonce.clone_from(&response.nonce);
+        let added = resource_name(ADDED);
+        let counted = [COMMON, EDITED, ADDED].map(|service| (service, resource_name(service)));
         for body in response.bodies.drain(..).map(Bytes::from) {
             let any = match self.shared.variant {
                 Variant::Sotw => Any::decode(body)?,
@@ -161,7 +216,13 @@ impl Sidecar {
                 }
             };
             if TYPES[at] == ROUTE {
-                changes.push(MeshChange::Routes(revision_of_routes(any.value)?));
+                let hosts = Named::decode(any.value)?.entries;
+                let last = hosts.last().ok_or("no virtual host")?;
+                let host = VirtualHost::decode(last.clone())?;
+                changes.extend((host.name == added).then_some(MeshChange::AddedHost));
+                changes.push(MeshChange::Routes(revision_of_routes(host)?));
+            } else if TYPES[at] == CLUSTER {
+                self.has_added |= OnlyName::decode(any.value)?.name == added;
             } else if TYPES[at] == ENDPOINT {
                 let name = Named::decode(any.value.clone())?.name;
                 if let Some((service, _)) = counted.iter().find(|(_, it)| *it.as_bytes() == name) {
@@ -175,20 +236,22 @@ impl Sidecar {
         Ok(changes)
     }
 
-    /// The first request of a type, or the ACK of a nonce.
-    fn request(&self, at: usize, nonce: Option<String>) -> Vec<u8> {
-        let (url, versions, is_first) = (&TYPES[at], &self.resources[at], nonce.is_none());
-        let (type_url, response_nonce) = (url.to_string(), nonce.unwrap_or_default());
+    fn request(&self, at: usize, kind: Request) -> Vec<u8> {
+        let (url, versions, is_first) = (&TYPES[at], &self.resources[at], kind == Request::First);
+        let (type_url, mut response_nonce) = (url.to_string(), versions.nonce.clone());
         let node = (is_first && at == 0).then(|| Node {
             id: format!("sidecar-{}", self.number),
-            cluster: format!("g{}", self.number),
+            cluster: format!("g{}", self.group),
             user_agent_name: "envoy".to_owned(),
             ..Node::default()
         });
         let is_sotw = self.shared.variant == Variant::Sotw;
         let names = match is_first || is_sotw {
-            true if *url == ENDPOINT => mesh::services_of(self.number).map(resource_name).collect(),
+            true if *url == ENDPOINT => mesh::services_of(self.group, self.has_added)
+                .map(resource_name)
+                .collect(),
             true if *url == ROUTE => vec![mesh::ROUTES.to_owned()],
+            false if kind == Request::SubscribeToAdded => vec![resource_name(ADDED)],
             _ => Vec::new(),
         };
         if is_sotw {
@@ -201,6 +264,9 @@ impl Sidecar {
                 ..DiscoveryRequest::default()
             };
             return request.encode_to_vec();
+        }
+        if kind != Request::Ack {
+            response_nonce.clear();
         }
         let mut request = DeltaDiscoveryRequest {
             node,
@@ -216,9 +282,7 @@ impl Sidecar {
     }
 }
 
-fn revision_of_routes(body: Bytes) -> Result<usize, Error> {
-    let first = Named::decode(body)?.entries.into_iter().next();
-    let mut host = VirtualHost::decode(first.ok_or("no virtual host")?)?;
+fn revision_of_routes(mut host: VirtualHost) -> Result<usize, Error> {
     match host.routes.pop().and_then(|route| route.action) {
         Some(Action::Route(action)) => {
             Ok(action.timeout.unwrap_or_default().seconds as usize - mesh::TIMEOUT)
@@ -255,6 +319,12 @@ struct DeltaResource {
 struct Any {
     #[prost(bytes = "bytes", tag = "2")]
     value: Bytes,
+}
+
+#[derive(Message)]
+struct OnlyName {
+    #[prost(bytes = "bytes", tag = "1")]
+    name: Bytes,
 }
 
 /// A route configuration with its virtual hosts, or an assignment with its zones.

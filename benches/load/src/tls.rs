@@ -81,6 +81,8 @@ impl Certificates {
 pub(crate) struct Socket {
     pub(crate) tcp: TcpStream,
     tls: Option<Box<ClientConnection>>,
+    /// The bytes that were read, including those of TLS, since the owner reset this number.
+    pub(crate) received: usize,
 }
 
 impl Socket {
@@ -91,7 +93,11 @@ impl Socket {
             tls.map(Box::new).map_err(io::Error::other)
         };
         let tls = config.map(connect).transpose()?;
-        Ok(Self { tcp, tls })
+        Ok(Self {
+            tcp,
+            tls,
+            received: 0,
+        })
     }
 
     /// Reads once from the connection, and passes the plain bytes to `receive`.
@@ -104,6 +110,7 @@ impl Socket {
             0 => return Err(ErrorKind::UnexpectedEof.into()),
             len => &buffer[..len],
         };
+        self.received += input.len();
         let Some(tls) = &mut self.tls else {
             return receive(input);
         };

@@ -19,6 +19,11 @@ fn delta_sidecars_ack_each_change_of_a_server_with_all_features() {
 }
 
 #[test]
+fn delta_sidecars_ack_each_change_of_a_cache_without_a_translator() {
+    assert_eq!(rows(&["--only=cache", "--skip-versions"]), 1);
+}
+
+#[test]
 fn sotw_sidecars_ack_each_change_of_a_bare_server() {
     assert_eq!(rows(&["--only=bare", "--sotw"]), 1);
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use portolan_harness::{Envoy, ensure, eventually};
-use portolan_load::{Error, mesh};
+use portolan_load::{Error, mesh, resource_name};
 
 /// Starts sidecar 0. `tls` is the directory of its certificates.
 pub(crate) async fn start(
@@ -51,12 +51,23 @@ static_resources:
     Envoy::start_yaml(program, &yaml).await
 }
 
-/// Waits until the Envoy uses these revisions of the edited endpoints and of its routes.
-pub(crate) async fn confirm(envoy: &Envoy, endpoints: usize, routes: usize) -> Result<(), Error> {
-    let expected = [
+/// Waits until the Envoy uses these revisions of the edited endpoints and of its routes, and has the endpoints of the last
+/// of `services`, if that service was added.
+pub(crate) async fn confirm(
+    envoy: &Envoy,
+    endpoints: usize,
+    routes: usize,
+    services: usize,
+) -> Result<(), Error> {
+    let mut expected = vec![
         format!(r#""port_value":{}"#, mesh::PORT + endpoints),
         format!(r#""timeout":"{}s""#, mesh::TIMEOUT + routes),
     ];
+    if services > mesh::ADDED {
+        let name = resource_name(mesh::ADDED);
+        expected.push(format!(r#""cluster_name":"{name}""#));
+        expected.push(format!(r#""domains":["{name}"]"#));
+    }
     // Envoy waits for up to 30 s between its attempts to reconnect.
     let limit = Duration::from_secs(90);
     let has_both = || async {

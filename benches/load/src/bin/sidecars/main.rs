@@ -5,9 +5,10 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `load G E R` | creates the mesh for G groups, with revision E of the common and the edited service, and revision R of the routes |
+//! | `load N G S E R` | creates the mesh for N sidecars in groups of G, with S services, revision E of the common and the edited service, and revision R of the routes |
 //! | `endpoints E` | changes the endpoints of the edited service |
-//! | `routes R` | changes the routes of all groups |
+//! | `routes R` | changes the routes of all groups; with a further word `urgent`, without debounce and rollout |
+//! | `add` | adds a service to all groups |
 //! | `http` | answers with the address of the fleet page and the metrics; only Portolan |
 
 mod envoy;
@@ -29,7 +30,7 @@ const OTHER_FILES: usize = 200;
 /// Measures a control plane with connected sidecars.
 #[derive(Debug, Parser)]
 struct Args {
-    /// The program from `benches/peers/go/sidecars`. Without it, the setup `go` is skipped.
+    /// The program from `benches/peers/go/sidecars`. Without it, the setups `go` and `go-groups` are skipped.
     #[arg(long, value_name = "PATH")]
     peer: Option<PathBuf>,
     /// Makes the first sidecar a real Envoy.
@@ -38,6 +39,9 @@ struct Args {
     /// Another build of `sidecar-server`.
     #[arg(long, value_name = "PATH")]
     server: Option<PathBuf>,
+    /// A `sidecar-server` that was built with another release of the library. Without it, the setup `baseline` is skipped.
+    #[arg(long, value_name = "PATH")]
+    baseline: Option<PathBuf>,
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(2..))]
     sidecars: u32,
     /// The setups to measure. Default: all.
@@ -46,6 +50,9 @@ struct Args {
     /// The number of endpoint edits in the quiet fleet.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u16).range(1..))]
     edits: u16,
+    /// Leaves out the versions 5 to 20 of the routes, which take long in a large mesh.
+    #[arg(long)]
+    skip_versions: bool,
     /// The sidecars use SotW instead of delta.
     #[arg(long)]
     sotw: bool,
@@ -61,7 +68,8 @@ async fn main() -> Result<(), Error> {
     let mut rows = Vec::new();
     for &setup in Setup::value_variants() {
         let program = match (setup, &args.server) {
-            (Setup::Go, _) => args.peer.clone(),
+            (Setup::Go | Setup::GoGroups, _) => args.peer.clone(),
+            (Setup::Baseline, _) => args.baseline.clone(),
             (_, Some(server)) => Some(server.clone()),
             _ => Some(std::env::current_exe()?.with_file_name("sidecar-server")),
         };

@@ -19,7 +19,7 @@ impl Operator {
         if setup >= Setup::Metrics {
             let address = server.query("http").await?.parse()?;
             tasks.spawn(poll(address, "/metrics", Duration::from_secs(5)));
-            if setup == Setup::All {
+            if setup >= Setup::All {
                 tasks.spawn(poll(address, "/api/v1/steering", Duration::from_secs(2)));
                 tasks.spawn(follow_fleet(address));
             }

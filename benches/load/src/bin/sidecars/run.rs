@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use portolan::server::Variant;
 use portolan_harness::Envoy;
-use portolan_load::mesh::{COMMON, EDITED, SUBSCRIBERS};
+use portolan_load::mesh::{ADDED, COMMON, EDITED, SERVICES, SUBSCRIBERS};
 use portolan_load::{Certificates, Error, MeshChange, Server, Sidecars};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
@@ -19,12 +19,24 @@ use crate::{Args, envoy};
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// The time between the last ACK of an edit and the next edit.
 const PAUSE: Duration = Duration::from_millis(300);
+/// No re-send is pending after this time without a response. Each of Portolan's streams tries to re-send at least every 10 s.
+const SILENCE: Duration = Duration::from_secs(11);
+/// More than the 16 versions that steering keeps.
+const VERSIONS: usize = 20;
 
-/// The time until the last ACK, and the server's CPU time including its work afterwards.
+/// The time until the last ACK, and the server's CPU time and bytes including its work afterwards.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cost {
     pub(crate) time: Duration,
     pub(crate) cpu: Duration,
+    pub(crate) bytes: usize,
+}
+
+/// The resident memory of the server and the size of its store, in MiB.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Size {
+    pub(crate) memory: u64,
+    pub(crate) store: u64,
 }
 
 #[derive(Debug)]
@@ -32,16 +44,20 @@ pub(crate) struct Figures {
     pub(crate) start: Cost,
     /// The CPU time per second without changes.
     pub(crate) idle: Duration,
-    /// The median time, and the mean CPU time.
+    /// The median time, and the mean CPU time and bytes.
     pub(crate) edit: Cost,
     pub(crate) routes: Cost,
     /// The sorted times of the edits during a second change of all routes.
     pub(crate) busy_edits: Vec<Duration>,
+    pub(crate) new_service: Cost,
+    /// Includes the re-send.
     pub(crate) restart: Cost,
-    /// The peaks before and after the restart, in MiB.
-    pub(crate) memory: [u64; 2],
-    /// The size of the store, in MiB.
-    pub(crate) disk: u64,
+    /// The time of the restart until all sidecars have ACKed the changed endpoints.
+    pub(crate) reconnect: Duration,
+    pub(crate) after_3_versions: Size,
+    pub(crate) after_20_versions: Option<Size>,
+    /// The peaks of the memory before and after the restart, in MiB.
+    pub(crate) peaks: [u64; 2],
 }
 
 pub(crate) async fn measure(setup: Setup, program: &Path, args: &Args) -> Result<Figures, Error> {
@@ -64,30 +80,44 @@ pub(crate) async fn measure(setup: Setup, program: &Path, args: &Args) -> Result
         setup,
         all: numbers.len(),
         subscribers: numbers.end.min(SUBSCRIBERS) - numbers.start,
-        sidecars: Sidecars::start(address, numbers, variant, tls),
+        sidecars: Sidecars::start(address, numbers, setup.group_size(), variant, tls),
         envoy,
         endpoints: Cell::new(0),
         routes: Cell::new(0),
+        services: Cell::new(SERVICES),
     };
 
-    let (start, operator) = mesh.load("start", &server, Instant::now()).await?;
+    let began = Instant::now();
+    let operator = mesh.load("start", &server).await?;
+    let start = mesh
+        .cost(&server, began.elapsed(), Duration::ZERO, 0)
+        .await?;
     let idle = mesh.idle(&server).await?;
     let edit = mesh.edit_quiet_fleet(&server).await?;
-    let routes = mesh.change_routes_alone(&server).await?;
+    let routes = mesh
+        .phase("routes", &server, mesh.change_routes(&server, ""))
+        .await?;
     let busy_edits = mesh.edit_during_change(&server).await?;
-    let memory = server.peak_memory()?;
+    let after_3_versions = size(&server, state.path())?;
+    let new_service = mesh
+        .phase("service", &server, mesh.add_service(&server))
+        .await?;
+    let mut after_20_versions = None;
+    if !args.skip_versions {
+        mesh.publish_further_versions(&server).await?;
+        after_20_versions = Some(size(&server, state.path())?);
+    }
+    let peak = server.peak_memory()?;
     operator.stop()?;
     server.kill().await?;
-    let mut disk = 0;
-    for file in std::fs::read_dir(state.path())? {
-        disk += file?.metadata()?.len();
-    }
 
     // The endpoints of all sidecars change meanwhile, so a sidecar is served when it has ACKed them.
     mesh.endpoints.update(|revision| revision + 1);
-    let killed = Instant::now();
+    let (killed, bytes) = (Instant::now(), mesh.sidecars.received().bytes);
     let server = Server::start_with(program, address.port(), &arguments).await?;
-    let (restart, operator) = mesh.load("restart", &server, killed).await?;
+    let operator = mesh.load("restart", &server).await?;
+    let reconnect = killed.elapsed();
+    let restart = mesh.finish_restart(&server, killed, bytes).await?;
     operator.stop()?;
     Ok(Figures {
         start,
@@ -95,9 +125,23 @@ pub(crate) async fn measure(setup: Setup, program: &Path, args: &Args) -> Result
         edit,
         routes,
         busy_edits,
+        new_service,
         restart,
-        memory: [memory, server.peak_memory()?],
-        disk: disk >> 20,
+        reconnect,
+        after_3_versions,
+        after_20_versions,
+        peaks: [peak, server.peak_memory()?],
+    })
+}
+
+fn size(server: &Server, state: &Path) -> Result<Size, Error> {
+    let mut store = 0;
+    for file in std::fs::read_dir(state)? {
+        store += file?.metadata()?.len();
+    }
+    Ok(Size {
+        memory: server.memory()?,
+        store: store >> 20,
     })
 }
 
@@ -112,19 +156,21 @@ struct Mesh<'a> {
     /// The current revisions.
     endpoints: Cell<usize>,
     routes: Cell<usize>,
+    /// The current number of services.
+    services: Cell<usize>,
 }
 
 impl Mesh<'_> {
     /// Gives a new server its model.
-    async fn load(
-        &self,
-        phase: &str,
-        server: &Server,
-        began: Instant,
-    ) -> Result<(Cost, Operator), Error> {
+    async fn load(&self, phase: &str, server: &Server) -> Result<Operator, Error> {
         self.log(phase);
         let (endpoints, routes) = (self.endpoints.get(), self.routes.get());
-        let command = format!("load {} {endpoints} {routes}", self.args.sidecars);
+        let (sidecars, size, services) = (
+            self.args.sidecars,
+            self.setup.group_size(),
+            self.services.get(),
+        );
+        let command = format!("load {sidecars} {size} {services} {endpoints} {routes}");
         let served = self.change(
             server,
             &command,
@@ -134,9 +180,32 @@ impl Mesh<'_> {
         let operator = Operator::start(self.setup, server).await?;
         served.await?;
         self.acked(MeshChange::Routes(routes), self.all).await?;
-        let time = began.elapsed();
-        let cpu = self.settle(server).await?;
-        Ok((Cost { time, cpu }, operator))
+        Ok(operator)
+    }
+
+    /// Waits for the end of the re-send. The cost includes the server's pause before the re-send, but not the silence after it.
+    async fn finish_restart(
+        &self,
+        server: &Server,
+        killed: Instant,
+        bytes: usize,
+    ) -> Result<Cost, Error> {
+        self.log("re-send");
+        let (mut received, mut cpu) = (self.sidecars.received(), until_quiet(server).await?);
+        while self.sidecars.received() != received || received.last_ack.elapsed() < SILENCE {
+            if self.sidecars.received() == received {
+                sleep(Duration::from_millis(100)).await;
+            } else {
+                received = self.sidecars.received();
+                cpu = until_quiet(server).await?;
+            }
+        }
+        self.confirm_envoy().await?;
+        Ok(Cost {
+            time: received.last_ack - killed,
+            cpu,
+            bytes: received.bytes - bytes,
+        })
     }
 
     async fn idle(&self, server: &Server) -> Result<Duration, Error> {
@@ -149,33 +218,49 @@ impl Mesh<'_> {
     }
 
     async fn edit_quiet_fleet(&self, server: &Server) -> Result<Cost, Error> {
-        self.log("edits");
-        let (before, mut times) = (server.cpu()?, Vec::new());
-        for _ in 0..self.args.edits {
-            times.push(self.edit(server).await?);
-            sleep(PAUSE).await;
-        }
-        let cpu = self.settle(server).await?.saturating_sub(before);
-        times.sort_unstable();
+        let edits = async {
+            let mut times = Vec::new();
+            for _ in 0..self.args.edits {
+                times.push(self.edit(server).await?);
+                sleep(PAUSE).await;
+            }
+            times.sort_unstable();
+            Ok(times[times.len() / 2])
+        };
+        let all = self.phase("edits", server, edits).await?;
         Ok(Cost {
-            time: times[times.len() / 2],
-            cpu: cpu / u32::from(self.args.edits),
+            time: all.time,
+            cpu: all.cpu / u32::from(self.args.edits),
+            bytes: all.bytes / usize::from(self.args.edits),
         })
     }
 
-    async fn change_routes_alone(&self, server: &Server) -> Result<Cost, Error> {
-        self.log("routes");
-        let before = server.cpu()?;
-        let time = self.change_routes(server).await?;
-        let cpu = self.settle(server).await?.saturating_sub(before);
-        Ok(Cost { time, cpu })
+    async fn add_service(&self, server: &Server) -> Result<Duration, Error> {
+        self.services.set(ADDED + 1);
+        let began = Instant::now();
+        self.change(server, "add", MeshChange::AddedHost, self.all)
+            .await?;
+        self.acked(MeshChange::Endpoints(ADDED, 0), self.all)
+            .await?;
+        Ok(began.elapsed())
+    }
+
+    /// The changes are urgent, so that they wait for no rollout.
+    async fn publish_further_versions(&self, server: &Server) -> Result<(), Error> {
+        self.log("versions");
+        // The first start, two changes of the routes and the new service have made a version each.
+        for _ in 4..VERSIONS {
+            self.change_routes(server, " urgent").await?;
+        }
+        until_quiet(server).await?;
+        self.confirm_envoy().await
     }
 
     async fn edit_during_change(&self, server: &Server) -> Result<Vec<Duration>, Error> {
         self.log("both");
         let is_done = Cell::new(false);
         let change = async {
-            self.change_routes(server).await?;
+            self.change_routes(server, "").await?;
             is_done.set(true);
             Ok::<_, Error>(())
         };
@@ -189,7 +274,8 @@ impl Mesh<'_> {
             Ok(times)
         };
         let ((), mut times) = tokio::try_join!(change, edits)?;
-        self.settle(server).await?;
+        until_quiet(server).await?;
+        self.confirm_envoy().await?;
         times.sort_unstable();
         Ok(times)
     }
@@ -205,10 +291,13 @@ impl Mesh<'_> {
             .await
     }
 
-    async fn change_routes(&self, server: &Server) -> Result<Duration, Error> {
+    async fn change_routes(&self, server: &Server, suffix: &str) -> Result<Duration, Error> {
         self.routes.update(|revision| revision + 1);
         let revision = self.routes.get();
-        let (command, change) = (format!("routes {revision}"), MeshChange::Routes(revision));
+        let (command, change) = (
+            format!("routes {revision}{suffix}"),
+            MeshChange::Routes(revision),
+        );
         self.change(server, &command, change, self.all).await
     }
 
@@ -230,21 +319,45 @@ impl Mesh<'_> {
         Ok(acked.map_err(|_| format!("not all sidecars have ACKed {change:?}"))?)
     }
 
-    /// Waits until the server uses less than a quarter of a core, for at most 10 s, and checks the Envoy. Returns the CPU time of the
-    /// server before the check.
-    async fn settle(&self, server: &Server) -> Result<Duration, Error> {
-        let (interval, mut cpu) = (Duration::from_millis(500), server.cpu()?);
-        for _ in 0..20 {
-            sleep(interval).await;
-            let before = std::mem::replace(&mut cpu, server.cpu()?);
-            if cpu.saturating_sub(before) < interval / 4 {
-                break;
+    /// Runs `work`, which returns the time to the last ACK.
+    async fn phase(
+        &self,
+        name: &str,
+        server: &Server,
+        work: impl Future<Output = Result<Duration, Error>>,
+    ) -> Result<Cost, Error> {
+        self.log(name);
+        let (cpu, bytes) = (server.cpu()?, self.sidecars.received().bytes);
+        self.cost(server, work.await?, cpu, bytes).await
+    }
+
+    /// Ends a phase. `cpu` and `bytes` are the totals at its start.
+    async fn cost(
+        &self,
+        server: &Server,
+        time: Duration,
+        cpu: Duration,
+        bytes: usize,
+    ) -> Result<Cost, Error> {
+        let cpu = until_quiet(server).await?.saturating_sub(cpu);
+        let bytes = self.sidecars.received().bytes - bytes;
+        self.confirm_envoy().await?;
+        Ok(Cost { time, cpu, bytes })
+    }
+
+    async fn confirm_envoy(&self) -> Result<(), Error> {
+        match &self.envoy {
+            Some(envoy) => {
+                envoy::confirm(
+                    envoy,
+                    self.endpoints.get(),
+                    self.routes.get(),
+                    self.services.get(),
+                )
+                .await
             }
+            None => Ok(()),
         }
-        if let Some(envoy) = &self.envoy {
-            envoy::confirm(envoy, self.endpoints.get(), self.routes.get()).await?;
-        }
-        Ok(cpu)
     }
 
     fn log(&self, phase: &str) {
@@ -252,4 +365,17 @@ impl Mesh<'_> {
             eprintln!("{}: {phase}", self.setup.name());
         }
     }
+}
+
+/// Waits until the server uses less than a quarter of a core, for at most 10 s. Returns its CPU time.
+async fn until_quiet(server: &Server) -> Result<Duration, Error> {
+    let (interval, mut cpu) = (Duration::from_millis(500), server.cpu()?);
+    for _ in 0..20 {
+        sleep(interval).await;
+        let before = std::mem::replace(&mut cpu, server.cpu()?);
+        if cpu.saturating_sub(before) < interval / 4 {
+            break;
+        }
+    }
+    Ok(cpu)
 }
