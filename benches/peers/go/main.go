@@ -43,7 +43,7 @@ func run(address string) error {
 		return err
 	}
 	// Ordered ADS sends clusters, endpoints, listeners and routes in this order.
-	snapshots := cache.NewSnapshotCache(true, cache.IDHash{}, nil)
+	snapshots := cache.NewSnapshotCache(true, cache.IDHash{}, nil, cache.WithReuseUnchangedResources())
 	open := newStreams()
 	xds := server.NewServer(interrupted, snapshots, open.callbacks(), sotw.WithOrderedADS())
 	transport := grpc.NewServer()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -31,19 +32,19 @@ type streamKey struct {
 func newStreams() *streams { return &streams{open: map[streamKey]streamStatus{}} }
 
 func (s *streams) callbacks() server.Callbacks {
-	closed := func(variant string) func(int64, *core.Node) {
-		return func(id int64, _ *core.Node) {
+	closed := func(variant string) func(context.Context, int64, *core.Node) {
+		return func(_ context.Context, id int64, _ *core.Node) {
 			s.lock.Lock()
 			defer s.lock.Unlock()
 			delete(s.open, streamKey{variant, id})
 		}
 	}
 	return server.CallbackFuncs{
-		StreamRequestFunc: func(id int64, request *discovery.DiscoveryRequest) error {
+		StreamRequestFunc: func(_ context.Context, id int64, request *discovery.DiscoveryRequest) error {
 			s.asks("sotw", id, request.GetNode())
 			return nil
 		},
-		StreamDeltaRequestFunc: func(id int64, request *discovery.DeltaDiscoveryRequest) error {
+		StreamDeltaRequestFunc: func(_ context.Context, id int64, request *discovery.DeltaDiscoveryRequest) error {
 			s.asks("delta", id, request.GetNode())
 			return nil
 		},

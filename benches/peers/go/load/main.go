@@ -1,43 +1,49 @@
-// go-control-plane with its default settings, for the measurements in benches/load. The commands are described in
-// benches/load/src/server.rs.
+// go-control-plane for the measurements in benches/load. The commands are described in benches/load/src/server.rs.
 package main
 
 import (
 	"bufio"
-	"context"
 	"flag"
 	"fmt"
 	"log"
-	"net"
 	"os"
 
-	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/types"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/v3"
-	"github.com/envoyproxy/go-control-plane/pkg/server/v3"
-	"google.golang.org/grpc"
+	"github.com/envoyproxy/go-control-plane/pkg/resource/v3"
+
+	"portolan-peer/internal/peer"
 )
 
+// store has the resources of all groups.
+type store interface {
+	cache.Cache
+	// update adds or replaces resources in each of these groups.
+	update(groups []string, url string, revision int, messages ...types.Resource)
+}
+
 func main() {
-	listener, err := net.Listen("tcp", os.Args[1])
-	if err != nil {
-		log.Fatal(err)
-	}
 	isLinear := flag.Bool("linear", false, "use a LinearCache for each group and type")
 	directory := flag.String("tls", "", "require mutual TLS with the files in this directory")
-	check(flag.CommandLine.Parse(os.Args[2:]))
-	p := &plane{cache: cache.NewSnapshotCache(true, byCluster{}, nil)}
-	var served cache.Cache = p.cache
-	var commands commander = p
+	peer.Check(flag.CommandLine.Parse(os.Args[2:]))
+	var served store = &snapshots{Snapshots: peer.NewSnapshots()}
 	if *isLinear {
-		l := newLinear()
-		served, commands = l.mux, l
+		served = newLinear()
 	}
-	transport := grpc.NewServer(tlsOptions(*directory)...)
-	discovery.RegisterAggregatedDiscoveryServiceServer(transport, server.NewServer(context.Background(), served, nil))
-	go func() { log.Fatal(transport.Serve(listener)) }()
-	fmt.Println(listener.Addr())
+	peer.Serve(os.Args[1], *directory, served)
 
+	var groups []string
+	var size int
+	// Revision 0 publishes all resources of a type, and each later revision changes one.
+	publish := func(url string, revision int, build func(i, revision int) types.Resource) {
+		messages := []types.Resource{build(revision*7919%size, revision)}
+		for i := 1; revision == 0 && i < size; i++ {
+			messages = append(messages, build(i, 0))
+		}
+		served.update(groups, url, revision, messages...)
+		fmt.Println("ok")
+	}
+	cluster := func(i, revision int) types.Resource { return peer.Cluster(i, revision) }
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var command string
 		var first, second int
@@ -45,79 +51,19 @@ func main() {
 		_, _ = fmt.Sscan(lines.Text(), &command, &first, &second)
 		switch command {
 		case "load":
-			commands.load(first, second)
+			groups, size = make([]string, first), second
+			for g := range groups {
+				groups[g] = fmt.Sprint("g", g)
+			}
+			publish(resource.ClusterType, 0, cluster)
 		case "cluster":
-			go commands.change(first)
+			go publish(resource.ClusterType, first, cluster)
 		case "endpoints":
-			commands.changeEndpoints(first)
+			publish(resource.EndpointType, first, peer.Assignment)
 		case "bystander":
-			p.publish("bystander", first, []types.Resource{makeCluster(0, first)})
+			served.update([]string{"bystander"}, resource.ClusterType, first, cluster(0, first))
 		default:
 			log.Fatal("unknown command: ", command)
 		}
-	}
-}
-
-type commander interface {
-	load(groups, size int)
-	change(revision int)
-	changeEndpoints(revision int)
-}
-
-type plane struct {
-	cache cache.SnapshotCache
-	// The clusters of each group.
-	groups [][]types.Resource
-	// The endpoints, which all groups share.
-	assignments []types.Resource
-}
-
-func (p *plane) load(groups, size int) {
-	p.groups = make([][]types.Resource, groups)
-	for g := range groups {
-		for i := range size {
-			p.groups[g] = append(p.groups[g], makeCluster(i, 0))
-		}
-		p.publish(fmt.Sprint("g", g), 0, p.groups[g])
-	}
-	fmt.Println("ok")
-}
-
-func (p *plane) change(revision int) {
-	for g, clusters := range p.groups {
-		at := revision * 7919 % len(clusters)
-		clusters[at] = makeCluster(at, revision)
-		p.publish(fmt.Sprint("g", g), revision, clusters)
-	}
-	fmt.Println("ok")
-}
-
-// changeEndpoints keeps the version of the clusters, so that they are not sent again.
-func (p *plane) changeEndpoints(revision int) {
-	for i := len(p.assignments); i < len(p.groups[0]); i++ {
-		p.assignments = append(p.assignments, makeAssignment(i, 0))
-	}
-	at := revision * 7919 % len(p.assignments)
-	p.assignments[at] = makeAssignment(at, revision)
-	for g := range p.groups {
-		group := fmt.Sprint("g", g)
-		previous, err := p.cache.GetSnapshot(group)
-		if err != nil {
-			log.Fatal(err)
-		}
-		snapshot := cache.Snapshot{Resources: previous.(*cache.Snapshot).Resources}
-		snapshot.Resources[types.Endpoint] = cache.NewResources(fmt.Sprint(revision), p.assignments)
-		if err := p.cache.SetSnapshot(context.Background(), group, &snapshot); err != nil {
-			log.Fatal(err)
-		}
-	}
-	fmt.Println("ok")
-}
-
-func (p *plane) publish(group string, revision int, clusters []types.Resource) {
-	var snapshot cache.Snapshot
-	snapshot.Resources[types.Cluster] = cache.NewResources(fmt.Sprint(revision), clusters)
-	if err := p.cache.SetSnapshot(context.Background(), group, &snapshot); err != nil {
-		log.Fatal(err)
 	}
 }

@@ -1,47 +1,49 @@
-// go-control-plane with a snapshot for each node, for benches/load/src/bin/sidecars, which describes the commands. It does by
-// hand what a tracked translator does: nodes share their messages, and a change keeps the other types of a snapshot.
+// go-control-plane with snapshots for each group, for benches/load/src/bin/sidecars, which describes the commands. It does by
+// hand what a tracked translator does: groups share their messages and hashes, and a change publishes only its own types.
 package main
 
 import (
 	"bufio"
-	"context"
 	"flag"
 	"fmt"
 	"log"
-	"net"
 	"os"
-	"sync"
+	"sort"
+	"strconv"
 
-	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/types"
-	"github.com/envoyproxy/go-control-plane/pkg/cache/v3"
-	"github.com/envoyproxy/go-control-plane/pkg/server/v3"
-	"google.golang.org/grpc"
+	"github.com/envoyproxy/go-control-plane/pkg/resource/v3"
+
+	"portolan-peer/internal/peer"
 )
 
 func main() {
-	listener, err := net.Listen("tcp", os.Args[1])
-	check(err)
 	directory := flag.String("tls", "", "require mutual TLS with the files in this directory")
-	check(flag.CommandLine.Parse(os.Args[2:]))
-	m := &mesh{cache: cache.NewSnapshotCache(true, byCluster{}, nil)}
-	transport := grpc.NewServer(tlsOptions(*directory)...)
-	discovery.RegisterAggregatedDiscoveryServiceServer(transport, server.NewServer(context.Background(), m.cache, nil))
-	go func() { log.Fatal(transport.Serve(listener)) }()
-	fmt.Println(listener.Addr())
+	peer.Check(flag.CommandLine.Parse(os.Args[2:]))
+	m := mesh{cache: peer.NewSnapshots()}
+	peer.Serve(os.Args[1], *directory, m.cache)
 
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var command string
-		var first, second, third int
-		// Only `load` has three numbers.
-		_, _ = fmt.Sscan(lines.Text(), &command, &first, &second, &third)
+		var n [5]int
+		// Only `load` has five numbers.
+		_, _ = fmt.Sscan(lines.Text(), &command, &n[0], &n[1], &n[2], &n[3], &n[4])
 		switch command {
 		case "load":
-			m.load(first, second, third)
+			for first := 0; first < n[0]; first += n[1] {
+				m.groups = append(m.groups, group{first, fmt.Sprint("g", first)})
+			}
+			m.hasAdded, m.endpointRevision, m.routeRevision = n[2] > added, n[3], n[4]
+			m.load()
 		case "endpoints":
-			m.changeEndpoints(first)
+			m.endpointRevision = n[0]
+			m.changeEndpoints()
 		case "routes":
-			go m.changeRoutes(first)
+			m.routeRevision = n[0]
+			// Endpoint edits do not wait for this change, so it works on a copy.
+			go func(m mesh) { m.changeRoutes() }(m)
+		case "add":
+			m.addService()
 		default:
 			log.Fatal("unknown command: ", command)
 		}
@@ -50,63 +52,82 @@ func main() {
 }
 
 type mesh struct {
-	cache       cache.SnapshotCache
-	assignments []types.Resource
-	nodes       []node
+	cache  *peer.Snapshots
+	groups []group
+	// The clusters of all services, including the one that is added later.
+	clusters *peer.Set
+	// Sidecars subscribe to endpoints by name, so all groups share one set.
+	endpoints                       *peer.Set
+	endpointRevision, routeRevision int
+	hasAdded                        bool
 }
 
-type node struct {
-	sync.Mutex
-	resources [types.UnknownType]cache.Resources
+type group struct {
+	// The number of its first sidecar.
+	number int
+	name   string
 }
 
-func (m *mesh) load(nodes, endpoints, routes int) {
-	var clusters []types.Resource
-	for i := range services {
-		revision := 0
-		if i <= edited {
-			revision = endpoints
-		}
+func (m *mesh) load() {
+	var clusters, assignments []types.Resource
+	for i := range added + 1 {
 		clusters = append(clusters, makeService(i))
-		m.assignments = append(m.assignments, makeAssignment(i, revision))
+		if i <= edited {
+			assignments = append(assignments, peer.Assignment(i, m.endpointRevision))
+		} else if i < added || m.hasAdded {
+			assignments = append(assignments, peer.Assignment(i, 0))
+		}
 	}
-	listeners := cache.NewResources("0", []types.Resource{makeListener()})
-	m.nodes = make([]node, nodes)
-	for n := range nodes {
-		resources := &m.nodes[n].resources
-		resources[types.Cluster] = cache.NewResources("0", selection(clusters, n))
-		resources[types.Listener] = listeners
-		resources[types.Endpoint] = cache.NewResources(fmt.Sprint(endpoints), selection(m.assignments, n))
-		m.publish(n, types.Route, routes, makeRoutes(n, routes))
-	}
+	m.clusters, m.endpoints = peer.NewSet(resource.ClusterType, clusters...), peer.NewSet(resource.EndpointType, assignments...)
+	listeners, hosts := peer.NewSet(resource.ListenerType, makeListener()), makeHosts(m.routeRevision)
+	each(m.groups, func(g group) {
+		m.publishClusters(g)
+		m.publishEndpoints(g)
+		m.cache.Publish(g.name, "0", listeners)
+		m.publishRoutes(g, hosts)
+	})
 }
 
-func selection(all []types.Resource, node int) []types.Resource {
-	var own []types.Resource
-	for _, i := range servicesOf(node) {
-		own = append(own, all[i])
-	}
-	return own
+func (m *mesh) changeEndpoints() {
+	m.endpoints = m.endpoints.With(peer.NewSet(resource.EndpointType, peer.Assignment(edited, m.endpointRevision)))
+	count := sort.Search(len(m.groups), func(i int) bool { return m.groups[i].number >= subscribers })
+	each(m.groups[:count], m.publishEndpoints)
 }
 
-func (m *mesh) changeEndpoints(revision int) {
-	m.assignments[edited] = makeAssignment(edited, revision)
-	for n := range min(subscribers, len(m.nodes)) {
-		m.publish(n, types.Endpoint, revision, selection(m.assignments, n)...)
-	}
+func (m *mesh) changeRoutes() {
+	hosts := makeHosts(m.routeRevision)
+	each(m.groups, func(g group) { m.publishRoutes(g, hosts) })
 }
 
-func (m *mesh) changeRoutes(revision int) {
-	for n := range m.nodes {
-		m.publish(n, types.Route, revision, makeRoutes(n, revision))
-	}
+func (m *mesh) addService() {
+	m.hasAdded = true
+	m.endpoints = m.endpoints.With(peer.NewSet(resource.EndpointType, peer.Assignment(added, 0)))
+	hosts := makeHosts(m.routeRevision)
+	each(m.groups, func(g group) {
+		// The endpoints keep their SotW version, so they must exist before a sidecar subscribes to them.
+		m.publishEndpoints(g)
+		m.publishClusters(g)
+		m.publishRoutes(g, hosts)
+	})
 }
 
-// publish replaces one type of a node.
-func (m *mesh) publish(n int, kind types.ResponseType, revision int, resources ...types.Resource) {
-	node := &m.nodes[n]
-	node.Lock()
-	defer node.Unlock()
-	node.resources[kind] = cache.NewResources(fmt.Sprint(revision), resources)
-	check(m.cache.SetSnapshot(context.Background(), fmt.Sprint("g", n), &cache.Snapshot{Resources: node.resources}))
+func (m *mesh) publishClusters(g group) {
+	own := make([]string, 0, 101)
+	for _, i := range servicesOf(g.number, m.hasAdded) {
+		own = append(own, names[i])
+	}
+	m.cache.Publish(g.name, strconv.Itoa(len(own)), m.clusters.Select(own))
+}
+
+func (m *mesh) publishEndpoints(g group) {
+	m.cache.Publish(g.name, strconv.Itoa(m.endpointRevision), m.endpoints)
+}
+
+func (m *mesh) publishRoutes(g group, hosts []host) {
+	own := servicesOf(g.number, m.hasAdded)
+	m.cache.Publish(g.name, fmt.Sprint(m.routeRevision, ".", len(own)), makeRoutes(own, hosts))
+}
+
+func each(groups []group, publish func(group)) {
+	peer.InParallel(len(groups), func(i int) { publish(groups[i]) })
 }

@@ -3,61 +3,104 @@ package main
 // The same mesh as in benches/load/src/mesh.rs.
 
 import (
-	cluster "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+	"crypto/sha256"
+	"encoding/hex"
+
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listener "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	route "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	router "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3"
 	hcm "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/types"
+	"github.com/envoyproxy/go-control-plane/pkg/resource/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
+
+	"portolan-peer/internal/peer"
 )
 
 const (
 	services    = 2000
+	added       = services
 	edited      = 1
 	subscribers = 1000
 	others      = services - 3
 )
 
-func servicesOf(node int) []int {
-	own := []int{0, edited}
-	if node >= subscribers {
+var names = func() (all []string) {
+	for i := range added + 1 {
+		all = append(all, peer.Name(i))
+	}
+	return all
+}()
+
+func servicesOf(group int, hasAdded bool) []int {
+	own := append(make([]int, 0, 101), 0, edited)
+	if group >= subscribers {
 		own[1]++
 	}
 	for step := range 98 {
-		own = append(own, 3+(node*37+step*(1+node/others))%others)
+		own = append(own, 3+(group*37+step*(1+group/others))%others)
+	}
+	if hasAdded {
+		own = append(own, added)
 	}
 	return own
 }
 
 func makeService(i int) types.Resource {
-	service := makeCluster(i, 0).(*cluster.Cluster)
+	service := peer.Cluster(i, 0)
 	service.HealthChecks = nil
 	return service
 }
 
-func makeRoutes(node, revision int) types.Resource {
-	routes := &route.RouteConfiguration{Name: "routes"}
-	for _, i := range servicesOf(node) {
-		service := name(i)
-		routes.VirtualHosts = append(routes.VirtualHosts, &route.VirtualHost{
+// host is the virtual host of a service, which all groups share.
+type host struct {
+	// message consists of encoded bytes, as in peer.Encode.
+	message *route.VirtualHost
+	// field is its encoding in a route configuration.
+	field []byte
+}
+
+func makeHosts(revision int) []host {
+	hosts := make([]host, len(names))
+	for i, service := range names {
+		message := &route.VirtualHost{}
+		message.ProtoReflect().SetUnknown(marshal(&route.VirtualHost{
 			Name: service, Domains: []string{service},
 			Routes: []*route.Route{{
 				Match: &route.RouteMatch{PathSpecifier: &route.RouteMatch_Prefix{Prefix: "/"}},
 				Action: &route.Route_Route{Route: &route.RouteAction{
-					ClusterSpecifier: &route.RouteAction_Cluster{Cluster: service}, Timeout: seconds(15 + revision),
+					ClusterSpecifier: &route.RouteAction_Cluster{Cluster: service}, Timeout: peer.Seconds(15 + revision),
 				}},
 			}},
-		})
+		}))
+		hosts[i] = host{message, marshal(&route.RouteConfiguration{VirtualHosts: []*route.VirtualHost{message}})}
 	}
-	return routes
+	return hosts
+}
+
+// makeRoutes computes the same hash as the library, without encoding the route configuration.
+func makeRoutes(own []int, hosts []host) *peer.Set {
+	routes, hash := &route.RouteConfiguration{Name: "routes"}, sha256.New()
+	hash.Write(marshal(routes))
+	routes.VirtualHosts = make([]*route.VirtualHost, len(own))
+	for at, i := range own {
+		routes.VirtualHosts[at] = hosts[i].message
+		hash.Write(hosts[i].field)
+	}
+	return peer.Single(resource.RouteType, routes, hex.EncodeToString(hash.Sum(nil)))
+}
+
+func marshal(message proto.Message) []byte {
+	body, err := proto.Marshal(message)
+	peer.Check(err)
+	return body
 }
 
 func pack(message proto.Message) *anypb.Any {
 	packed, err := anypb.New(message)
-	check(err)
+	peer.Check(err)
 	return packed
 }
 

@@ -1,6 +1,6 @@
 //! Compares Portolan with both caches of go-control-plane, a plain tonic server and raw TCP. `docs/benchmarks.md` has the results.
 //!
-//! go-control-plane has its default settings, and runs with its `SnapshotCache` and with a `LinearCache` for each group and type. The
+//! go-control-plane is tuned (`benches/peers/go/README.md`), and runs with its `SnapshotCache` and with a `LinearCache` for each group and type. The
 //! plain tonic server and raw TCP send prepared responses to all clients, and raw TCP has no ACKs. TLS is mutual TLS 1.3 with P-256
 //! certificates, X25519 and AES-128-GCM, without resumption.
 

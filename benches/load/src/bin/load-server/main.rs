@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use portolan::cache::{SnapshotCache, SnapshotCacheWriter};
 use portolan::core::node_hash::NodeCluster;
-use portolan::core::{ResourceError, Snapshot, SnapshotBuilder};
-use portolan::resources::{AddTyped, TypedResource};
+use portolan::core::{Resource, ResourceError, Snapshot};
+use portolan::resources::TypedResource;
 use portolan::server::XdsServer;
 use portolan::server::transport::{Incoming, TlsFiles};
 use portolan_load::{Error, assignment, cluster};
@@ -48,7 +48,10 @@ fn main() -> Result<(), Error> {
                 runtime.spawn_blocking(move || answer(plane.change(revision)));
             }
             ["endpoints", revision] => answer(plane.change_endpoints(revision.parse()?)),
-            ["bystander", revision] => plane.publish("bystander", 1, revision.parse()?)?,
+            ["bystander", revision] => plane.publish(
+                "bystander",
+                &[cluster(0, revision.parse()?).to_resource().build()?],
+            ),
             ["drain"] => drain.notify_one(),
             _ => return Err(format!("unknown command: {line}").into()),
         }
@@ -63,6 +66,7 @@ fn answer(result: Result<(), impl Into<Error>>) {
     }
 }
 
+/// Like the Go program, it encodes each resource once, and gives each group a snapshot of its own.
 #[derive(Clone)]
 struct Plane {
     writer: SnapshotCacheWriter<String>,
@@ -74,23 +78,23 @@ struct Plane {
 impl Plane {
     fn load(&mut self, groups: usize, size: usize) -> Result<(), Error> {
         (self.groups, self.size) = (groups, size);
-        (0..groups).try_for_each(|group| self.publish(&format!("g{group}"), size, 0))
-    }
-
-    fn publish(&self, group: &str, size: usize, revision: usize) -> Result<(), Error> {
-        let mut snapshot = Snapshot::builder();
-        for index in 0..size {
-            snapshot.add(&cluster(index, revision))?;
-        }
-        let _ = self.writer.set(&group.to_owned(), snapshot.build());
+        let clusters = (0..size).map(|index| cluster(index, 0).to_resource().build());
+        let clusters = clusters.collect::<Result<Vec<_>, _>>()?;
+        (0..groups).for_each(|group| self.publish(&format!("g{group}"), &clusters));
         Ok(())
     }
 
+    fn publish(&self, group: &str, resources: &[Resource]) {
+        let mut snapshot = Snapshot::builder();
+        for resource in resources {
+            snapshot.put_entry(resource.clone());
+        }
+        let _ = self.writer.set(&group.to_owned(), snapshot.build());
+    }
+
     fn change(&self, revision: usize) -> Result<(), Error> {
-        self.update(|snapshot| {
-            let changed = cluster(revision * 7919 % self.size, revision);
-            snapshot.upsert(changed.to_resource()).map(drop)
-        })
+        let changed = cluster(revision * 7919 % self.size, revision);
+        self.update(&[changed.to_resource().build()?])
     }
 
     fn change_endpoints(&self, revision: usize) -> Result<(), Error> {
@@ -100,22 +104,18 @@ impl Plane {
         } else {
             at..at + 1
         };
-        self.update(|snapshot| {
-            let upsert = |index| {
-                snapshot
-                    .upsert(assignment(index, revision).to_resource())
-                    .map(drop)
-            };
-            changed.clone().try_for_each(upsert)
-        })
+        let changed = changed.map(|index| assignment(index, revision).to_resource().build());
+        self.update(&changed.collect::<Result<Vec<_>, _>>()?)
     }
 
-    fn update(
-        &self,
-        change: impl Fn(&mut SnapshotBuilder) -> Result<(), ResourceError>,
-    ) -> Result<(), Error> {
+    fn update(&self, resources: &[Resource]) -> Result<(), Error> {
         for group in 0..self.groups {
-            let _ = self.writer.update(&format!("g{group}"), &change)?;
+            let _ = self.writer.update(&format!("g{group}"), |snapshot| {
+                for resource in resources {
+                    snapshot.put_entry(resource.clone());
+                }
+                Ok::<_, ResourceError>(())
+            })?;
         }
         Ok(())
     }

@@ -56,13 +56,21 @@ async fn main() -> Result<(), Error> {
     let portolan = Bench {
         args,
         name: "Portolan",
+        arguments: Vec::new(),
         program,
     };
-    let peer = args.peer.clone();
-    let peer = peer.map(|program| Bench {
-        args,
-        name: "go-control-plane",
-        program,
+    let caches = [
+        ("Go `SnapshotCache`", Vec::new()),
+        ("Go `LinearCache`", vec!["--linear".to_owned()]),
+    ];
+    let peers = caches.map(|(name, arguments)| {
+        let program = args.peer.clone()?;
+        Some(Bench {
+            args,
+            name,
+            program,
+            arguments,
+        })
     });
     println!("{HEADER}");
     let scenarios = match &args.only[..] {
@@ -78,7 +86,7 @@ async fn main() -> Result<(), Error> {
             scenario,
             Scenario::Sotw | Scenario::Delta | Scenario::Groups
         );
-        if let Some(peer) = peer.as_ref().filter(|_| is_comparable) {
+        for peer in peers.iter().flatten().filter(|_| is_comparable) {
             peer.run(scenario).await?;
         }
     }
@@ -90,6 +98,7 @@ struct Bench<'a> {
     args: &'a Args,
     name: &'static str,
     program: PathBuf,
+    arguments: Vec<String>,
 }
 
 impl Bench<'_> {
@@ -180,7 +189,7 @@ impl Bench<'_> {
     }
 
     async fn groups(&self, groups: usize, changes: usize) -> Result<bool, Error> {
-        let server = Server::start(&self.program, 0).await?;
+        let server = Server::start_with(&self.program, 0, &self.arguments).await?;
         server.command(&format!("load {groups} 10")).await?;
         let (proxy, servers) = (Proxy::new(Variant::Delta), std::slice::from_ref(&server));
         let fleet = self.connect(&proxy, servers, groups, groups).await?;
@@ -205,7 +214,7 @@ impl Bench<'_> {
 
     /// Starts a server with one group. One of its clusters has this revision.
     async fn start(&self, port: u16, revision: usize) -> Result<Server, Error> {
-        let server = Server::start(&self.program, port).await?;
+        let server = Server::start_with(&self.program, port, &self.arguments).await?;
         server
             .command(&format!("load 1 {}", self.args.clusters))
             .await?;

@@ -1,1 +1,0 @@
-../load/serving.go
