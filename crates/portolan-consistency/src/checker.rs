@@ -13,7 +13,7 @@ use crate::on_demand::OnDemandHosts;
 use crate::report::Store;
 #[cfg(feature = "schema")]
 use crate::schema::Rule;
-use crate::soundness::{keeps_soundness, proves_sound};
+use crate::soundness::{is_worth_a_proof, keeps_soundness, proves_sound};
 use crate::{Checks, Finding, FindingKind, Policy, Report, Severity};
 
 /// Checks successive snapshots of a node group. Each check costs what changed since the previous snapshot.
@@ -49,7 +49,7 @@ impl Checker {
     }
 
     /// Checks a snapshot. The cost depends on the resources that changed since the previous check, and on their
-    /// referrers. One check, at the latest the first in which a name or a reference changes, also indexes all references.
+    /// referrers. One check, at the latest the first after a small change of names or references, also indexes all references.
     pub fn check(&mut self, next: &Snapshot) -> Report {
         if self
             .previous
@@ -80,9 +80,15 @@ impl Checker {
         if self.previous.is_none() {
             return proves_sound(next, &self.checks);
         }
-        changes
+        if changes
             .iter()
             .all(|change| keeps_soundness(change, &self.checks))
+        {
+            return true;
+        }
+        // A new service changes a sidecar's one route configuration, which has half of its references. The search would leave an
+        // index of referrers in this snapshot and in each later one, and the histories keep these snapshots.
+        is_worth_a_proof(changes, next, &self.checks) && proves_sound(next, &self.checks)
     }
 
     /// Updates the findings about missing and unreferenced resources, duplicate names and cycles.

@@ -12,6 +12,9 @@ use crate::change::EntryChange;
 use crate::cycles::is_member;
 use crate::links::{expects_referrers, is_missing};
 
+/// A proof reads the whole snapshot, so it only follows a change of at least one in this many resources or references.
+const PROOF_RATIO: usize = 8;
+
 /// A reference, with the resource that has it.
 struct Link<'a> {
     referrer: &'a Resource,
@@ -58,6 +61,19 @@ pub(crate) fn keeps_soundness(change: &EntryChange, checks: &Checks) -> bool {
     let reader = &*checks.references;
     old.aliases() == new.aliases()
         && old.facts(reader).references() == new.facts(reader).references()
+}
+
+/// Whether the changes are so large that a new proof costs no more than a search for their effects.
+pub(crate) fn is_worth_a_proof(
+    changes: &[EntryChange],
+    snapshot: &Snapshot,
+    checks: &Checks,
+) -> bool {
+    let mut size = changes.len();
+    for resource in changes.iter().filter_map(|change| change.new.as_ref()) {
+        size += resource.facts(&*checks.references).references().len();
+    }
+    size * PROOF_RATIO >= snapshot.len()
 }
 
 fn links_by_target<'a>(snapshot: &'a Snapshot, checks: &Checks) -> Vec<LinksToType<'a>> {
