@@ -264,10 +264,7 @@ pub(super) struct Reach {
     pub(super) consumers: Types,
     /// Whether a function reads its value.
     is_read: bool,
-    /// Whether the kept run of a failed part includes it, directly or not. Only `detach` clears the flag, after a lost use.
-    ///
-    /// Known bug: in a cycle, the flag returns to the member that passed it on. That member then has a kept run and loses no use,
-    /// so the flag can outlast the failure.
+    /// Whether the kept run of a failed part includes it, directly or not. Only `detach` clears the flag.
     is_below_failure: bool,
 }
 
@@ -380,6 +377,14 @@ impl Update<'_> {
             if !remains {
                 self.member(part).users.retain(|(user, _)| *user != id);
                 lost.push(part);
+            }
+        }
+        let member = &self.members.all[&id];
+        if member.reach.is_below_failure {
+            // In a cycle, the flag may come only from the member's own kept run. Deriving the member again ends both.
+            let below = self.members.reachable(member.used(), Member::used);
+            if below.iter().any(|used| used.id() == id) {
+                lost.push(id);
             }
         }
         let below_lost = self.members.reachable(lost, Member::used);

@@ -54,6 +54,22 @@ async fn a_part_that_leaves_the_group_with_its_cycle_includes_no_further_part() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn ending_a_cycle_with_a_failed_part_removes_the_part_that_is_no_longer_included() {
+    for failing in ["a", "b"] {
+        let plane = start();
+        plane.publisher().serve_group(&"a".to_owned());
+        let cycle = plane.edit(|model| model.replace(INCLUDES, [("a", "b"), ("b", "a")]));
+        cycle.await.unwrap();
+        let failure = plane.edit(|model| model.insert(INCLUDES, failing, FAILS));
+        failure.await.unwrap();
+        assert_eq!(clusters(&plane, "a"), ["a", "b"], "{failing} fails");
+        let end = plane.edit(|model| model.insert(INCLUDES, "a", ""));
+        end.await.unwrap();
+        assert_eq!(clusters(&plane, "a"), ["a"], "{failing} has failed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_group_gets_no_last_good_resources_of_a_failed_part_that_included_others() {
     let plane = start();
     plane.publisher().serve_group(&"a".to_owned());
