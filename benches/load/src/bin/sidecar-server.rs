@@ -167,7 +167,7 @@ fn edit(model: &mut Tables, command: &str) -> Result<(), BoxError> {
 fn steering(args: &Args) -> Result<Option<SteeringBuilder>, Error> {
     let mut steering = Steering::builder();
     if let Some(path) = &args.store {
-        // The file has a copy of the resources for each group.
+        // The histories of 15,000 groups, or a baseline with format 1, exceed the default.
         steering = steering.with_disk(DiskStore::open(path)?.with_max_size(8 << 30)?);
     }
     if args.rollouts {

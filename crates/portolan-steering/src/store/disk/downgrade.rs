@@ -6,8 +6,9 @@ use std::path::Path;
 
 use rusqlite::TransactionBehavior;
 
+use super::contents;
+use super::log;
 use super::schema::{self, FORMAT};
-use super::{contents, log};
 use crate::archive::{ContentReader, entry_in_format_1, index_in_format_1};
 
 /// Gives each group a copy of its resources. One transaction does that, so an interrupted conversion changes nothing.

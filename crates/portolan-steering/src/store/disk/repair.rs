@@ -10,8 +10,10 @@ use rusqlite::config::DbConfig::{SQLITE_DBCONFIG_RESET_DATABASE, SQLITE_DBCONFIG
 use rusqlite::types::Value;
 use rusqlite::{Connection, ErrorCode, params_from_iter};
 
+use super::contents;
 use super::files::with_suffix;
-use super::{contents, log, schema};
+use super::log;
+use super::schema;
 use crate::archive::{ContentId, contents_of};
 
 /// Each one has three columns.
