@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 
 use crate::adapters;
+use crate::import_cycles;
 use crate::metadata::{Metadata, Package};
 use crate::workspace::Workspace;
 
@@ -189,6 +190,7 @@ const PURE: &[&str] = &["portolan-core", "portolan-engine", "portolan-references
 const IMPURE: &[&str] = &["hyper", "prost", "tokio", "tonic"];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    import_cycles::check(workspace)?;
     let mut metadata = Metadata::load(workspace)?;
     metadata
         .packages

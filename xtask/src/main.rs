@@ -18,6 +18,7 @@ mod fmt;
 mod go;
 mod growth;
 mod grpc;
+mod import_cycles;
 mod interop;
 mod layers;
 mod links;

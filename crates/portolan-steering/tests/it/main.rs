@@ -11,7 +11,6 @@ mod disk_faults;
 mod expiry;
 mod fleet_rollback;
 mod keys;
-mod layers;
 mod lost_canaries;
 mod mesh;
 mod model;
