@@ -144,7 +144,8 @@ mod tests {
 
     #[test]
     fn a_mark_counts_only_while_all_members_have_it() {
-        let (both, one) = (nack(&["a", "b"]), nack(&["a"]));
+        let both = nack(&["a", "b"]);
+        let one = nack(&["a"]);
         let claimed = |a| claimed_nacks(&[a, claim("b", &both)]);
         assert_eq!(claimed(claim("a", &both)), core::slice::from_ref(&both));
         assert_eq!(claimed(claim("a", &one)), [one]);

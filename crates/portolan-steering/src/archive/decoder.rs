@@ -258,7 +258,8 @@ mod tests {
                     .insert(fixture::endpoints(format!("c{number}"), "old").into())
                     .unwrap();
             }
-            let (snapshot, mut encoder) = (snapshot.build(), Encoder::new(Secrets::Omit));
+            let snapshot = snapshot.build();
+            let mut encoder = Encoder::new(Secrets::Omit);
             encoder.encode(&archive(&snapshot), None);
             let mut next = snapshot.edit();
             next.upsert(fixture::endpoints("c1", "new").into()).unwrap();

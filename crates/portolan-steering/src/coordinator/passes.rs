@@ -91,11 +91,9 @@ impl Fleet {
             exchange.is_read.then_some(Ok(())).or(error)
         };
         for batch in drivers.chunks(BATCH) {
-            groups.extend(
-                batch
-                    .iter()
-                    .map(|it| (Arc::clone(it), it.group().summary(&before))),
-            );
+            for driver in batch {
+                groups.push((Arc::clone(driver), driver.group().summary(&before)));
+            }
             yield_now().await;
         }
         if read.is_some() {

@@ -60,12 +60,14 @@ impl Search {
     pub(super) fn add(&mut self, mut changed: Vec<StoredPiece>) {
         let withheld = self.withheld();
         changed.retain(|piece| {
-            !self.trying.contains(piece) && !withheld.iter().any(|it| it.contains(piece))
+            !self.trying.contains(piece) && !withheld.iter().any(|unit| unit.contains(piece))
         });
         let is_late = |piece: &StoredPiece| {
             let open = self.trying.iter().chain(self.untried.iter().flatten());
-            let mut beside = open.filter(|it| it.name == piece.name).peekable();
-            piece.host.is_some() && beside.peek().is_some() && beside.all(|it| it.host.is_some())
+            let mut beside = open.filter(|other| other.name == piece.name).peekable();
+            let has_only_hosts_beside =
+                beside.peek().is_some() && beside.all(|other| other.host.is_some());
+            piece.host.is_some() && has_only_hosts_beside
         };
         let (late, others): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_late);
         self.late.extend(late);
