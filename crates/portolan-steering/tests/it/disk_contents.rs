@@ -170,9 +170,37 @@ async fn a_secret_stays_in_the_log_of_its_group() {
     assert!(restored.unwrap().set(&SECRET).unwrap().contains("s"));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_frees_the_contents_of_a_cleared_group() {
+    let directory = tempdir().unwrap();
+    let disk = open(directory.path().join("db")).with_max_size(400_000);
+    let replica = Replica::start(Steering::builder().with_disk(disk.unwrap()));
+    let large = |name| {
+        with(
+            &Snapshot::empty(),
+            [fixture::endpoints(name, "x".repeat(250_000))],
+        )
+    };
+    publish(&replica, "old", &large("old"));
+    // This write sweeps, so no sweep is due until the file has grown as much again.
+    publish(
+        &replica,
+        "small",
+        &with(&Snapshot::empty(), [fixture::cluster("c")]),
+    );
+    replica.0.clear(&"old".to_owned());
+
+    let _ = replica.0.set(&"new".to_owned(), large("new"));
+    let errors = || replica.0.steering().status("new").unwrap().errors;
+    assert!(errors()[0].contains("disk is full"));
+    run(&mut [], 3).await;
+    assert_eq!(errors(), [""; 0]);
+    assert_restored(&Replica::start(on_disk(&directory)), "new", &large("new"));
+}
+
 /// Two processes publish, return to old contents, clear groups and restart. Each of them sweeps contents that the other remembers.
 #[tokio::test(start_paused = true)]
-async fn sweeps_keep_each_content_in_use_and_limit_the_file() {
+async fn sweeps_keep_each_content_in_use() {
     for seed in 0..portolan_cases::count(8) as u64 {
         let mut random = fastrand::Rng::with_seed(seed);
         let directory = tempdir().unwrap();
