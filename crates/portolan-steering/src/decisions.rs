@@ -159,7 +159,7 @@ impl Decisions {
 
     /// Whether these decisions, which were never stored, are better than the record that another replica has created.
     pub(crate) fn outrank(&self, stored: &Self) -> bool {
-        let lacks_base = |it: &Self| it.base == Some(ConfigId::UNKNOWN);
+        let lacks_base = |decisions: &Self| decisions.base == Some(ConfigId::UNKNOWN);
         let has_better_base =
             lacks_base(stored) && !lacks_base(self) && stored.rollback().is_none();
         self.decided().is_some()
@@ -237,7 +237,8 @@ impl Decisions {
                 self.resume(*target)
             }
             DecisionChange::FleetRelease(id, target)
-                if self.is_held_by_fleet() && self.order.as_ref().is_none_or(|it| it.id <= *id) =>
+                if self.is_held_by_fleet()
+                    && self.order.as_ref().is_none_or(|order| order.id <= *id) =>
             {
                 self.resume(*target)
             }
@@ -264,7 +265,7 @@ impl Decisions {
         at: SystemTime,
     ) -> Vec<(EventKind, String)> {
         if let QuarantineChange::Release(finding) = change {
-            self.retired.retain(|it| it != finding);
+            self.retired.retain(|retired| retired != finding);
         }
         self.quarantine.apply(change, at)
     }
@@ -274,7 +275,7 @@ impl Decisions {
         // Without an event, the suspect had no quorum, or another replica or an operator was faster.
         let events = self.quarantine.apply(&release, at);
         if !events.is_empty() {
-            self.retired.retain(|it| it != finding);
+            self.retired.retain(|retired| retired != finding);
             self.retired.push(finding.clone());
             self.retired
                 .drain(..self.retired.len().saturating_sub(MAX_SUSPECTS));
@@ -283,7 +284,11 @@ impl Decisions {
     }
 
     fn restore(&mut self, suspect: &Suspect) -> Vec<(EventKind, String)> {
-        let Some(at) = self.retired.iter().position(|it| *it == suspect.finding) else {
+        let Some(at) = self
+            .retired
+            .iter()
+            .position(|retired| *retired == suspect.finding)
+        else {
             return Vec::new();
         };
         self.retired.remove(at);
@@ -293,7 +298,8 @@ impl Decisions {
     fn return_to(&mut self, from: ConfigId, to: ConfigId, at: SystemTime) {
         // The replica that got the command may not have the bad model yet.
         let model = *self.model.get_or_insert(from);
-        (self.base, self.since) = (Some(to), Some(at));
+        self.base = Some(to);
+        self.since = Some(at);
         self.deny(model);
         // The target can be the model itself, which freezes the group, or a configuration that was rolled back before.
         self.denied.retain(|id| *id != to);
@@ -334,7 +340,8 @@ impl Decisions {
         if self.decided().is_some() || self.model.is_some_and(|model| model != to) {
             return Vec::new();
         }
-        (self.model, self.base) = (Some(to), Some(ConfigId::UNKNOWN));
+        self.model = Some(to);
+        self.base = Some(ConfigId::UNKNOWN);
         self.phase = Phase::Rollout(Rollout::new(to));
         let text = format!("the group started while {to} was withheld from other groups");
         vec![(EventKind::RolloutStarted, text)]
@@ -358,7 +365,8 @@ impl Decisions {
     }
 
     fn repeat(&mut self, began: Option<SystemTime>, replica: u64) -> Vec<(EventKind, String)> {
-        let Some(Nacked { mut rollout, .. }) = self.nacked.take_if(|it| it.began == began) else {
+        let Some(Nacked { mut rollout, .. }) = self.nacked.take_if(|nacked| nacked.began == began)
+        else {
             return Vec::new();
         };
         let was_shared = self.failed_in.is_some();
@@ -388,7 +396,8 @@ impl Decisions {
         } else if is_news {
             return self.head_for(target);
         } else if self.model.is_none() && target.is_recorded {
-            (self.model, self.base) = (Some(target.id), Some(target.id));
+            self.model = Some(target.id);
+            self.base = Some(target.id);
         }
         Vec::new()
     }
@@ -476,7 +485,8 @@ impl Decisions {
                 return self.change_rollout(to, &end);
             }
             RolloutChange::Complete => {
-                (self.phase, self.base) = (Phase::Follow, Some(to));
+                self.phase = Phase::Follow;
+                self.base = Some(to);
                 return vec![(
                     EventKind::RolloutCompleted,
                     format!("rollout of {to} completed"),
@@ -503,7 +513,8 @@ impl Decisions {
                     voters: *voters,
                 };
                 let events = self.fail(to, step, reason);
-                (self.failed_in, self.nacked) = (*cohort, Some(nacked));
+                self.failed_in = *cohort;
+                self.nacked = Some(nacked);
                 return events;
             }
             RolloutChange::Replace(target) => return self.head_for(*target),

@@ -69,16 +69,19 @@ impl Cohorts {
         groups: &[Member],
         joining: Joining,
     ) -> (Vec<CohortReport>, BTreeSet<ConfigId>) {
-        let (mut reports, mut judged) = (Vec::new(), BTreeSet::new());
+        let mut reports = Vec::new();
+        let mut judged = BTreeSet::new();
         let Some(plan) = &fleet.settings.plan else {
             return (reports, judged);
         };
         let is_read = lock(&fleet.exchange).is_read;
-        let (state, now) = (fleet.state(), fleet.settings.clock.elapsed());
+        let state = fleet.state();
+        let now = fleet.settings.clock.elapsed();
         self.intake.follow(&state, is_read, now);
         self.running
             .retain(|id, _| state.running().any(|cohort| cohort.id == *id));
-        let (mut members, mut new) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        let mut members = BTreeMap::<_, Vec<_>>::new();
+        let mut new = Vec::new();
         for member @ (_, group) in groups {
             let Some(config) = group.config else { continue };
             match state.cohort_of(config) {
@@ -107,19 +110,20 @@ impl Cohorts {
                 let tally = successors(fleet, cohort, groups).await;
                 let report = running.judge(fleet, plan, cohort, members, tally, own_step);
                 reports.push(report.await);
-                (running.had_members, running.last_judged) = (true, now);
+                running.had_members = true;
+                running.last_judged = now;
                 judged.insert(cohort.id);
                 continue;
             }
-            (running.judge, running.check) = (None, JoinSet::new());
+            running.judge = None;
+            running.check = JoinSet::new();
             let exchange = lock(&fleet.exchange);
-            let (is_judged, is_current) = (
-                !exchange.reports(cohort.id, now).is_empty(),
-                exchange.ledger.is_current(),
-            );
+            let is_judged = !exchange.reports(cohort.id, now).is_empty();
+            let is_current = exchange.ledger.is_current();
             drop(exchange);
             if is_judged {
-                (running.had_members, running.last_judged) = (false, now);
+                running.had_members = false;
+                running.last_judged = now;
                 judged.insert(cohort.id);
             } else if is_current && (running.had_members || now >= running.last_judged + ABANDONED)
             {
@@ -188,7 +192,10 @@ impl Running {
         let now = settings.clock.elapsed();
         let (others, rollout, first_step, is_isolated, is_current) = {
             let exchange = lock(&fleet.exchange);
-            let steps = exchange.others.values().filter_map(|(it, _)| it.first_step);
+            let steps = exchange
+                .others
+                .values()
+                .filter_map(|(report, _)| report.first_step);
             (
                 exchange.reports(cohort.id, now),
                 exchange.reported(cohort, now),
@@ -198,7 +205,8 @@ impl Running {
             )
         };
         let mut observed = tally.observed(settings.quorum);
-        (observed.is_isolated, observed.is_open) = (is_isolated, self.is_open || self.may_grow);
+        observed.is_isolated = is_isolated;
+        observed.is_open = self.is_open || self.may_grow;
         observed.has_unaffected_canaries = first_step.is_some_and(|step| step <= rollout.step);
         let judge = Judge::of(&mut self.judge, &rollout, now);
         if let Some(result) = self.check.try_join_next() {
@@ -223,7 +231,9 @@ impl Running {
             nodes: tally.nodes(),
             tested: tally.tested.iter().take(MAX_TESTED).copied().collect(),
             nacked: tally.nacked.iter().take(MAX_TESTED).copied().collect(),
-            nacked_in: nacked_in.map(|it| cut(it, MAX_NAME).to_owned()).collect(),
+            nacked_in: nacked_in
+                .map(|group| cut(group, MAX_NAME).to_owned())
+                .collect(),
         };
         let all = || others.iter().map(|(_, other)| other).chain([&report]);
         let may_advance = is_current && !is_isolated && !self.may_grow;
@@ -233,7 +243,7 @@ impl Running {
                 Some(FleetChange::Fail(cohort.id, reason, blamed(all()), None))
             }
             Some(RolloutChange::Nacked { reason, .. }) => {
-                let groups: BTreeSet<_> = all().flat_map(|it| &it.nacked_in).collect();
+                let groups: BTreeSet<_> = all().flat_map(|report| &report.nacked_in).collect();
                 let groups = groups.into_iter().take(MAX_TESTED).cloned().collect();
                 let culprits = blamed(all());
                 Some(FleetChange::Fail(cohort.id, reason, culprits, Some(groups)))
@@ -249,9 +259,9 @@ impl Running {
             Some(RolloutChange::Complete) => Some(FleetChange::Complete(rollout.to)),
             _ => None,
         };
-        change
-            .into_iter()
-            .for_each(|change| fleet.decide(change, None));
+        if let Some(change) = change {
+            fleet.decide(change, None);
+        }
         report
     }
 
@@ -274,7 +284,9 @@ impl Running {
                 let mut group = driver.group();
                 if group.decisions().rollout().map(|rollout| rollout.to) == summary.config {
                     group.observe_shared(&driver.name, &cohort.rollout, &self.common, tally);
-                    nodes.extend(counts.then(|| group.listed_nodes()).into_iter().flatten());
+                    if counts {
+                        nodes.extend(group.listed_nodes());
+                    }
                 }
             }
             yield_now().await;
@@ -311,9 +323,12 @@ impl Running {
 
 /// With a group per pod, the replacement of a canary has a new group, which is in no cohort.
 async fn successors(fleet: &Fleet, cohort: &Cohort, groups: &[Member]) -> Tally {
-    let (mut tally, now) = (Tally::default(), fleet.settings.clock.time());
+    let mut tally = Tally::default();
+    let now = fleet.settings.clock.time();
     let age = now.duration_since(cohort.since).unwrap_or_default();
-    let new = groups.iter().filter(|(_, it)| it.is_first && it.age < age);
+    let new = groups
+        .iter()
+        .filter(|(_, group)| group.is_first && group.age < age);
     for batch in Vec::from_iter(new).chunks(BATCH) {
         for (driver, _) in batch {
             driver
@@ -332,9 +347,9 @@ fn oldest(groups: &[&Member]) -> Option<Duration> {
 
 /// The configurations that canaries NACKed, or else all that they tested.
 fn blamed<'a>(reports: impl Iterator<Item = &'a CohortReport> + Clone) -> Vec<ConfigId> {
-    let mut blamed: BTreeSet<_> = reports.clone().flat_map(|it| &it.nacked).collect();
+    let mut blamed: BTreeSet<_> = reports.clone().flat_map(|report| &report.nacked).collect();
     if blamed.is_empty() {
-        blamed = reports.flat_map(|it| &it.tested).collect();
+        blamed = reports.flat_map(|report| &report.tested).collect();
     }
     blamed.into_iter().take(4 * MAX_TESTED).copied().collect()
 }
@@ -344,7 +359,11 @@ impl Fleet {
     pub(crate) fn tested(&self, cohort: ConfigId) -> Vec<ConfigId> {
         let exchange = lock(&self.exchange);
         let others = exchange.reports(cohort, self.settings.clock.elapsed());
-        let own = exchange.own.cohorts.iter().filter(|it| it.cohort == cohort);
+        let own = exchange
+            .own
+            .cohorts
+            .iter()
+            .filter(|report| report.cohort == cohort);
         blamed(others.iter().map(|(_, other)| other).chain(own))
     }
 }

@@ -42,7 +42,7 @@ impl Intake {
     /// `is_read` is set if the state includes the content of the store.
     pub(super) fn follow(&mut self, state: &FleetState, is_read: bool, now: Duration) {
         let mut before = std::mem::take(&mut self.cohorts);
-        for cohort in state.cohorts.iter().filter(|it| it.can_grow()) {
+        for cohort in state.cohorts.iter().filter(|cohort| cohort.can_grow()) {
             let mut seen = before.remove(&cohort.id).unwrap_or_else(|| Seen {
                 first: now,
                 grew: (cohort.rollout.to, now),

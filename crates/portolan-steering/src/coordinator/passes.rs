@@ -83,12 +83,16 @@ impl Fleet {
         drivers: Vec<Arc<Driver>>,
         joining: Joining,
     ) -> Option<Duration> {
-        let (before, mut groups) = (self.view(), Vec::with_capacity(drivers.len()));
+        let before = self.view();
+        let mut groups = Vec::with_capacity(drivers.len());
         // The state that this pass publishes is at least as new as this result.
         let read = {
             let exchange = lock(&self.exchange);
-            let error = exchange.error.as_ref().map(|(error, _)| Err(error.clone()));
-            exchange.is_read.then_some(Ok(())).or(error)
+            if exchange.is_read {
+                Some(Ok(()))
+            } else {
+                exchange.error.as_ref().map(|(error, _)| Err(error.clone()))
+            }
         };
         for batch in drivers.chunks(BATCH) {
             for driver in batch {
@@ -118,11 +122,14 @@ impl Fleet {
         let state = self.state();
         self.note_progress(&state, &groups, &memory.cohorts);
         let resolver = state.rollback.as_ref().map(|order| {
-            let known = before.resolver.clone().filter(|it| it.order == *order);
+            let known = before
+                .resolver
+                .clone()
+                .filter(|resolver| resolver.order == *order);
             known.unwrap_or_else(|| {
                 Arc::new(self.resolver(
                     order.clone(),
-                    &Vec::from_iter(drivers.iter().map(|it| it.group().past())),
+                    &Vec::from_iter(drivers.iter().map(|driver| driver.group().past())),
                 ))
             })
         });
@@ -138,9 +145,13 @@ impl Fleet {
         if view != *before {
             self.publish(view, &before, &drivers).await;
         }
-        is_busy
-            .then_some(TICK)
-            .or_else(|| is_waiting.then_some(IDLE_TICK))
+        if is_busy {
+            Some(TICK)
+        } else if is_waiting {
+            Some(IDLE_TICK)
+        } else {
+            None
+        }
     }
 
     /// Wakes the groups that the new view concerns. A large change joins its cohort in many portions, so waking all groups for
@@ -169,7 +180,8 @@ impl Fleet {
     }
 
     fn retry_corrected(&self, retries: &mut BTreeMap<ConfigId, Duration>, groups: &[Member]) {
-        let (state, now) = (self.state(), self.settings.clock.elapsed());
+        let state = self.state();
+        let now = self.settings.clock.elapsed();
         for cohort in groups.iter().filter_map(|(_, group)| group.corrected) {
             let spread = state.cohort(cohort).map(spread).unwrap_or_default();
             retries.entry(cohort).or_insert(now + CORRECTION + spread);
@@ -216,14 +228,17 @@ impl Fleet {
                 all.entry(id).or_default().add_group(&driver.name);
             }
         }
-        let (exchange, now) = (lock(&self.exchange), self.settings.clock.elapsed());
+        let exchange = lock(&self.exchange);
+        let now = self.settings.clock.elapsed();
         for cohort in state.running() {
             let own = exchange
                 .own
                 .cohorts
                 .iter()
-                .filter(|it| it.cohort == cohort.id);
-            own.for_each(|report| all.entry(cohort.id).or_default().add_nodes(report));
+                .filter(|report| report.cohort == cohort.id);
+            for report in own {
+                all.entry(cohort.id).or_default().add_nodes(report);
+            }
             for (_, report) in exchange.reports(cohort.id, now) {
                 let progress = all.entry(cohort.id).or_default();
                 progress.add_nodes(&report);

@@ -57,12 +57,9 @@ pub(super) async fn update(
         {
             next.resources
                 .retain(|(changed, _)| !changed.is_in(&served.snapshot));
-            next.served.extend(
-                state
-                    .failed()
-                    .any(|it| it.has(served.id))
-                    .then_some(served.id),
-            );
+            if state.failed().any(|cohort| cohort.has(served.id)) {
+                next.served.insert(served.id);
+            }
         }
         yield_now().await;
     }

@@ -51,8 +51,9 @@ pub(crate) struct CohortProgress {
 impl CohortProgress {
     pub(crate) fn add_group(&mut self, name: &str) {
         self.groups += 1;
-        self.names
-            .extend((self.groups <= MAX_NAMES).then(|| name.to_owned()));
+        if self.groups <= MAX_NAMES {
+            self.names.push(name.to_owned());
+        }
     }
 
     pub(crate) fn add_nodes(&mut self, replica: &CohortReport) {

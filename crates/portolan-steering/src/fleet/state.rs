@@ -124,20 +124,26 @@ impl FleetState {
     }
 
     pub(crate) fn running(&self) -> impl Iterator<Item = &Cohort> {
-        self.cohorts.iter().filter(|it| it.verdict.is_none())
+        self.cohorts
+            .iter()
+            .filter(|cohort| cohort.verdict.is_none())
     }
 
     pub(crate) fn failed(&self) -> impl Iterator<Item = &Cohort> {
-        self.cohorts.iter().filter(|it| it.failure().is_some())
+        self.cohorts
+            .iter()
+            .filter(|cohort| cohort.failure().is_some())
     }
 
     pub(crate) fn last_order(&self) -> u64 {
-        self.rollback.as_ref().map_or(self.released, |it| it.id)
+        self.rollback
+            .as_ref()
+            .map_or(self.released, |order| order.id)
     }
 
     /// The number of nodes that the cohorts can still list.
     pub(crate) fn room_for_nodes(&self) -> usize {
-        MAX_NODES.saturating_sub(self.cohorts.iter().map(|it| it.nodes.len()).sum())
+        MAX_NODES.saturating_sub(self.cohorts.iter().map(|cohort| cohort.nodes.len()).sum())
     }
 
     pub(crate) fn changes_by(&self, change: &FleetChange) -> bool {
@@ -156,7 +162,8 @@ impl FleetState {
         let earliest = self
             .changed
             .and_then(|at| at.checked_add(Duration::from_nanos(1)));
-        let (at, before) = (earliest.map_or(at, |it| it.max(at)), self.clone());
+        let at = earliest.map_or(at, |earliest| earliest.max(at));
+        let before = self.clone();
         let event = match change {
             FleetChange::Join {
                 id,
@@ -164,24 +171,24 @@ impl FleetState {
                 open,
                 closed,
             } => self.join(*id, configs, [open, closed], at),
-            FleetChange::Rollback(order) => (order.id > self.last_order()).then(|| {
+            FleetChange::Rollback(order) if order.id > self.last_order() => {
                 self.rollback = Some(order.clone());
                 let text = format!("all groups were rolled back to {}", order.revision());
-                (EventKind::RolledBack, text)
-            }),
+                Some((EventKind::RolledBack, text))
+            }
             FleetChange::Release(id) => {
                 self.released = self.released.max(*id);
                 let ended = self.rollback.take_if(|order| order.id <= *id);
                 let text = "the rollback of all groups ended".to_owned();
                 ended.map(|_| (EventKind::RollbackEnded, text))
             }
-            FleetChange::ReleaseQuarantines(number) => {
-                (*number > self.quarantine_releases).then(|| {
-                    self.quarantine_releases = *number;
-                    let text = "released the quarantines that span groups".to_owned();
-                    (EventKind::QuarantineEnded, text)
-                })
+            FleetChange::ReleaseQuarantines(number) if *number > self.quarantine_releases => {
+                self.quarantine_releases = *number;
+                let text = "released the quarantines that span groups".to_owned();
+                Some((EventKind::QuarantineEnded, text))
             }
+            // The state has this command or a later one already.
+            FleetChange::Rollback(_) | FleetChange::ReleaseQuarantines(_) => None,
             _ => self.change_cohort(change),
         };
         self.trim(0);
@@ -219,7 +226,7 @@ impl FleetState {
         let failed = open.map(|at| &self.cohorts[at]);
         let kept = self
             .running()
-            .chain(failed.filter(|it| it.verdict.is_some()));
+            .chain(failed.filter(|cohort| cohort.verdict.is_some()));
         new.truncate(MAX_CONFIGS.saturating_sub(kept.map(Cohort::size).sum()));
         if new.is_empty() || (is_full && open.is_none()) {
             return None;
@@ -233,8 +240,11 @@ impl FleetState {
         cohort.rollout.to = id;
         self.trim(cohort.configs.len());
         self.cohorts.push(cohort);
+        if open.is_some() {
+            return None;
+        }
         let text = format!("shared rollout {id} started");
-        open.is_none().then_some((EventKind::RolloutStarted, text))
+        Some((EventKind::RolloutStarted, text))
     }
 
     fn change_cohort(&mut self, change: &FleetChange) -> Option<(EventKind, String)> {
@@ -251,7 +261,8 @@ impl FleetState {
             _ => false,
         })?;
         let cohort = &mut self.cohorts[at];
-        let (id, step) = (cohort.id, cohort.rollout.step + 1);
+        let id = cohort.id;
+        let step = cohort.rollout.step + 1;
         match change {
             Count(_, nodes) if step == 1 => {
                 let new: Vec<_> = nodes
@@ -381,7 +392,8 @@ impl Cohort {
     }
 
     fn end(&mut self, verdict: CohortVerdict) {
-        (self.verdict, self.nodes) = (Some(verdict), Ids::default());
+        self.verdict = Some(verdict);
+        self.nodes = Ids::default();
     }
 }
 

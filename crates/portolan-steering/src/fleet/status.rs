@@ -93,7 +93,7 @@ impl Fleet {
         let shown = state
             .cohorts
             .iter()
-            .filter(|it| it.verdict.is_none() || it.failure().is_some());
+            .filter(|cohort| cohort.verdict.is_none() || cohort.failure().is_some());
         FleetStatus {
             rollback: state.rollback.as_ref().map(|order| FleetRollbackStatus {
                 to: order.revision(),

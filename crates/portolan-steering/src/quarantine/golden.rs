@@ -57,8 +57,11 @@ impl Generator {
         name.to_owned()
     }
 
-    fn revision(&self, number: u32, of: &str) -> Vec<u8> {
-        field(number, self.pick(&format!("revision {of}"), 9).to_string())
+    fn revision(&self, number: u32, name: &str) -> Vec<u8> {
+        field(
+            number,
+            self.pick(&format!("revision {name}"), 9).to_string(),
+        )
     }
 
     fn listener(&mut self, at: u32) {
@@ -106,7 +109,9 @@ impl Generator {
     fn routes(&mut self, at: u64) -> String {
         let name = format!("r{at}");
         let mut fields = vec![self.revision(3, &name)];
-        fields.extend((at == 3).then(|| field(9, field(1, ads()))));
+        if at == 3 {
+            fields.push(field(9, field(1, ads())));
+        }
         for host in 0..3 {
             let own = DOMAINS.iter();
             let own = own.filter(|domain| self.pick(&format!("{name} {domain}"), 4) == host);

@@ -75,7 +75,8 @@ impl StoredPiece {
     /// A hash of the piece's content, or `None` if the snapshot does not have the piece. It includes the names of other pieces with
     /// the same domain or address, because a change of those can make this piece valid.
     pub(crate) fn version(&self, snapshot: &Snapshot) -> Option<u64> {
-        let (piece, references) = (self.piece(), NoReferences::default());
+        let piece = self.piece();
+        let references = NoReferences::default();
         let resource = snapshot.lookup(&piece.type_url, &piece.name).present()?;
         let none = Snapshot::empty();
         let pieces = Pieces::after_nack(&none, snapshot, &references);

@@ -108,7 +108,8 @@ impl Quarantine {
     pub(crate) fn applies_to(&self, suspect: &Suspect, client: &str, quorum: usize) -> bool {
         // New nodes vote to leave a piece out. That must not delete the version that another node still uses.
         let uses_older = |other: &Suspect| {
-            let (own, other) = (&suspect.finding, &other.finding);
+            let own = &suspect.finding;
+            let other = &other.finding;
             other.replacement.is_some() && other.version == own.version && other.piece == own.piece
         };
         suspect.fallback.is_some()
@@ -134,13 +135,18 @@ impl Quarantine {
             }
             QuarantineChange::Confirm(finding, quorum) => {
                 let suspect = self.position(finding).map(|at| &mut self.0[at]);
-                suspect.filter(|it| it.awaits_quorum()).map(|suspect| {
-                    (suspect.fallback, suspect.since) = (suspect.proposed, Some(at));
+                if let Some(suspect) = suspect
+                    && suspect.awaits_quorum()
+                {
+                    suspect.fallback = suspect.proposed;
+                    suspect.since = Some(at);
                     suspect.shared = Some(quorum.clone());
                     let text =
                         format!("quarantined {}, which other groups NACK too", finding.piece);
-                    (EventKind::Quarantined, text)
-                })
+                    Some((EventKind::Quarantined, text))
+                } else {
+                    None
+                }
             }
             QuarantineChange::Release(finding) => {
                 let fallback = self
@@ -161,7 +167,7 @@ impl Quarantine {
     pub(crate) fn restore(&mut self, suspect: &Suspect) -> Option<(EventKind, String)> {
         let finding = &suspect.finding;
         self.0
-            .retain(|it| it.finding != *finding || it.fallback.is_some());
+            .retain(|known| known.finding != *finding || known.fallback.is_some());
         if self.0.len() >= MAX_SUSPECTS || self.position(finding).is_some() {
             return None;
         }
@@ -188,7 +194,8 @@ impl Quarantine {
         {
             return None;
         }
-        (suspect.fallback, suspect.since) = (Some(vote.fallback), Some(time));
+        suspect.fallback = Some(vote.fallback);
+        suspect.since = Some(time);
         Some((
             EventKind::Quarantined,
             format!("quarantined {}", vote.finding.piece),

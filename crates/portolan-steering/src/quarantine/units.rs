@@ -75,10 +75,10 @@ impl<'a> Units<'a> {
     pub(crate) fn tied_host(&self, stored: &StoredPiece) -> Option<String> {
         let own = stored.host.as_ref()?;
         let mut members = self.changed_members(vec![stored.clone()]).into_iter();
-        let is_tied = |it: &StoredPiece| {
-            (&it.type_url, &it.name) == (&stored.type_url, &stored.name)
-                && it.host.as_ref().is_some_and(|host| host != own)
-                && self.hashes(&it.piece())[1].is_some()
+        let is_tied = |other: &StoredPiece| {
+            (&other.type_url, &other.name) == (&stored.type_url, &stored.name)
+                && other.host.as_ref().is_some_and(|host| host != own)
+                && self.hashes(&other.piece())[1].is_some()
         };
         members.find(is_tied)?.host
     }

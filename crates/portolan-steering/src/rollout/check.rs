@@ -34,10 +34,14 @@ impl CheckCall {
         let is_attended = self
             .canaries
             .iter()
-            .any(|it| nodes.present.contains_key(it));
-        self.deserted = (!is_attended).then_some(self.deserted.unwrap_or(now));
+            .any(|canary| nodes.present.contains_key(canary));
+        if is_attended {
+            self.deserted = None;
+        } else if self.deserted.is_none() {
+            self.deserted = Some(now);
+        }
         let is_void = self.deserted.is_some_and(|at| now >= at + RECONNECTION);
-        (!is_void).then_some(self)
+        if is_void { None } else { Some(self) }
     }
 
     pub(super) fn has_passed(&self) -> bool {

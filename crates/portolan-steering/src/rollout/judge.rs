@@ -90,7 +90,7 @@ impl Judge {
             rollout
                 .reports
                 .iter()
-                .any(|(_, it)| it.is_original_in(rollout.step))
+                .any(|(_, report)| report.is_original_in(rollout.step))
         };
         let step = |seats: Option<Seats>| StepState {
             number: rollout.step,
@@ -174,7 +174,8 @@ impl Judge {
         let max_drafts = step
             .share()
             .map_or_else(|| settings.quorum.max(2) - 1, |_| settings.quorum);
-        let (can_draft, untested) = (rollout.drafts() < max_drafts, coverage.untested());
+        let can_draft = rollout.drafts() < max_drafts;
+        let untested = coverage.untested();
         let is_tested =
             acked > 0 && (untested == 0 || (!can_draft && untested & coverage.nacked == 0));
         if !is_tested {
@@ -187,9 +188,10 @@ impl Judge {
             }
         }
         if is_answered && is_tested && !is_soaking {
-            return Some(match rollout.step + 1 >= plan.steps.len() {
-                true => RolloutChange::Complete,
-                false => RolloutChange::Pass(rollout.step),
+            return Some(if rollout.step + 1 >= plan.steps.len() {
+                RolloutChange::Complete
+            } else {
+                RolloutChange::Pass(rollout.step)
             });
         }
         // The change may still be on its way to the groups of the chosen canaries.
@@ -204,19 +206,26 @@ impl Judge {
             // A further canary would be the next one to crash.
             1.. => self.successor(rollout, step, &observed.attendance),
             0 if is_tested || !can_draft || !has_canaries => None,
-            0 => candidates.map(|(_, it)| it).min().map(|(_, node)| node),
+            0 => candidates
+                .map(|(_, candidate)| candidate)
+                .min()
+                .map(|(_, node)| node),
         };
         if let Some(node) = candidate.cloned() {
             let place = rollout.drafted.len();
             return Some(RolloutChange::Draft { place, node });
         }
         let mut reports = rollout.reports.iter();
-        let is_stored = reports.any(|(by, it)| *by == settings.replica && *it == self.own);
-        (!is_stored).then(|| RolloutChange::Report(settings.replica, self.own.clone()))
+        let is_stored = reports.any(|(by, report)| *by == settings.replica && *report == self.own);
+        if is_stored {
+            return None;
+        }
+        Some(RolloutChange::Report(settings.replica, self.own.clone()))
     }
 
     pub(crate) fn outlook(&self, clock: &Clock) -> Outlook {
-        let (step, names) = (&self.step, self.step.turnover.names());
+        let step = &self.step;
+        let names = self.step.turnover.names();
         let end = step.soak_end.filter(|_| step.missing == 0);
         Outlook {
             soak_ends: end.and_then(|end| clock.time_at(Duration::ZERO).checked_add(end)),
@@ -278,11 +287,12 @@ impl Judge {
         settings: &Settings,
         now: Duration,
     ) -> bool {
-        let (step, mut own) = (&mut self.step, observed.report.clone());
+        let step = &mut self.step;
+        let mut own = observed.report.clone();
         let last = plan.through(rollout.step).last();
-        let soak_time = last.map_or(Duration::ZERO, |it| it.soak_time);
+        let soak_time = last.map_or(Duration::ZERO, |step| step.soak_time);
         let check = step.check.take();
-        step.check = check.and_then(|it| it.attended(&observed.attendance, now));
+        step.check = check.and_then(|check| check.attended(&observed.attendance, now));
         own.step = rollout.step;
         own.drafted = Some(rollout.drafted.len());
         own.heartbeat = now.as_secs() / HEARTBEAT.as_secs();
@@ -294,10 +304,15 @@ impl Judge {
         if step.original_from.is_some() {
             original.add(&roll.turnover);
         }
-        (step.roll, step.is_roll_complete) = (roll.clone(), true);
+        step.roll = roll.clone();
+        step.is_roll_complete = true;
         self.total = own.clone();
-        step.rolls.retain(|it, _| self.heartbeats.contains_key(it));
-        for (other, report) in rollout.reports.iter().filter(|it| it.0 != settings.replica) {
+        step.rolls
+            .retain(|replica, _| self.heartbeats.contains_key(replica));
+        for (other, report) in &rollout.reports {
+            if *other == settings.replica {
+                continue;
+            }
             let roll = report.roll_in(rollout.step);
             step.rolls.extend(roll.map(|roll| (*other, roll.clone())));
         }
@@ -311,7 +326,9 @@ impl Judge {
         let mut is_complete = true;
         for (other, report) in rollout.reports.iter().filter(is_live) {
             is_complete &= report.step == rollout.step
-                && report.drafted.is_none_or(|it| it == rollout.drafted.len());
+                && report
+                    .drafted
+                    .is_none_or(|drafted| drafted == rollout.drafted.len());
             self.total.coverage.add(report.coverage);
             self.total.acked += report.acked;
             self.total.waiting += report.waiting;
@@ -356,7 +373,8 @@ impl Judge {
     }
 
     fn do_all_labelled_nack(&self) -> bool {
-        let (roll, total) = (&self.step.roll, &self.total);
+        let roll = &self.step.roll;
+        let total = &self.total;
         roll.labelled > 0
             && roll.labelled_nacks == roll.labelled
             && (self.step.is_roll_complete || total.acked + total.waiting == 0)
@@ -372,15 +390,19 @@ impl Judge {
         // The nodes of a stopped replica look new to the others, so its seats get no successors in this way.
         let turnover = &self.step.roll.turnover;
         let was_drawn =
-            step.share().is_some() || rollout.drafted.iter().any(|it| turnover.has_lost(it));
+            step.share().is_some() || rollout.drafted.iter().any(|node| turnover.has_lost(node));
         let is_due = was_drawn && turnover.needs_successor() && rollout.drafts() < MAX_INHERITED;
         self.step.seats.newcomer(nodes).filter(|_| is_due)
     }
 
     fn failure(&self, quorum: usize, is_refused: bool, is_late: bool) -> Option<RolloutChange> {
-        let (total, step) = (&self.total, &self.step);
-        let (acked, waiting, nacked) = (total.acked, total.waiting, total.nacked.len());
-        let (error, turnover) = (&total.error, &step.turnover);
+        let total = &self.total;
+        let step = &self.step;
+        let acked = total.acked;
+        let waiting = total.waiting;
+        let nacked = total.nacked.len();
+        let error = &total.error;
+        let turnover = &step.turnover;
         let by_nacks = |voters: usize, who: String| RolloutChange::Nacked {
             reason: format!("{who} NACKed: {error}"),
             voters: Some(voters.min(quorum)),
@@ -403,7 +425,7 @@ impl Judge {
                 step.missing,
                 turnover.names()
             ),
-            _ if check.is_some_and(|it| it.result.is_none()) => {
+            _ if check.is_some_and(|check| check.result.is_none()) => {
                 "timeout: the health check did not return".to_owned()
             }
             _ if acked + waiting + nacked == 0 => "timeout: the step selects no node".to_owned(),
@@ -425,7 +447,7 @@ impl StepState {
         has_others: bool,
         now: Duration,
     ) {
-        for roll in self.rolls.values().filter(|it| it.is_original) {
+        for roll in self.rolls.values().filter(|roll| roll.is_original) {
             original.add(&roll.turnover);
         }
         self.turnover.clone_from(&self.roll.turnover);
@@ -440,7 +462,9 @@ impl StepState {
 
     fn has_soaked(&self, plan: &RolloutPlan, now: Duration) -> bool {
         self.soak_end.is_some_and(|end| match plan.health_check {
-            Some(_) => matches!(&self.check, Some(it) if it.has_passed() && it.started >= end),
+            Some(_) => {
+                matches!(&self.check, Some(check) if check.has_passed() && check.started >= end)
+            }
             None => now >= end,
         })
     }

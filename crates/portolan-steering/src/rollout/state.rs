@@ -89,7 +89,7 @@ impl Report {
     }
 
     pub(crate) fn is_original_in(&self, step: usize) -> bool {
-        self.roll_in(step).is_some_and(|it| it.is_original)
+        self.roll_in(step).is_some_and(|roll| roll.is_original)
     }
 
     pub(super) fn roll_in(&self, step: usize) -> Option<&Roll> {
@@ -171,8 +171,9 @@ impl Rollout {
 
     /// Starts the next rollout. Nodes keep the configuration of this one until the next one reaches them.
     pub(crate) fn overtaken_by(mut self, to: ConfigId) -> Self {
-        self.overtaken
-            .extend((self.step > 0).then_some((self.to, self.step)));
+        if self.step > 0 {
+            self.overtaken.push((self.to, self.step));
+        }
         self.drafted
             .drain(..self.drafted.len().saturating_sub(MAX_INHERITED));
         Self {

@@ -124,8 +124,10 @@ impl Tally {
             labelled_nacks: self.labelled.iter().filter(nacks).count(),
             ..Roll::default()
         });
-        let others = self.others.iter();
-        for (_, resources, rank, node) in others.filter(|it| !self.canaries.contains_key(&it.0)) {
+        for (voter, resources, rank, node) in &self.others {
+            if self.canaries.contains_key(voter) {
+                continue;
+            }
             report.coverage.others |= resources;
             let next = observed.candidates.get(resources);
             if next.is_none_or(|(next, _)| rank < next) {
@@ -166,7 +168,7 @@ impl Tally {
             groups: self.groups.keys().cloned().collect(),
             others: others
                 .into_iter()
-                .filter(|it| !self.acked.contains(*it))
+                .filter(|node| !self.acked.contains(*node))
                 .cloned()
                 .collect(),
             shared,

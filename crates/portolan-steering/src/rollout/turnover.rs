@@ -86,16 +86,19 @@ impl Seats {
     }
 
     pub(super) fn count(&mut self, nodes: &Attendance, soak: Duration, now: Duration) -> Turnover {
-        let oldest = || nodes.present.values().map(|it| it.opened).min();
+        let oldest = || nodes.present.values().map(|presence| presence.opened).min();
         if !std::mem::replace(&mut self.has_counted, true)
             && oldest().is_some_and(|opened| now.saturating_sub(opened) < SETTLED)
         {
-            (self.began, self.is_gathered) = (now + GATHERING, true);
+            self.began = now + GATHERING;
+            self.is_gathered = true;
         }
         self.note_ended(nodes);
-        let (mut sides, mut lost) = ([Count::default(); 2], BTreeSet::new());
-        let has_soaked = |it: &Presence| {
-            it.soaks_since
+        let mut sides = [Count::default(); 2];
+        let mut lost = BTreeSet::new();
+        let has_soaked = |presence: &Presence| {
+            presence
+                .soaks_since
                 .is_some_and(|since| now >= since.saturating_add(soak))
         };
         for (node, presence) in &nodes.present {
@@ -124,16 +127,22 @@ impl Seats {
     /// Gives seats to the first canaries if no replica has any.
     pub(super) fn gather(&mut self, total: &Turnover, now: Duration) {
         if total.canaries.seats == 0 && total.canaries.present > 0 && !self.is_gathered {
-            (self.began, self.is_gathered) = (now + GATHERING, true);
+            self.began = now + GATHERING;
+            self.is_gathered = true;
         }
     }
 
     /// A node that has started during the step, and so may have replaced a canary.
     pub(super) fn newcomer<'a>(&self, nodes: &'a Attendance) -> Option<&'a String> {
-        let is_new = |(node, it): &(&String, &Presence)| {
-            !it.is_canary && it.opened > self.began && !self.left.contains_key(*node)
+        let is_new = |(node, presence): &(&String, &Presence)| {
+            !presence.is_canary && presence.opened > self.began && !self.left.contains_key(*node)
         };
-        nodes.present.iter().filter(is_new).map(|it| it.0).min()
+        nodes
+            .present
+            .iter()
+            .filter(is_new)
+            .map(|(node, _)| node)
+            .min()
     }
 
     fn has_stayed(&self, node: &str, presence: &Presence) -> bool {
@@ -142,15 +151,16 @@ impl Seats {
 
     fn note_ended(&mut self, nodes: &Attendance) {
         let mut ended: Vec<_> = nodes.ended.iter().collect();
-        ended.sort_by_key(|(_, it)| it.opened);
+        ended.sort_by_key(|(_, presence)| presence.opened);
         let mut seen = HashSet::new();
         for (node, presence) in ended {
             // Without ADS, a running proxy closes the stream of each resource that it no longer needs.
             let oldest = nodes.present.get(node);
-            if oldest.is_some_and(|it| it.opened <= presence.opened) || !seen.insert(node) {
+            if oldest.is_some_and(|oldest| oldest.opened <= presence.opened) || !seen.insert(node) {
                 continue;
             }
-            let (is_canary, has_seat) = (presence.is_canary, self.has_stayed(node, presence));
+            let is_canary = presence.is_canary;
+            let has_seat = self.has_stayed(node, presence);
             self.relapses[usize::from(is_canary)] += usize::from(!has_seat);
             if has_seat || self.left.len() < MAX_REMEMBERED {
                 self.left.entry(node.clone()).or_insert(Left {
@@ -182,22 +192,24 @@ impl Turnover {
         self.others.seats = self.others.seats.max(original.others.seats);
         let lost = original.lost.into_iter();
         self.lost
-            .extend(lost.filter(|it| !nodes.present.contains_key(it)));
+            .extend(lost.filter(|node| !nodes.present.contains_key(node)));
     }
 
     /// The canaries that have no soaked successor, unless the turnover of the other nodes explains their number. `has_others` is set
     /// if there are other nodes although they may have no seats.
     pub(super) fn missing(&self, has_others: bool) -> usize {
-        let (own, others) = (self.canaries, self.others);
+        let own = self.canaries;
+        let others = self.others;
         // If no node keeps a stream for the soak time, the streams have a maximum age.
         let is_all_new =
             others.steady == 0 && others.seats >= 3 && others.present > others.seats / 2;
         let there = if is_all_new { own.present } else { own.steady };
         let missing = own.seats.saturating_sub(there);
-        let tolerated = match has_others || others.seats > 0 {
-            true => self.usual_loss().max(own.seats / 50),
+        let tolerated = if has_others || others.seats > 0 {
+            self.usual_loss().max(own.seats / 50)
+        } else {
             // Waiting protects no further node, so only a clear loss is worth a rollback.
-            false => own.seats / 2,
+            own.seats / 2
         };
         if missing > tolerated { missing } else { 0 }
     }
@@ -233,18 +245,21 @@ impl Turnover {
         if self.lost.is_empty() {
             return "(ids unknown, because their server stopped or restarted)".to_owned();
         }
-        Vec::from_iter(self.lost.iter().take(MAX_NAMED).map(|it| format!("{it:?}"))).join(", ")
+        let named = self.lost.iter().take(MAX_NAMED);
+        Vec::from_iter(named.map(|node| format!("{node:?}"))).join(", ")
     }
 
     fn relapses_exceed(&self, factor: usize) -> bool {
-        let (own, others) = (self.canaries, self.others);
+        let own = self.canaries;
+        let others = self.others;
         own.relapses.saturating_mul(others.seats.max(1))
             > (factor * others.relapses).saturating_mul(own.seats)
     }
 
     /// The canaries that would be missing at the rate of the other nodes.
     fn usual_loss(&self) -> usize {
-        let (seats, others) = (self.canaries.seats, self.others);
+        let seats = self.canaries.seats;
+        let others = self.others;
         // The two further seats keep one or two other nodes from excusing all canaries.
         let sample = others.seats as f64 + 2.0;
         let rate = others.seats.saturating_sub(others.steady) as f64 / sample;
