@@ -10,13 +10,7 @@ use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan_files::Reader;
 
 use crate::print::short;
-use crate::proxies::{Proxies, read_bootstrap};
-
-/// A resource that clients get from elsewhere. Without a name: all resources of the type.
-pub(crate) type External = (TypeUrl, Option<String>);
-
-/// A kind of finding that the operator has turned off. With a name: only at the fields of this name.
-pub(crate) type SkippedCheck = (FindingKind, Option<String>);
+use crate::proxies::{External, Proxies, SkippedCheck, read_bootstrap};
 
 /// How files are read.
 #[derive(Clone, Debug, clap::Args)]

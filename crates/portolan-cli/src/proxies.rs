@@ -16,13 +16,18 @@ use portolan::types::prost_types::Struct;
 use portolan::types::prost_types::value::Kind;
 use portolan_files::{Content, Reader};
 
-use crate::files::{External, SkippedCheck};
 use crate::terminal::escape;
 
 /// The name of the control plane's cluster in the output of `portolan bootstrap`.
 pub(crate) const SERVER: &str = "control_plane";
 
 const REGEX_LIMIT: &str = "re2.max_program_size.error_level";
+
+/// A resource that clients get from elsewhere. Without a name: all resources of the type.
+pub(crate) type External = (TypeUrl, Option<String>);
+
+/// A kind of finding that the operator has turned off. With a name: only at the fields of this name.
+pub(crate) type SkippedCheck = (FindingKind, Option<String>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Proxies {

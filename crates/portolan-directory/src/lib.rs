@@ -22,7 +22,6 @@ mod listing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::path::PathBuf;
@@ -35,10 +34,7 @@ use tokio::time::sleep;
 
 use crate::listing::Directory;
 #[doc(hidden)]
-pub use crate::listing::Stamp;
-
-/// The content of each file, by its path relative to the directory.
-pub type Files = BTreeMap<PathBuf, Vec<u8>>;
+pub use crate::listing::{Files, Stamp};
 
 type Build<M> = dyn Fn(&Files) -> Result<M, BoxError> + Send + Sync;
 

@@ -11,9 +11,9 @@ use portolan::translator::{Gate, GateError, Proposal};
 use serde_saphyr::{Spanned, UserMessageFormatter};
 
 use super::source::{evaluator, external_clusters, serves_without_folder};
-use crate::files::External;
 use crate::findings::Found;
 use crate::folders::{Folders, GroupVerdict};
+use crate::proxies::External;
 
 const MAX_BYTES: u64 = 1024 * 1024;
 

@@ -8,8 +8,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use portolan::explain::RequestChangeKind;
 use serde_json::{Value, json};
 
+use super::output::{fail, list, text};
 use super::source::{ConfigFiles, place};
-use super::{fail, list, text};
 use crate::files::FileOptions;
 use crate::print::say;
 

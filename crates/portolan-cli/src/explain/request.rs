@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use portolan::explain::{HttpRequest, InvalidHttpRequest};
 use serde_json::{Value, json};
 
+use super::output::{fail, list, text};
 use super::source::{ConfigFiles, place};
-use super::{fail, list, text};
 use crate::files::FileOptions;
 use crate::findings::some_of;
 use crate::print::say;

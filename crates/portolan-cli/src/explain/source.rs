@@ -9,10 +9,11 @@ use portolan::explain::Evaluator;
 use portolan_files::{Content, Merged, merge};
 use serde_json::Value;
 
-use crate::files::{External, FileOptions};
+use crate::files::FileOptions;
 use crate::findings::{self, Found, some_of};
 use crate::folders::{Folders, Group, GroupVerdict};
 use crate::print::complain;
+use crate::proxies::External;
 use crate::terminal::escape;
 
 pub(super) enum ConfigFiles {

@@ -2,8 +2,10 @@
 
 mod action;
 mod diff;
+mod exit;
 mod history;
 mod output;
+mod overview;
 mod progress;
 mod status;
 mod status_text;
@@ -14,22 +16,11 @@ use std::process::ExitCode;
 use serde_json::json;
 
 pub(crate) use self::action::HEADING as ACTION_HEADING;
+use self::exit::Exit;
 pub(crate) use self::subcommands::Command;
 use self::subcommands::Task;
 use crate::remote::{Failure, Remote};
 use crate::terminal::escape;
-
-/// The exit codes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Exit {
-    Good = 0,
-    /// The fleet needs attention, or a command has not reached all nodes.
-    Bad = 1,
-    /// The request failed or was denied.
-    Error = 2,
-    /// For `status`: a change is on its way. For the other commands: nothing happened.
-    Open = 3,
-}
 
 pub(crate) fn run(command: Command) -> ExitCode {
     let (args, task) = command.split();

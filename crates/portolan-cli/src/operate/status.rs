@@ -1,23 +1,14 @@
 //! `portolan status`: reads the state of the fleet, and judges it.
 
-use std::time::Duration;
-
-use portolan::admin::api::{
-    CommandRecord, CommandsJson, FleetJson, GroupJson, GroupProblemsJson, GroupRolloutJson,
-    GroupsJson, NodeCounts, NodeJson, NodeState, NodeStreamsJson, PATIENCE, ProblemJson,
-    ProgressJson, SharedRolloutJson, SteeredGroupJson, SteeringJson, TypeVerdictJson,
-};
-use serde::Serialize;
-use serde_json::Value;
+use portolan::admin::api::{GroupProblemsJson, NodeStreamsJson, ProgressJson};
 
 use super::output::print_json;
+use super::overview::{FleetOverview, own_rollout};
 use super::{Exit, status_text};
 use crate::remote::{Failure, Remote, encode};
 
 /// The number of listed nodes, groups and rollouts without `--long`.
 const MAX_ROWS: usize = 20;
-/// The time within which a running client connects again.
-const MAX_BACKOFF: Duration = Duration::from_secs(150);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -29,33 +20,6 @@ pub(crate) struct Args {
     /// List all nodes and groups, instead of the 20 most urgent or recent ones.
     #[arg(long)]
     long: bool,
-}
-
-/// The output of `--json`.
-#[derive(Serialize)]
-pub(super) struct FleetOverview {
-    #[serde(flatten)]
-    pub(super) fleet: FleetJson,
-    pub(super) rollouts: Vec<ListedRollout>,
-    fleet_rollback: Value,
-    pub(super) groups: Vec<GroupJson>,
-    pub(super) commands: Vec<CommandRecord>,
-    /// Those of the node in `--node`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) types: Vec<TypeVerdictJson>,
-    state: &'static str,
-}
-
-#[derive(Serialize)]
-#[serde(untagged)]
-pub(super) enum ListedRollout {
-    Shared(SharedRolloutJson),
-    Own {
-        #[serde(flatten)]
-        rollout: GroupRolloutJson,
-        names: [String; 1],
-        groups: usize,
-    },
 }
 
 pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
@@ -102,104 +66,4 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
         status_text::describe(&status, exit, max, remote.url_flag()).print();
     }
     Ok(exit)
-}
-
-impl FleetOverview {
-    async fn read(remote: &mut Remote) -> Result<Self, Failure> {
-        let fleet = remote.read("fleet?fresh").await?;
-        let steering: SteeringJson = remote.read("steering").await?;
-        let of_fleet = steering.fleet.map(|fleet| (fleet.rollouts, fleet.rollback));
-        let (shared, fleet_rollback) = of_fleet.unwrap_or_default();
-        let shared = shared
-            .into_iter()
-            .filter(|rollout| rollout.failure.is_none());
-        let own = steering.groups.into_iter();
-        let own = own.filter(|group| {
-            group
-                .rollout
-                .as_ref()
-                .is_some_and(|rollout| rollout.shared.is_none())
-        });
-        // A control plane can lack these routes.
-        let groups: GroupsJson = remote.read("groups").await.unwrap_or_default();
-        let commands: CommandsJson = remote.read("commands").await.unwrap_or_default();
-        Ok(Self {
-            fleet,
-            rollouts: Vec::from_iter(
-                shared
-                    .map(ListedRollout::Shared)
-                    .chain(own.filter_map(own_rollout)),
-            ),
-            fleet_rollback,
-            groups: groups.groups,
-            commands: commands.log,
-            types: Vec::new(),
-            state: "",
-        })
-    }
-
-    /// Removes all that does not concern the group, which has `problems` on this replica.
-    fn narrow(&mut self, group: &str, problems: Vec<ProblemJson>) {
-        self.groups.retain(|steered| steered.name == group);
-        let fleet = &mut self.fleet;
-        fleet
-            .nodes
-            .retain(|node| node.description.group.as_deref() == Some(group));
-        fleet.problems.retain(|problem| {
-            let is_elsewhere =
-                problem.replica.is_some() && problem.groups.iter().any(|name| name == group);
-            problem.group_count == 0 || is_elsewhere
-        });
-        fleet.problems.extend(problems);
-        self.recount();
-    }
-
-    fn recount(&mut self) {
-        let mut summary = NodeCounts::default();
-        for node in &self.fleet.nodes {
-            summary.add(node.verdict.state, self.age(node), node.assigned.as_ref());
-        }
-        self.fleet.summary = summary;
-    }
-
-    /// The time since a node entered its state, by the clock of the control plane.
-    pub(super) fn age(&self, node: &NodeJson<'_>) -> Duration {
-        let age = self.fleet.generated_at.duration_since(node.verdict.since);
-        age.unwrap_or_default()
-    }
-
-    /// A node that has disconnected was probably stopped. It only counts if it is being denied, or if no other node is left.
-    fn judge(&self) -> Exit {
-        let FleetJson { summary, nodes, .. } = &self.fleet;
-        let is_denied = |node: &NodeJson<'_>| node.denied && self.age(node) < MAX_BACKOFF;
-        let is_lost = |node: &NodeJson<'_>| {
-            node.verdict.state == NodeState::Disconnected
-                && !node.denied
-                && self.age(node) > PATIENCE
-        };
-        if self.fleet.problems.iter().any(|problem| !problem.warning)
-            || self
-                .fleet
-                .other_replicas
-                .iter()
-                .any(|replica| replica.error.is_some())
-            || nodes.iter().any(is_denied)
-            || (!nodes.is_empty() && self.fleet.omitted == 0 && nodes.iter().all(is_lost))
-            || summary.nacking + summary.behind_over_30s > 0
-        {
-            Exit::Bad
-        } else if summary.behind > 0 || !self.rollouts.is_empty() {
-            Exit::Open
-        } else {
-            Exit::Good
-        }
-    }
-}
-
-fn own_rollout(group: SteeredGroupJson) -> Option<ListedRollout> {
-    Some(ListedRollout::Own {
-        rollout: group.rollout?,
-        names: [group.name],
-        groups: 1,
-    })
 }

@@ -10,7 +10,7 @@ use portolan::admin::api::{
 
 use super::Exit;
 use super::output::{Lines, age, count, parse_time, quote};
-use super::status::{FleetOverview, ListedRollout};
+use super::overview::{FleetOverview, ListedRollout};
 
 const MAX_COMMANDS: usize = 5;
 /// The number of disconnected nodes that are listed without `--long`.
