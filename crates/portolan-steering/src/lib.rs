@@ -42,6 +42,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod archive;
+mod boot;
 mod builder;
 mod cache;
 mod clock;

@@ -1,64 +1,41 @@
 //! Moves the times of an archive after a step of the wall clock, so that `rollback --at` still finds the right configuration.
 //!
-//! A group gets a configuration at 12:00. At 12:10, the clock steps back by three hours, so this time becomes 09:00. The next
-//! configuration arrives at 09:20, and the process restarts. Then the clock steps forward by three hours. The archive has stored the
-//! step back, so it recognises the correction, and the times become 12:00 and 12:20.
+//! The machine boots at 12:00 with a clock that shows 09:00. A configuration arrives ten minutes later, and the archive stores 09:10
+//! together with the [time of the boot](Boot), 09:00. Then the clock is corrected, perhaps while the server is stopped. The time of the
+//! boot is now 12:00, so the time of the configuration moves by the same three hours, to 12:10.
+//!
+//! Times from before the boot never move. They were read from a clock whose setting is unknown.
 
-use std::time::{Duration, SystemTime};
+use std::collections::BTreeSet;
+use std::time::SystemTime;
 
+use super::clock_setting::ClockSetting;
 use super::state::Archive;
-use crate::clock::{ClockStep, LastStepBack, MIN_STEP};
+use crate::boot::Boot;
+use crate::clock::is_step;
 
 impl Archive {
-    /// The times keep their order.
-    pub(crate) fn follow_step(&mut self, step: ClockStep) {
-        match step {
-            ClockStep::Back {
-                length,
-                right_until,
-                is_correction,
-            } => {
-                let moved_from = self.move_back(length, right_until);
-                // The next step forward after a correction is a new mistake. It must not move the times that are right by now.
-                if !is_correction {
-                    self.last_step_back = Some(LastStepBack { length, moved_from });
-                }
-            }
-            ClockStep::Forward { length } => self.undo_step_back(length),
+    /// Must run before the archive gets a new time. Returns whether a time has moved.
+    pub(crate) fn follow_clock(&mut self, boot: Boot) -> bool {
+        if let Some(setting) = &self.clock_setting
+            && setting.boot.id == boot.id
+            && !is_step(setting.boot.time, boot.time)
+        {
+            return false;
         }
-    }
-
-    /// Returns the time from which on the times have moved, by the new setting of the clock.
-    fn move_back(&mut self, length: Duration, right_until: SystemTime) -> SystemTime {
-        let mut times = self.times_mut();
-        times.sort_unstable();
-        let mut moved_from = right_until;
-        for time in times.into_iter().rev() {
-            // Each moved time lowers the limit. An earlier time that it would overtake comes from the same clock, and moves too.
-            if *time < moved_from {
-                break;
-            }
-            *time = time.checked_sub(length).unwrap_or(*time);
-            moved_from = moved_from.min(*time);
-        }
-        moved_from
-    }
-
-    fn undo_step_back(&mut self, length: Duration) {
-        let Some(back) = self.last_step_back else {
-            return;
-        };
-        // After a step of another length, the machine may have been suspended, and then the times are right.
-        let is_correction = back.length.abs_diff(length) < MIN_STEP;
-        if !is_correction {
-            return;
-        }
-        self.last_step_back = None;
+        let old = self.clock_setting.take();
+        let mut before_boot = BTreeSet::new();
+        let mut has_moved = false;
         for time in self.times_mut() {
-            if *time >= back.moved_from {
-                *time = time.checked_add(length).unwrap_or(*time);
+            if let Some(moved) = old.as_ref().and_then(|old| old.convert(*time, boot)) {
+                *time = moved;
+                has_moved = true;
+            } else if *time >= boot.time {
+                before_boot.insert(*time);
             }
         }
+        self.clock_setting = Some(ClockSetting { boot, before_boot });
+        has_moved
     }
 
     fn times_mut(&mut self) -> Vec<&mut SystemTime> {
@@ -72,13 +49,16 @@ impl Archive {
         for update in &mut self.updates.0 {
             times.extend([&mut update.first, &mut update.last]);
         }
+        if let Some((earlier, _)) = &mut self.earlier {
+            times.append(&mut earlier.times_mut());
+        }
         times
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::UNIX_EPOCH;
+    use std::time::{Duration, UNIX_EPOCH};
 
     use portolan_core::Snapshot;
 
@@ -90,97 +70,94 @@ mod tests {
         UNIX_EPOCH + Duration::from_secs(seconds)
     }
 
-    fn back(seconds: u64, right_until: u64) -> ClockStep {
-        ClockStep::Back {
-            length: Duration::from_secs(seconds),
-            right_until: at(right_until),
-            is_correction: false,
-        }
+    fn boot(id: u64, seconds: u64) -> Boot {
+        let time = at(seconds);
+        Boot { id, time }
     }
 
-    fn forward(seconds: u64) -> ClockStep {
-        ClockStep::Forward {
-            length: Duration::from_secs(seconds),
-        }
-    }
-
-    fn publish(archive: &mut Archive, times: &[u64]) {
-        for time in times {
-            let config = Config::new(Snapshot::empty(), at(*time));
-            let period = Period::of(&config, config.since, false);
-            archive.timeline.push(period);
-            archive.history.push(config);
-        }
+    fn publish(archive: &mut Archive, boot: Boot, uptime: Duration) {
+        archive.follow_clock(boot);
+        let config = Config::new(Snapshot::empty(), boot.time + uptime);
+        let period = Period::of(&config, config.since, false);
+        archive.timeline.push(period);
+        archive.history.push(config);
     }
 
     fn restart(archive: &Archive) -> Archive {
         decode(&Encoder::new(Secrets::Store).encode_alone(archive)).unwrap()
     }
 
-    #[track_caller]
-    fn assert_times(archive: &Archive, expected: &[u64]) {
-        let expected = Vec::from_iter(expected.iter().copied().map(at));
-        let history = archive.history.iter().map(|config| config.since);
-        let timeline = archive.timeline.iter().map(|period| period.since);
-        assert_eq!(Vec::from_iter(history), expected);
-        assert_eq!(Vec::from_iter(timeline), expected);
+    fn times(archive: &Archive) -> Vec<SystemTime> {
+        let history = Vec::from_iter(archive.history.iter().map(|config| config.since));
+        let timeline = Vec::from_iter(archive.timeline.iter().map(|period| period.since));
+        assert_eq!(history, timeline);
+        history
     }
 
     #[test]
-    fn a_step_back_moves_only_the_times_of_the_wrong_clock() {
-        // The clock was 1,000 s fast for the last two configurations, one of them in the previous process.
+    fn a_correction_while_the_server_is_stopped_moves_only_the_times_of_this_boot() {
         let mut archive = Archive::default();
-        publish(&mut archive, &[4_900, 5_950, 6_020]);
-        archive.follow_step(back(1_000, 5_000));
-        assert_times(&archive, &[4_900, 4_950, 5_020]);
-    }
-
-    #[test]
-    fn a_step_back_keeps_the_order_of_the_times() {
-        let mut archive = Archive::default();
-        publish(&mut archive, &[1_000, 3_900, 4_500, 5_020]);
-        archive.follow_step(back(1_000, 4_000));
-        assert_times(&archive, &[1_000, 2_900, 3_500, 4_020]);
-    }
-
-    #[test]
-    fn the_correction_of_a_step_back_restores_the_times_after_a_restart() {
-        let mut archive = Archive::default();
-        publish(&mut archive, &[1_000, 3_900, 4_500, 5_020]);
-        archive.follow_step(back(1_000, 4_000));
-        publish(&mut archive, &[4_100]);
+        publish(&mut archive, boot(1, 1_000), Duration::from_secs(3_500));
+        // The machine reboots at 5,000 with a clock that is 1,000 s slow.
+        publish(&mut archive, boot(2, 4_000), Duration::from_secs(20));
         let mut archive = restart(&archive);
-        archive.follow_step(forward(1_000));
-        assert_times(&archive, &[1_000, 3_900, 4_500, 5_020, 5_100]);
+        assert!(archive.follow_clock(boot(2, 5_000)));
+        assert_eq!(times(&archive), [at(4_500), at(5_020)]);
     }
 
     #[test]
-    fn a_clock_that_jumps_ahead_twice_leaves_the_times_between_the_jumps() {
-        let correction = |right_until| ClockStep::Back {
-            length: Duration::from_secs(1_000),
-            right_until: at(right_until),
-            is_correction: true,
+    fn the_times_of_an_earlier_release_do_not_move() {
+        let mut archive = Archive::default();
+        publish(&mut archive, boot(1, 1_000), Duration::from_secs(20));
+        archive.clock_setting = None;
+        assert!(!archive.follow_clock(boot(1, 900)));
+        assert!(!archive.follow_clock(boot(1, 2_000)));
+        assert_eq!(times(&archive), [at(1_020)]);
+    }
+
+    #[test]
+    fn the_history_from_before_an_absence_of_all_nodes_moves_too() {
+        let mut earlier = Archive::default();
+        publish(&mut earlier, boot(1, 1_000), Duration::from_secs(20));
+        let mut archive = Archive {
+            clock_setting: earlier.clock_setting.clone(),
+            earlier: Some((Box::new(earlier), 16)),
+            ..Archive::default()
         };
-        let mut archive = Archive::default();
-        archive.follow_step(forward(1_000));
-        archive.follow_step(correction(2_000));
-        publish(&mut archive, &[3_000]);
-        archive.follow_step(forward(1_000));
-        archive.follow_step(correction(9_000));
-        assert_times(&archive, &[3_000]);
+        archive.follow_clock(boot(1, 2_000));
+        assert_eq!(times(&archive.earlier.unwrap().0), [at(2_020)]);
     }
 
     #[test]
-    fn a_step_forward_that_corrects_no_step_back_moves_no_time() {
-        let mut archive = Archive::default();
-        publish(&mut archive, &[5_020]);
-        archive.follow_step(forward(1_000));
-        assert_times(&archive, &[5_020]);
-        archive.follow_step(back(1_000, 4_000));
-        archive.follow_step(forward(300));
-        assert_times(&archive, &[4_020]);
-        archive.follow_step(forward(1_000));
-        archive.follow_step(forward(1_000));
-        assert_times(&archive, &[5_020]);
+    fn each_time_keeps_its_distance_from_its_boot_in_random_histories() {
+        for seed in 0..200 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut archive = Archive::default();
+            let mut present = boot(0, 10_000);
+            let mut uptime = Duration::ZERO;
+            let mut before_boot = Vec::new();
+            let mut uptimes = Vec::new();
+            for _ in 0..30 {
+                uptime += Duration::from_nanos(random.u64(1..300_000_000_000));
+                match random.u8(0..8) {
+                    0..3 => present.time = at(random.u64(9_000..11_000)),
+                    3..6 => {
+                        publish(&mut archive, present, uptime);
+                        uptimes.push(uptime);
+                    }
+                    6 => archive = restart(&archive),
+                    _ => {
+                        archive.follow_clock(present);
+                        before_boot.extend(uptimes.drain(..).map(|uptime| present.time + uptime));
+                        present = boot(present.id + 1, random.u64(9_000..11_000));
+                        uptime = Duration::ZERO;
+                    }
+                }
+            }
+            archive.follow_clock(present);
+            let since_boot = uptimes.iter().map(|uptime| present.time + *uptime);
+            let expected = Vec::from_iter(before_boot.into_iter().chain(since_boot));
+            assert_eq!(times(&archive), expected, "seed {seed}");
+        }
     }
 }

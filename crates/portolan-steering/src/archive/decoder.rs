@@ -106,8 +106,8 @@ impl StoredArchive {
             last_used: self
                 .last_used_nanos
                 .map(|nanos| UNIX_EPOCH + Duration::from_nanos(nanos)),
-            last_step_back: self
-                .last_step_back
+            clock_setting: self
+                .clock_setting
                 .and_then(|json| serde_json::from_slice(&json).ok()),
             types: ConfigTypes::default(),
             timeline: Vec::new(),

@@ -102,9 +102,10 @@ impl Encoder {
             answers: serde_json::to_vec(&archive.answers).expect("answers have no map"),
             updates: archive.updates.0.iter().map(StoredUpdate::of).collect(),
             last_used_nanos: archive.last_used.map(nanos_since_epoch),
-            last_step_back: archive
-                .last_step_back
-                .and_then(|step| serde_json::to_vec(&step).ok()),
+            clock_setting: archive
+                .clock_setting
+                .as_ref()
+                .and_then(|setting| serde_json::to_vec(setting).ok()),
             ..StoredArchive::default()
         };
         let log = StoredArchive {

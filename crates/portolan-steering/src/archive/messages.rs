@@ -51,9 +51,9 @@ pub(super) struct StoredArchive {
     /// Earlier releases stored none.
     #[prost(fixed64, optional, tag = "10")]
     pub(super) last_used_nanos: Option<u64>,
-    /// JSON. Earlier releases stored none.
-    #[prost(bytes = "vec", optional, tag = "20")]
-    pub(super) last_step_back: Option<Vec<u8>>,
+    /// JSON. Earlier releases stored none. Some files have a field 20, which is ignored.
+    #[prost(bytes = "vec", optional, tag = "21")]
+    pub(super) clock_setting: Option<Vec<u8>>,
 }
 
 #[derive(Message)]

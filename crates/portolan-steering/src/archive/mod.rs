@@ -1,5 +1,6 @@
 //! The part of a group's state that survives a restart.
 
+mod clock_setting;
 mod clock_steps;
 mod contents;
 mod decoder;

@@ -5,9 +5,9 @@ use std::time::SystemTime;
 use portolan_core::well_known::ROUTE;
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 
+use super::clock_setting::ClockSetting;
 use super::timeline::{Answers, Period};
 use super::updates::Updates;
-use crate::clock::LastStepBack;
 use crate::config::{Config, ConfigId, Target, set_of};
 use crate::config_types::ConfigTypes;
 use crate::decisions::DecisionChange;
@@ -42,7 +42,7 @@ pub(crate) struct Archive {
     /// About the last time at which the group had a stream, or the epoch if it never had one. Earlier releases stored none.
     pub(crate) last_used: Option<SystemTime>,
     /// Earlier releases stored none.
-    pub(crate) last_step_back: Option<LastStepBack>,
+    pub(crate) clock_setting: Option<ClockSetting>,
 }
 
 /// The state of a group when a model arrives.

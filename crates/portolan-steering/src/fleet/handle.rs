@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use portolan_core::internal::lock;
@@ -12,6 +12,7 @@ use super::reports::{CohortProgress, CohortReport, ReplicaReport, VoteSubject};
 use super::resolver::{Labels, Past, Resolver};
 use super::state::{Cohort, FleetChange, FleetState};
 use super::withheld::Withheld;
+use crate::boot::Boot;
 use crate::config::ConfigId;
 use crate::order::Order;
 use crate::replication::Ledger;
@@ -26,7 +27,7 @@ pub(crate) struct Fleet {
     pub(crate) stores: Arc<Stores>,
     pub(crate) exchange: Mutex<Exchange>,
     pub(crate) view: watch::Sender<Arc<View>>,
-    pub(crate) labels: Mutex<Labels>,
+    labels: Mutex<Labels>,
     pub(crate) progress: Mutex<BTreeMap<ConfigId, CohortProgress>>,
     /// The number of groups that would share a rollout, and the sum of their voters. Each group adds at most a quorum.
     pub(crate) sharing_groups: AtomicUsize,
@@ -111,12 +112,18 @@ impl Fleet {
     }
 
     pub(crate) fn label_arrived(&self, label: &str) {
-        lock(&self.labels).add(label, self.settings.clock.time());
+        self.labels().add(label, self.settings.clock.time());
+    }
+
+    fn labels(&self) -> MutexGuard<'_, Labels> {
+        let mut labels = lock(&self.labels);
+        labels.follow_clock(Boot::read().time);
+        labels
     }
 
     pub(crate) fn resolver(&self, order: Order, pasts: &[Past]) -> Resolver {
         let started = self.settings.clock.time_at(Duration::ZERO);
-        Resolver::new(order, &lock(&self.labels), started, pasts)
+        Resolver::new(order, &self.labels(), started, pasts)
     }
 
     pub(crate) fn state(&self) -> Arc<FleetState> {
@@ -139,7 +146,7 @@ impl Exchange {
             .iter()
             .filter(|(_, (_, changed))| changed.is_some_and(is_live));
         live.filter_map(|(replica, (report, _))| {
-            let report = report.cohorts.iter().find(|it| it.cohort == cohort)?;
+            let report = report.cohorts.iter().find(|other| other.cohort == cohort)?;
             Some((*replica, report.clone()))
         })
         .collect()
@@ -149,17 +156,18 @@ impl Exchange {
     pub(crate) fn reported(&self, cohort: &Cohort, now: Duration) -> Rollout {
         let mut rollout = cohort.rollout.clone();
         for (replica, (report, _)) in &self.others {
-            let on_step = |it: &&CohortReport| {
-                it.to == cohort.rollout.to && it.report.is_original_in(cohort.rollout.step)
+            let on_step = |other: &&CohortReport| {
+                other.to == cohort.rollout.to && other.report.is_original_in(cohort.rollout.step)
             };
             if let Some(other) = report.cohorts.iter().find(on_step) {
                 rollout.report(*replica, &other.report);
             }
         }
         for (replica, other) in self.reports(cohort.id, now) {
-            match other.to == rollout.to {
-                true => rollout.report(replica, &other.report),
-                false => rollout.report(replica, &other.report.outdated()),
+            if other.to == rollout.to {
+                rollout.report(replica, &other.report);
+            } else {
+                rollout.report(replica, &other.report.outdated());
             }
         }
         rollout

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, SystemTime};
 
 use crate::archive::Period;
+use crate::clock::is_step;
 use crate::config::ConfigId;
 use crate::order::Order;
 
@@ -17,10 +18,24 @@ const TRANSLATION: Duration = Duration::from_secs(1);
 pub(crate) struct Labels {
     times: HashMap<String, SystemTime>,
     order: VecDeque<String>,
+    /// The time of the boot, by the setting of the wall clock that `times` have.
+    boot: Option<SystemTime>,
 }
 
 impl Labels {
-    pub(crate) fn add(&mut self, label: &str, now: SystemTime) {
+    /// Moves the times after a step of the wall clock, as the archives move theirs. Must run before each use.
+    pub(super) fn follow_clock(&mut self, boot: SystemTime) {
+        let old_boot = *self.boot.get_or_insert(boot);
+        if !is_step(old_boot, boot) {
+            return;
+        }
+        for time in self.times.values_mut() {
+            *time = boot + time.duration_since(old_boot).unwrap_or_default();
+        }
+        self.boot = Some(boot);
+    }
+
+    pub(super) fn add(&mut self, label: &str, now: SystemTime) {
         if !self.times.contains_key(label) {
             self.times.insert(label.to_owned(), now);
             self.order.push_back(label.to_owned());
@@ -112,7 +127,7 @@ impl Resolver {
     fn recorded(&self, timeline: &[Period]) -> Option<ConfigId> {
         let first = timeline
             .first()
-            .filter(|it| it.is_first && Some(it.born) < self.unchanged_until);
+            .filter(|first| first.is_first && Some(first.born) < self.unchanged_until);
         Some(self.period(timeline).or(first)?.config)
     }
 
@@ -129,5 +144,22 @@ impl Resolver {
             .iter()
             .filter(|period| rank(period) <= limit)
             .max_by_key(rank)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::UNIX_EPOCH;
+
+    use super::*;
+
+    #[test]
+    fn the_arrival_of_a_label_moves_with_the_wall_clock() {
+        let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
+        let mut labels = Labels::default();
+        labels.follow_clock(at(1_000));
+        labels.add("v1", at(1_020));
+        labels.follow_clock(at(500));
+        assert_eq!(labels.times["v1"], at(520));
     }
 }

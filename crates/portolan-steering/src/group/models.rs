@@ -95,6 +95,7 @@ impl Group {
 
     /// Starts a write. Returns its number, and the archive as it is after the newest model.
     pub(crate) fn begin_write(&mut self) -> (u64, Archive) {
+        self.state.follow_clock();
         self.state.is_unsaved = false;
         self.retention.store_last_use(&mut self.state);
         let mut archive = self.state.archive.clone();
@@ -288,7 +289,7 @@ impl Group {
         self.clear();
         self.state.archive = Archive {
             key: self.state.archive.key,
-            last_step_back: self.state.archive.last_step_back,
+            clock_setting: self.state.archive.clock_setting.take(),
             earlier,
             types: self.state.settings.types.clone(),
             ..Archive::default()

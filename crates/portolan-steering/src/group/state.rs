@@ -6,6 +6,7 @@ use super::notices::Notice;
 use super::streams::Streams;
 use super::variants::{LeftOut, Variant, Variants, has_secret, needs_secret};
 use crate::archive::Archive;
+use crate::boot::Boot;
 use crate::compose::removed_secrets;
 use crate::config::{Config, ConfigId, Target};
 use crate::decisions::{DecisionChange, Decisions};
@@ -25,8 +26,6 @@ pub(crate) struct GroupState {
     pub(crate) archive: Archive,
     /// Whether the archive changed since it was written to the disk.
     pub(crate) is_unsaved: bool,
-    /// The number of steps of the wall clock that the archive includes.
-    clock_steps: usize,
     /// The snapshots that were built from the archive.
     pub(super) variants: Variants,
     pub(super) origin: Origin,
@@ -60,12 +59,7 @@ impl GroupState {
         settings: Arc<Settings>,
     ) -> Self {
         archive.types = settings.types.clone();
-        let clock_steps = match archive.model() {
-            Some(_) => settings.clock.step_count(),
-            // A new group replays all earlier steps of the clock. It has no times to correct yet, but its archive must note the last
-            // step back, because a later step forward can undo that step.
-            None => 0,
-        };
+        archive.follow_clock(Boot::read());
         let ledger = &archive.ledger;
         let had_decisions_on_disk =
             ledger.written().is_some() || ledger.decisions().decided().is_some();
@@ -75,7 +69,6 @@ impl GroupState {
             streams: Streams::default(),
             archive,
             is_unsaved: false,
-            clock_steps,
             variants: Variants::default(),
             origin: Origin::Disk,
             has_stored_config: false,
@@ -194,10 +187,7 @@ impl GroupState {
 
     /// Corrects the times of the history after steps of the wall clock.
     pub(super) fn follow_clock(&mut self) {
-        for step in self.settings.clock.steps_after(&mut self.clock_steps) {
-            self.archive.follow_step(step);
-            self.is_unsaved |= self.archive.model().is_some();
-        }
+        self.is_unsaved |= self.archive.follow_clock(Boot::read());
     }
 
     /// A configuration without the pieces that are quarantined for a client version. `None` if this replica lacks the configuration.
