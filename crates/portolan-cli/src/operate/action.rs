@@ -7,6 +7,7 @@ use portolan::admin::api::CommandReport;
 use serde_json::{Value, json};
 
 use super::output::{Lines, count, print_json};
+use super::past_time::PastTime;
 use super::progress::Watch;
 use super::{Exit, diff};
 use crate::remote::{Failure, Remote, typed, variable};
@@ -39,11 +40,16 @@ pub(super) struct ActionArgs {
 pub(super) struct Action {
     pub(super) route: &'static str,
     pub(super) body: Value,
+    /// For the field `time` of the body.
+    pub(super) at: Option<PastTime>,
     pub(super) args: ActionArgs,
 }
 
 impl Action {
     pub(super) async fn run(mut self, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
+        if let Some(at) = self.at {
+            self.body["time"] = at.resolve(remote).await?.into();
+        }
         let path = format!("commands/{}", self.route);
         let answer = self.preview(&path, remote).await?;
         let preview: CommandReport = typed(&answer)?;

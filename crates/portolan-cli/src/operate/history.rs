@@ -25,13 +25,14 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
         print_json(&all);
         return Ok(Exit::Good);
     }
+    let now = remote.now();
     let mut lines = Lines::default();
     let entries = history.entries.iter().map(|entry| {
         [
             entry.id.to_string(),
             entry.label.clone().unwrap_or_default(),
             humantime::format_rfc3339_millis(entry.since).to_string(),
-            age(entry.since),
+            age(entry.since, now),
             changes(entry.changes.unwrap_or_default()),
             state(entry, &history),
         ]
@@ -65,7 +66,7 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
     let rows = events.into_iter();
     lines.table(
         ["AGO", "EVENT"],
-        rows.map(|(at, text)| [at.map(age).unwrap_or_default(), text]),
+        rows.map(|(at, text)| [at.map(|at| age(at, now)).unwrap_or_default(), text]),
     );
     lines.print();
     Ok(Exit::Good)

@@ -6,6 +6,7 @@ mod exit;
 mod history;
 mod output;
 mod overview;
+mod past_time;
 mod progress;
 mod status;
 mod status_text;

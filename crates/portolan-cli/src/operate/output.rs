@@ -65,7 +65,7 @@ impl Lines {
     }
 
     /// Adds a paragraph with what an ACK does not cover.
-    pub(super) fn notes(&mut self, notes: &[NoteJson]) {
+    pub(super) fn notes(&mut self, notes: &[NoteJson], now: SystemTime) {
         if !notes.is_empty() {
             self.gap();
         }
@@ -81,7 +81,7 @@ impl Lines {
             }
             line += &format!(": {}", note.text);
             let end = note.until.as_deref().and_then(parse_time);
-            if let Some(left) = end.and_then(|end| end.duration_since(SystemTime::now()).ok()) {
+            if let Some(left) = end.and_then(|end| end.duration_since(now).ok()) {
                 line += &format!(", for about {} more", in_largest_unit(left));
             }
             self.add(line + ".");
@@ -117,8 +117,8 @@ pub(super) fn print_json(value: &impl Serialize) {
 }
 
 /// The time that has passed, in its largest unit.
-pub(super) fn age(time: SystemTime) -> String {
-    in_largest_unit(time.elapsed().unwrap_or_default())
+pub(super) fn age(time: SystemTime, now: SystemTime) -> String {
+    in_largest_unit(now.duration_since(time).unwrap_or_default())
 }
 
 fn in_largest_unit(time: Duration) -> String {

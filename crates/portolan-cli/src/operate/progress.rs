@@ -1,6 +1,6 @@
 //! Follows a command until the nodes have answered it.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use portolan::admin::api::ProgressJson;
 use portolan::steering::ConfigId;
@@ -64,17 +64,18 @@ impl Watch<'_> {
                     |failure| json!({ "error": failure.text }),
                     |progress| json!(progress),
                 );
-                return (printed, self.conclude(&answer.unwrap_or_default(), is_open));
+                let progress = answer.unwrap_or_default();
+                return (printed, self.conclude(&progress, is_open, remote.now()));
             }
             (shown, was_over) = (line, !is_open);
         }
     }
 
-    fn conclude(&self, progress: &ProgressJson, is_open: bool) -> Exit {
+    fn conclude(&self, progress: &ProgressJson, is_open: bool, now: SystemTime) -> Exit {
         let is_replaced = self
             .to
             .zip(progress.configuration)
-            .is_some_and(|(to, now)| to != now);
+            .is_some_and(|(to, served)| to != served);
         let (verdict, exit) = if progress.nacked.count > 0 {
             ("The command is in effect, but nodes NACK.", Exit::Bad)
         } else if only_waits_for_secrets(progress) {
@@ -118,7 +119,7 @@ impl Watch<'_> {
                 items.map(move |item| [&item.name, state, &item.reason].map(str::to_owned))
             });
             lines.table(["NAME", "STATE", "REASON"], rows);
-            lines.notes(&progress.notes);
+            lines.notes(&progress.notes, now);
             lines.gap();
             lines.add(verdict);
         });

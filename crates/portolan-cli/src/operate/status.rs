@@ -63,7 +63,7 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
     if json {
         print_json(&status);
     } else {
-        status_text::describe(&status, exit, max, remote.url_flag()).print();
+        status_text::describe(&status, exit, max, remote).print();
     }
     Ok(exit)
 }

@@ -11,13 +11,15 @@ use portolan::admin::api::{
 use super::Exit;
 use super::output::{Lines, age, count, parse_time, quote};
 use super::overview::{FleetOverview, ListedRollout};
+use crate::remote::Remote;
 
 const MAX_COMMANDS: usize = 5;
 /// The number of disconnected nodes that are listed without `--long`.
 const MAX_DISCONNECTED: usize = 5;
 
 /// Lists at most `max` nodes, groups and rollouts.
-pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, url: Option<&str>) -> Lines {
+pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, remote: &Remote) -> Lines {
+    let now = remote.now();
     let mut lines = Lines::default();
     lines.add(headline(&status.fleet.summary, exit));
     for replica in &status.fleet.other_replicas {
@@ -29,20 +31,20 @@ pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, url: Opti
         }
     }
     for problem in &status.fleet.problems {
-        describe_problem(problem, &mut lines);
+        describe_problem(problem, now, &mut lines);
         // A command would reach this replica, and not the one with the problem.
         let remedies = problem
             .commands
             .iter()
             .filter(|_| problem.replica.is_none());
-        for line in remedies.filter_map(|remedy| command_line(remedy, url)) {
+        for line in remedies.filter_map(|remedy| command_line(remedy, remote.url_flag())) {
             lines.add(format_args!("    {line}"));
         }
     }
-    lines.notes(&status.fleet.notes);
-    describe_nodes(status, max, &mut lines);
-    describe_types(&status.types, &mut lines);
-    describe_changes(status, max, &mut lines);
+    lines.notes(&status.fleet.notes, now);
+    describe_nodes(status, max, now, &mut lines);
+    describe_types(&status.types, now, &mut lines);
+    describe_changes(status, max, now, &mut lines);
     lines
 }
 
@@ -73,7 +75,7 @@ fn headline(counts: &NodeCounts, exit: Exit) -> String {
 }
 
 /// The rollouts, the groups that changed last, and the last commands.
-fn describe_changes(status: &FleetOverview, max: usize, lines: &mut Lines) {
+fn describe_changes(status: &FleetOverview, max: usize, now: SystemTime, lines: &mut Lines) {
     let rollouts = status.rollouts.iter().take(max).map(|rollout| {
         let (name, to, stage) = match rollout {
             ListedRollout::Own { rollout, names, .. } => {
@@ -92,7 +94,7 @@ fn describe_changes(status: &FleetOverview, max: usize, lines: &mut Lines) {
             name,
             to,
             format!("{} of {}", stage.step, stage.steps),
-            canaries(stage),
+            canaries(stage, now),
         ]
     });
     lines.table(["ROLLOUT IN", "TO", "STEP", "CANARIES"], rollouts);
@@ -104,7 +106,7 @@ fn describe_changes(status: &FleetOverview, max: usize, lines: &mut Lines) {
             group.name.clone(),
             group.nodes.to_string(),
             group.configuration.map(String::from).unwrap_or_default(),
-            since.map(age).unwrap_or_default(),
+            since.map(|since| age(since, now)).unwrap_or_default(),
             group.problem.clone().unwrap_or_default(),
         ]
     });
@@ -118,7 +120,7 @@ fn describe_changes(status: &FleetOverview, max: usize, lines: &mut Lines) {
         [
             &record.command,
             &record.target,
-            &age(record.at),
+            &age(record.at, now),
             result,
             &record.author,
             &record.reason,
@@ -131,13 +133,13 @@ fn describe_changes(status: &FleetOverview, max: usize, lines: &mut Lines) {
     );
 }
 
-fn canaries(stage: &StageJson) -> String {
+fn canaries(stage: &StageJson, now: SystemTime) -> String {
     let mut text = match [stage.acked, stage.nacked, stage.waiting] {
         [0, 0, 0] => "none yet; the rollout fails if the step selects no node".to_owned(),
         [acked, nacked, waiting] => format!("{acked} ACKed, {nacked} NACKed, {waiting} waiting"),
     };
     let end = stage.soak_ends.as_deref().and_then(parse_time);
-    let left = end.and_then(|end| end.duration_since(SystemTime::now()).ok());
+    let left = end.and_then(|end| end.duration_since(now).ok());
     text.extend(left.map(|left| format!("; next step in {} s", left.as_secs())));
     text.extend(
         stage
@@ -148,7 +150,7 @@ fn canaries(stage: &StageJson) -> String {
     text
 }
 
-fn describe_nodes(status: &FleetOverview, max: usize, lines: &mut Lines) {
+fn describe_nodes(status: &FleetOverview, max: usize, now: SystemTime, lines: &mut Lines) {
     let is_long = max == usize::MAX;
     let mut nodes = Vec::new();
     for node in &status.fleet.nodes {
@@ -187,7 +189,7 @@ fn describe_nodes(status: &FleetOverview, max: usize, lines: &mut Lines) {
                 .unwrap_or_default()
                 .to_owned(),
             state.to_owned(),
-            age(node.verdict.since),
+            age(node.verdict.since, now),
             node.verdict.reason.clone().or_else(has).unwrap_or_default(),
         ]
     });
@@ -204,14 +206,14 @@ fn state_name(state: NodeState) -> &'static str {
     }
 }
 
-fn describe_types(types: &[TypeVerdictJson], lines: &mut Lines) {
+fn describe_types(types: &[TypeVerdictJson], now: SystemTime, lines: &mut Lines) {
     let rows = types.iter().map(|TypeVerdictJson { name, verdict, .. }| {
         let state = state_name(verdict.state);
         let reason = verdict.reason.clone();
         [
             name.clone(),
             state.to_owned(),
-            age(verdict.since),
+            age(verdict.since, now),
             reason.unwrap_or_default(),
         ]
     });
@@ -221,14 +223,14 @@ fn describe_types(types: &[TypeVerdictJson], lines: &mut Lines) {
         Some([
             ty.name.clone(),
             last.count.to_string(),
-            age(last.at),
+            age(last.at, now),
             last.text.clone(),
         ])
     });
     lines.table(["STEPPED ASIDE", "TIMES", "AGO", "LAST"], rows);
 }
 
-fn describe_problem(problem: &ProblemJson, lines: &mut Lines) {
+fn describe_problem(problem: &ProblemJson, now: SystemTime, lines: &mut Lines) {
     let groups = &problem.groups[..problem.groups.len().min(3)];
     let more = problem.group_count.saturating_sub(groups.len()) as u64;
     let mut title = if problem.warning { "Warning: " } else { "" }.to_owned() + &problem.title;
@@ -246,7 +248,7 @@ fn describe_problem(problem: &ProblemJson, lines: &mut Lines) {
             .map(|replica| format!(" on {replica}")),
     );
     lines.gap();
-    lines.add(format_args!("{title}, for {}", age(problem.since)));
+    lines.add(format_args!("{title}, for {}", age(problem.since, now)));
     match groups {
         [first, _, ..] if !problem.other_reasons.is_empty() => {
             lines.add(format_args!("  {first}: {}", problem.reason));

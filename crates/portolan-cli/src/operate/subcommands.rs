@@ -1,10 +1,9 @@
 //! The subcommands and their arguments.
 
-use std::time::SystemTime;
-
 use serde_json::{Value, json};
 
 use super::action::{Action, ActionArgs};
+use super::past_time::PastTime;
 use super::{diff, status};
 use crate::remote::RemoteArgs;
 
@@ -82,6 +81,7 @@ pub(super) enum Task {
 
 impl Command {
     pub(super) fn split(self) -> (RemoteArgs, Task) {
+        let mut at = None;
         let (route, body, common) = match self {
             Self::Status { args, remote } => return (remote, Task::Status(args)),
             Self::History { group, remote } => return (remote, Task::History(group)),
@@ -90,7 +90,10 @@ impl Command {
                 groups,
                 args,
                 common,
-            } => ("rollback", args.add_to(groups.body()), common),
+            } => {
+                at = args.at;
+                ("rollback", args.add_to(groups.body()), common)
+            }
             Self::Confirm { groups, id, common } => {
                 let mut body = groups.body();
                 body["expect"] = id.into();
@@ -106,6 +109,7 @@ impl Command {
         let action = Action {
             route,
             body,
+            at,
             args: common.action,
         };
         (common.remote, Task::Act(action))
@@ -207,8 +211,8 @@ pub(crate) struct RollbackArgs {
     #[arg(long, value_name = "CONFIGURATION")]
     to: Option<String>,
     /// With --all: the state at this time, such as 2026-01-31T14:05:00Z, or this long ago, such as 15m.
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with_all = ["to", "group"])]
-    at: Option<SystemTime>,
+    #[arg(long, value_name = "TIME", value_parser = PastTime::parse, conflicts_with_all = ["to", "group"])]
+    at: Option<PastTime>,
     /// The end of the rollback: `portolan release`, or also the next change of the configuration.
     #[arg(long, value_name = "END", value_enum, default_value_t = Until::Released)]
     until: Until,
@@ -223,10 +227,6 @@ enum Until {
 impl RollbackArgs {
     fn add_to(self, mut body: Value) -> Value {
         body["to"] = self.to.into();
-        body["time"] = self
-            .at
-            .map(|time| humantime::format_rfc3339_millis(time).to_string())
-            .into();
         body["until"] = match self.until {
             Until::Released => "released",
             Until::ModelChanges => "model_changes",
@@ -234,11 +234,4 @@ impl RollbackArgs {
         .into();
         body
     }
-}
-
-fn time(text: &str) -> Result<SystemTime, &'static str> {
-    let ago = || SystemTime::now().checked_sub(humantime::parse_duration(text).ok()?);
-    let time = humantime::parse_rfc3339(text).ok().or_else(ago);
-    let time = time.filter(|time| *time >= SystemTime::UNIX_EPOCH);
-    time.ok_or("expected a time in UTC, such as 2026-01-31T14:05:00Z, or a duration, such as 15m")
 }

@@ -1,13 +1,14 @@
 //! A client for the HTTP API of a running control plane.
 
+mod clock;
 mod tls;
 
 use std::error::Error;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::body::{Body, Bytes, to_bytes};
-use http::{Method, Request, StatusCode, Uri, header};
+use http::{Method, Request, Response, StatusCode, Uri, header};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{self, Client};
@@ -17,6 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use self::clock::RemoteClock;
 use self::tls::TlsArgs;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:18001";
@@ -76,6 +78,8 @@ pub(crate) struct Remote {
     /// Whether HTTP/2 is used without ALPN. Without TLS, only a trial shows the protocol: a tonic server speaks only HTTP/2, and many
     /// proxies only HTTP/1.1.
     is_http2: Option<bool>,
+    /// `None` while the clock of this machine agrees with the control plane.
+    clock: Option<RemoteClock>,
 }
 
 impl Remote {
@@ -117,12 +121,27 @@ impl Remote {
             token,
             connector: (tcp, args.tls.load(is_https)?).into(),
             is_http2: is_https.then_some(false),
+            clock: None,
         })
     }
 
     /// The value of `--url`. A command line without it would reach another control plane.
     pub(crate) fn url_flag(&self) -> Option<&str> {
         self.has_url_flag.then_some(&self.base)
+    }
+
+    /// The time of day on the control plane, as far as its last response shows it.
+    pub(crate) fn now(&self) -> SystemTime {
+        self.clock.map_or_else(SystemTime::now, |clock| clock.now())
+    }
+
+    /// Like [`now`](Self::now), for a command that has sent no request yet.
+    pub(crate) async fn read_time(&mut self) -> Result<SystemTime, Failure> {
+        match self.get("commands").await {
+            // An error of the control plane has its time too.
+            Err(failure) if failure.status.is_none() => Err(failure),
+            _ => Ok(self.now()),
+        }
     }
 
     /// `path` follows `/api/v1/`.
@@ -168,12 +187,13 @@ impl Remote {
         let result = result
             .unwrap_or_else(|_| Err(format!("no response within {} s", limit.as_secs()).into()));
         let base = &self.base;
-        let (is_http2, (status, body)) = result.map_err(|error| {
+        let (is_http2, response) = result.map_err(|error| {
             let cause = with_causes(&*error);
             format!("no answer from {base}: {cause}; --url sets the address of the fleet page")
         })?;
         self.is_http2 = Some(is_http2);
-        self.interpret(status, &body)
+        self.clock = RemoteClock::if_different(response.headers(), SystemTime::now());
+        self.interpret(response.status(), response.body())
     }
 
     fn interpret(&self, status: StatusCode, body: &[u8]) -> Result<Value, Failure> {
@@ -209,7 +229,7 @@ impl Remote {
         path: &str,
         body: &Bytes,
         is_http2: bool,
-    ) -> Result<(StatusCode, Bytes), BoxError> {
+    ) -> Result<Response<Bytes>, BoxError> {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}/api/v1/{path}", self.base));
@@ -225,7 +245,8 @@ impl Remote {
             .http2_only(is_http2)
             .build(self.connector.clone());
         let (head, body) = client.request(request).await?.into_parts();
-        Ok((head.status, to_bytes(Body::new(body), MAX_BYTES).await?))
+        let body = to_bytes(Body::new(body), MAX_BYTES).await?;
+        Ok(Response::from_parts(head, body))
     }
 }
 
