@@ -199,6 +199,11 @@ impl<'a> ContentReader<'a> {
         self.known
     }
 
+    /// A resource that this reader has restored.
+    pub(crate) fn restored(&self, id: ContentId) -> Option<&Resource> {
+        self.resources.get(&id)
+    }
+
     pub(super) fn resource(&mut self, url: &TypeUrl, id: ContentId) -> Result<Resource, Fault> {
         // A content has no type, so resources of two types can have the same one.
         if let Some(known) = self.resources.get(&id)

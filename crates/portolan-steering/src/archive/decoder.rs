@@ -8,9 +8,11 @@ use portolan_core::{Coverage, Resource, ResourceSet, Snapshot, TypeUrl};
 use prost::Message;
 
 use super::contents::{Content, ContentId, ContentReader, Fault};
+use super::encoder::Encoder;
 use super::messages::{
     Header, SHARING_FORMAT, StoredArchive, StoredConfig, StoredSet, StoredUpdate,
 };
+use super::secrets::Secrets;
 use super::state::Archive;
 use super::updates::Updates;
 use crate::config::{Config, ConfigId, Omitted, label_of};
@@ -19,26 +21,41 @@ use crate::store_error::StoreError;
 
 /// Reads an archive that contains its resources: a log that is followed by its index.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Archive, StoreError> {
-    decode_with(bytes, &mut ContentReader::new(&mut no_contents))
+    let (archive, _) = decode_with(bytes, &mut ContentReader::new(&mut no_contents))?;
+    Ok(archive)
 }
 
 fn no_contents(_: ContentId) -> Result<Content, Fault> {
     Err("the archive refers to a resource that it does not contain".into())
 }
 
-/// Like [`decode`], for one of the archives of a disk store.
+/// Like [`decode`], for one of the archives of a disk store. Also returns an encoder that continues the log, if that is safe.
 pub(crate) fn decode_with(
     bytes: &[u8],
     reader: &mut ContentReader<'_>,
-) -> Result<Archive, StoreError> {
+) -> Result<(Archive, Option<Encoder>), StoreError> {
     let Header { format } = Header::decode(bytes).map_err(StoreError::new)?;
     if format > SHARING_FORMAT {
         return Err(StoreError::new(format!(
             "format {format} is not supported; this release reads formats 1 and {SHARING_FORMAT}"
         )));
     }
-    let stored = StoredArchive::decode(bytes).map_err(StoreError::new)?;
-    stored.restore(reader).map_err(StoreError::new)
+    let mut stored = StoredArchive::decode(bytes).map_err(StoreError::new)?;
+    // Any other log has format 1 or concerns secrets. A rewrite converts it, and obeys the present setting for secrets.
+    let has_only_ids = stored
+        .sets
+        .iter()
+        .all(|set| set.upserts.is_empty() && set.pending.is_empty());
+    let sets = restore_sets(std::mem::take(&mut stored.sets), reader).map_err(StoreError::new)?;
+    let archive = stored.restore(&sets).map_err(StoreError::new)?;
+    if !has_only_ids {
+        return Ok((archive, None));
+    }
+    let mut encoder = Encoder::new(Secrets::Omit);
+    for (url, set, _) in &sets {
+        encoder.add_restored(url, set);
+    }
+    Ok((archive, Some(encoder)))
 }
 
 /// The contents that an entry of a log refers to. It skips the resources that the entry contains.
@@ -55,8 +72,7 @@ pub(crate) fn contents_of(entry: &[u8]) -> impl Iterator<Item = ContentId> {
 }
 
 impl StoredArchive {
-    fn restore(self, reader: &mut ContentReader<'_>) -> Result<Archive, Fault> {
-        let sets = restore_sets(self.sets, reader)?;
+    fn restore(self, sets: &[(TypeUrl, ResourceSet, Omitted)]) -> Result<Archive, Fault> {
         let set = |position: u32| {
             sets.get(position as usize)
                 .cloned()
@@ -180,7 +196,6 @@ mod tests {
     use portolan_testkit::fixture;
 
     use super::*;
-    use crate::archive::{Encoder, Secrets};
 
     fn archive(snapshot: &Snapshot) -> Archive {
         Archive {
@@ -229,7 +244,7 @@ mod tests {
             let cluster = Resource::builder(CLUSTER, "a", &body[..]).version("own");
             snapshot.insert(cluster).unwrap();
             let bytes = Encoder::new(Secrets::Store).encode_alone(&archive(&snapshot.build()));
-            let restored = decode_with(&bytes, &mut reader).unwrap();
+            let (restored, _) = decode_with(&bytes, &mut reader).unwrap();
             let cluster = restored.history[0].snapshot.lookup(&CLUSTER, "a");
             cluster.present().unwrap().body()
         });

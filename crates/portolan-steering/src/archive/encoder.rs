@@ -23,6 +23,8 @@ pub(crate) struct Encoder {
     secrets: Secrets,
     /// The positions of the sets in the log.
     positions: HashMap<(TypeUrl, ValueId), u32>,
+    /// The number of sets in the log. A restored log can have a set at several positions.
+    set_count: u32,
     last: BTreeMap<TypeUrl, ResourceSet>,
 }
 
@@ -51,8 +53,22 @@ impl Encoder {
         Self {
             secrets,
             positions: HashMap::new(),
+            set_count: 0,
             last: BTreeMap::new(),
         }
+    }
+
+    /// Notes the next set of a log that an earlier process wrote.
+    pub(super) fn add_restored(&mut self, url: &TypeUrl, set: &ResourceSet) {
+        self.positions
+            .insert((url.clone(), set.id()), self.set_count);
+        self.set_count += 1;
+        self.last.insert(url.clone(), set.clone());
+    }
+
+    #[cfg(feature = "disk")]
+    pub(crate) fn set_secrets(&mut self, secrets: Secrets) {
+        self.secrets = secrets;
     }
 
     /// Encodes a whole archive with its resources, as the decision stores have it.
@@ -163,7 +179,7 @@ impl Encoder {
         omitted_before: Option<&Omitted>,
         entry: &mut Entry<'_>,
     ) -> u32 {
-        let next = self.positions.len() as u32;
+        let next = self.set_count;
         let position = *self
             .positions
             .entry((url.clone(), set.id()))
@@ -171,6 +187,7 @@ impl Encoder {
         if position != next {
             return position;
         }
+        self.set_count += 1;
         let previous = self.last.insert(url.clone(), set.clone());
         let diff = set.diff_from(&previous.unwrap_or_default());
         let mut stored = StoredSet {

@@ -171,6 +171,42 @@ async fn a_secret_stays_in_the_log_of_its_group() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restart_continues_the_log_until_it_has_no_room() {
+    let directory = tempdir().unwrap();
+    let mut lengths = Vec::new();
+    for revision in 0..40 {
+        let replica = Replica::start(on_disk(&directory).with_history(2));
+        if revision > 0 {
+            assert_restored(&replica, "g", &sidecar(revision - 1, revision - 1));
+        }
+        publish(&replica, "g", &sidecar(revision, revision));
+        // Another process must not delete the group.
+        assert_eq!(number(&directory, "SELECT count(*) FROM users"), 1);
+        stop(replica).await;
+        lengths.push(number(&directory, "SELECT count(*) FROM logs"));
+    }
+    assert_eq!(lengths[..3], [1, 2, 3]);
+    assert!(lengths[3..].contains(&1), "{lengths:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_without_stored_secrets_removes_them_from_the_log() {
+    let directory = tempdir().unwrap();
+    let key = fixture::runtime("r").service("-----BEGIN PRIVATE KEY-----hunter2");
+    let snapshot = with(&sidecar(0, 0), [key]);
+    let with_key = "SELECT count(*) FROM logs WHERE instr(data, CAST('hunter2' AS BLOB))";
+    let replica = Replica::start(on_disk(&directory).with_stored_secrets());
+    publish(&replica, "g", &snapshot);
+    stop(replica).await;
+    assert_eq!(number(&directory, with_key), 1);
+
+    let replica = Replica::start(on_disk(&directory));
+    publish(&replica, "g", &with(&snapshot, [fixture::cluster("new")]));
+    stop(replica).await;
+    assert_eq!(number(&directory, with_key), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_frees_the_contents_of_a_cleared_group() {
     let directory = tempdir().unwrap();
     let disk = open(directory.path().join("db")).with_max_size(400_000);

@@ -11,7 +11,7 @@ use super::contents::{self, Contents};
 use super::files::Files;
 use super::log::{self, Log};
 use super::schema;
-use crate::archive::{Archive, ContentReader, decode_with};
+use crate::archive::{Archive, ContentReader};
 use crate::store::archives::{Removal, Save};
 
 /// A process confirms this often that it serves its groups. After three such times, it counts as stopped.
@@ -20,7 +20,10 @@ pub(super) const HEARTBEAT: Duration = Duration::from_secs(20);
 pub(super) struct Database {
     pub(super) connection: Connection,
     files: Files,
+    /// The logs of the groups that this process has written, and so serves.
     logs: HashMap<String, Log>,
+    /// The logs from the start that the first write of their group can continue.
+    restored_logs: HashMap<String, Log>,
     contents: Contents,
     /// The checksums of the groups at the start.
     restored: HashMap<String, i64>,
@@ -46,6 +49,7 @@ impl Database {
             connection,
             files,
             logs: HashMap::new(),
+            restored_logs: HashMap::new(),
             contents: Contents::default(),
             restored: HashMap::new(),
             process,
@@ -65,8 +69,14 @@ impl Database {
             let archive = match log::read(&transaction, &group) {
                 Ok(Some(rows)) => {
                     self.restored.insert(group.clone(), rows.checksum);
-                    decode_with(&rows.into_archive(), &mut reader)
-                        .map_err(|error| error.to_string())
+                    match Log::restore(&rows, &mut reader) {
+                        Ok((archive, log)) => {
+                            self.restored_logs
+                                .extend(log.map(|log| (group.clone(), log)));
+                            Ok(archive)
+                        }
+                        Err(error) => Err(error.to_string()),
+                    }
                 }
                 Ok(None) => Err("the checksum of the stored publications is wrong".to_owned()),
                 Err(error) => Err(error.to_string()),
@@ -211,6 +221,7 @@ impl Database {
                 } => swap(&transaction, key, *expected, value.as_deref())?,
                 Write::Save(group, save) if save.archive.model().is_none() => {
                     self.logs.remove(group);
+                    self.restored_logs.remove(group);
                     let restored = self
                         .restored
                         .remove(group)
@@ -218,14 +229,14 @@ impl Database {
                     remove(&transaction, group, self.process, restored)?
                 }
                 Write::Save(group, save) => {
-                    let log = self
-                        .logs
-                        .entry(group.clone())
-                        .or_insert_with(|| Log::new(save.secrets));
+                    let log = self.logs.entry(group.clone()).or_insert_with(|| {
+                        let restored = self.restored_logs.remove(group);
+                        restored.unwrap_or_else(|| Log::new(save.secrets))
+                    });
                     let contents = &mut self.contents.known;
                     log.write(&transaction, group, &save.archive, save.secrets, contents)?;
                     has_logs = true;
-                    if let Some(process) = self.process.filter(|_| log.is_new()) {
+                    if let Some(process) = self.process.filter(|_| log.is_first_write()) {
                         transaction
                             .prepare("REPLACE INTO users VALUES (?, ?, ?)")?
                             .execute((group, process, seconds()))?;

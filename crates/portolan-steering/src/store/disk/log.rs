@@ -3,20 +3,24 @@
 use portolan_core::{EntryForm, Resource};
 use rusqlite::{Connection, OptionalExtension};
 
-use crate::archive::{Archive, Encoder, KnownContents, Secrets};
+use crate::archive::{
+    Archive, ContentReader, Encoder, KnownContents, Secrets, contents_of, decode_with,
+};
 use crate::config::digest;
+use crate::store_error::StoreError;
 
 /// A log is rewritten when it has this many entries, or has grown by its first entry plus [`SLACK`] bytes. An entry counts with
 /// the resources that it refers to, because it keeps them in the file.
 const MAX_ENTRIES: usize = 1024;
 const SLACK: usize = 64 << 10;
 
-/// The log of a group as this process wrote it.
+/// The log of a group as this process wrote or restored it.
 pub(super) struct Log {
     encoder: Encoder,
     /// The number of committed entries, and their checksum with the index.
     written: usize,
     checksum: Option<i64>,
+    has_committed: bool,
     /// The entries of failed writes. A retry only encodes the changes since.
     unwritten: Vec<Entry>,
     /// The bytes that can be appended before the log is rewritten.
@@ -37,6 +41,8 @@ pub(super) struct Rows {
     pub(super) checksum: i64,
     pub(super) entries: Vec<Vec<u8>>,
     pub(super) index: Vec<u8>,
+    /// The checksum of the entries alone.
+    chain: i64,
 }
 
 impl Log {
@@ -45,6 +51,7 @@ impl Log {
             encoder: Encoder::new(secrets),
             written: 0,
             checksum: None,
+            has_committed: false,
             unwritten: Vec::new(),
             room: SLACK,
             chain: 0,
@@ -52,9 +59,45 @@ impl Log {
         }
     }
 
+    /// Decodes the rows of a group. Also returns their log, unless the next write must replace them.
+    pub(super) fn restore(
+        rows: &Rows,
+        reader: &mut ContentReader<'_>,
+    ) -> Result<(Archive, Option<Self>), StoreError> {
+        let (archive, encoder) = decode_with(&rows.archive(), reader)?;
+        let Some(encoder) = encoder else {
+            return Ok((archive, None));
+        };
+        let mut log = Self {
+            encoder,
+            checksum: Some(rows.checksum),
+            chain: rows.chain,
+            ..Self::new(Secrets::Omit)
+        };
+        for entry in &rows.entries {
+            let shared = contents_of(entry).filter_map(|id| reader.restored(id));
+            log.use_room(size_of_entry(entry, shared));
+            log.written += 1;
+        }
+        Ok((archive, Some(log)))
+    }
+
+    /// Accounts for the next entry.
+    fn use_room(&mut self, size: usize) {
+        self.room = match self.written + self.unwritten.len() {
+            0 => size + SLACK,
+            _ => self.room.saturating_sub(size),
+        };
+    }
+
     /// Whether the next write replaces all rows of the group.
     pub(super) fn is_new(&self) -> bool {
         self.written == 0
+    }
+
+    /// Whether this process has not committed any of the present rows.
+    pub(super) fn is_first_write(&self) -> bool {
+        !self.has_committed
     }
 
     /// Writes an archive within a transaction. Call [`committed`](Self::committed) after its end.
@@ -74,16 +117,15 @@ impl Log {
         for resource in self.unwritten.iter().flat_map(|entry| &entry.shared) {
             contents.add(resource);
         }
+        // The file was restored before this setting was known.
+        self.encoder.set_secrets(secrets);
         let encoded = self.encoder.encode(archive, Some(contents));
         if !encoded.entry.is_empty() {
             let entry = Entry {
                 bytes: encoded.entry,
                 shared: encoded.shared,
             };
-            self.room = match self.written + self.unwritten.len() {
-                0 => entry.size() + SLACK,
-                _ => self.room.saturating_sub(entry.size()),
-            };
+            self.use_room(entry.size());
             self.chain = link(self.chain, &entry.bytes);
             self.unwritten.push(entry);
         }
@@ -99,24 +141,27 @@ impl Log {
     pub(super) fn committed(&mut self) {
         self.written += std::mem::take(&mut self.unwritten).len();
         self.checksum = Some(self.next_checksum);
+        self.has_committed = true;
     }
 }
 
 impl Entry {
     fn size(&self) -> usize {
-        let shared = self
-            .shared
-            .iter()
-            .map(|resource| resource.entry_len(EntryForm::Delta));
-        self.bytes.len() + shared.sum::<usize>()
+        size_of_entry(&self.bytes, self.shared.iter())
     }
+}
+
+fn size_of_entry<'a>(bytes: &[u8], shared: impl Iterator<Item = &'a Resource>) -> usize {
+    let shared = shared.map(|resource| resource.entry_len(EntryForm::Delta));
+    bytes.len() + shared.sum::<usize>()
 }
 
 impl Rows {
     /// The log followed by the index, which is one message.
-    pub(super) fn into_archive(mut self) -> Vec<u8> {
-        self.entries.push(self.index);
-        self.entries.concat()
+    fn archive(&self) -> Vec<u8> {
+        let mut bytes = self.entries.concat();
+        bytes.extend_from_slice(&self.index);
+        bytes
     }
 }
 
@@ -140,13 +185,15 @@ pub(super) fn read(transaction: &Connection, group: &str) -> rusqlite::Result<Op
         .collect::<Result<_, _>>()?;
     let mut query = transaction.prepare("SELECT checksum, data FROM archives WHERE name = ?")?;
     let (checksum, index): (i64, Vec<u8>) = query.query_row([group], |row| row.try_into())?;
-    if checksum_of(&entries, &index) != checksum {
+    let chain = chain_of(&entries);
+    if link(chain, &index) != checksum {
         return Ok(None);
     }
     Ok(Some(Rows {
         checksum,
         entries,
         index,
+        chain,
     }))
 }
 
@@ -159,7 +206,7 @@ pub(super) fn replace(
 ) -> rusqlite::Result<()> {
     delete(transaction, group)?;
     append(transaction, group, 0, entries.iter())?;
-    put_index(transaction, group, checksum_of(entries, index), index)
+    put_index(transaction, group, link(chain_of(entries), index), index)
 }
 
 /// Adds entries to a log that has `existing` ones.
@@ -199,9 +246,8 @@ pub(super) fn delete(transaction: &Connection, group: &str) -> rusqlite::Result<
         .map(drop)
 }
 
-fn checksum_of(entries: &[Vec<u8>], index: &[u8]) -> i64 {
-    let chain = entries.iter().fold(0, |chain, entry| link(chain, entry));
-    link(chain, index)
+fn chain_of(entries: &[Vec<u8>]) -> i64 {
+    entries.iter().fold(0, |chain, entry| link(chain, entry))
 }
 
 /// Continues a checksum. SQLite does not detect damage within values.
@@ -220,7 +266,6 @@ mod tests {
     use super::super::contents::{self, Contents};
     use super::super::schema;
     use super::*;
-    use crate::archive::{ContentReader, decode_with};
     use crate::config::Config;
 
     #[test]
@@ -262,10 +307,10 @@ mod tests {
             Vec::from_iter(log.unwritten.iter().map(|entry| entry.size() > 500)),
             [true, false, false]
         );
-        let bytes = read(&connection, "edge").unwrap().unwrap().into_archive();
+        let bytes = read(&connection, "edge").unwrap().unwrap().archive();
         let mut select = connection.prepare(contents::SELECT);
         let mut load = |id| contents::load(&mut select, id);
-        let restored = decode_with(&bytes, &mut ContentReader::new(&mut load)).unwrap();
+        let (restored, _) = decode_with(&bytes, &mut ContentReader::new(&mut load)).unwrap();
         assert_eq!(
             restored.model().unwrap().snapshot.version_info(&ENDPOINT),
             snapshot.version_info(&ENDPOINT)
