@@ -2,9 +2,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::View;
+use portolan_core::{Publication, Snapshot, View};
 
-use crate::client::{Client, ExpectedReports, Fit, ReplyReason, TypeState};
+use crate::client::{Client, ExpectedReports, FEW_CLAIMS, Fit, ReplyReason, TypeState};
 use crate::response::Turns;
 use crate::transition::{Claim, Planner};
 use crate::{
@@ -29,7 +29,7 @@ use crate::{
 /// use core::time::Duration;
 /// use std::sync::Arc;
 ///
-/// use portolan_core::{Publication, Resource, Snapshot, View, well_known::CLUSTER};
+/// use portolan_core::{Publication, Snapshot, Publication, Resource, Snapshot, View, well_known::CLUSTER};
 /// use portolan_engine::{Request, Scope, Session, SessionConfig, SotwRequest, Variant};
 ///
 /// #[derive(Debug)]
@@ -126,6 +126,28 @@ impl Session {
     /// # Errors
     /// The client broke the protocol, and its stream must end. Each later call returns the same error.
     pub fn handle_request(&mut self, request: Request) -> Result<(), ProtocolError> {
+        self.handle(request, None)
+    }
+
+    /// Like [`handle_request`](Self::handle_request), but cheaper for a first request with many `initial_resource_versions`. For
+    /// such a request it loads from the view, and then copies only the versions that differ.
+    #[doc(hidden)]
+    pub fn handle_request_with(
+        &mut self,
+        request: Request,
+        view: &dyn View,
+    ) -> Result<(), ProtocolError> {
+        let has_many_claims =
+            matches!(&request, Request::Delta(delta) if delta.initial_versions.len() > FEW_CLAIMS);
+        if !has_many_claims || self.turns.recent().is_some() {
+            return self.handle(request, None);
+        }
+        // The request starts a turn, which loads again. So the stream does not miss this publication.
+        let loaded = view.load();
+        self.handle(request, loaded.as_ref().map(Publication::snapshot))
+    }
+
+    fn handle(&mut self, request: Request, loaded: Option<&Snapshot>) -> Result<(), ProtocolError> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
@@ -135,7 +157,9 @@ impl Session {
             Fit::Contradicts => self.forget_previous_stream(),
             Fit::Open => {}
         }
-        let handled = self.client.handle(request, self.turns.recent());
+        let handled = self
+            .client
+            .handle(request, loaded.or_else(|| self.turns.recent()));
         let new_type = handled.inspect_err(|error| {
             self.failed = Some(error.clone());
             self.turns.abort();

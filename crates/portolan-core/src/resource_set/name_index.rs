@@ -64,12 +64,28 @@ impl ResourceSet {
         if names.len() != self.entries_len() {
             return None;
         }
-        let index = &self.0.name_index;
-        let index = index.get_or_init(|| Arc::new(NameIndex::of(self)));
+        let index = self.name_index();
         let mut is_seen = vec![false; names.len()];
         let mut is_new = |at: usize| !std::mem::replace(&mut is_seen[at], true);
         let is_found = |name: &_| index.position(AsRef::as_ref(name)).is_some_and(&mut is_new);
         (!index.has_url && names.iter().all(is_found)).then(|| Arc::clone(&index.sorted))
+    }
+
+    /// Returns a function that finds the position of a name among the [entries](Self::entries) in O(1), or `None` if the set has a
+    /// name in URL form. It uses the index of [`names_if_exactly`](Self::names_if_exactly).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn positions(&self) -> Option<impl Fn(&[u8]) -> Option<usize>> {
+        let index = self.name_index();
+        if index.has_url {
+            return None;
+        }
+        Some(move |name: &[u8]| index.position(name))
+    }
+
+    fn name_index(&self) -> &NameIndex {
+        let index = &self.0.name_index;
+        index.get_or_init(|| Arc::new(NameIndex::of(self)))
     }
 }
 

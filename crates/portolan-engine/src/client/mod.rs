@@ -31,7 +31,7 @@ use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, SECRET};
 use portolan_core::{Name, Resource, ResourceType, Snapshot, TypeUrl, Version};
 
 pub(crate) use self::config_source_resends::{ConfigSourceResend, ConfigSourceResends};
-pub(crate) use self::delivered::Delivered;
+pub(crate) use self::delivered::{Delivered, FEW_CLAIMS};
 pub(crate) use self::early_replies::{EarlyNames, EarlyReplies};
 pub(crate) use self::expected_reports::{ExpectedReports, Fit, hash_version};
 pub(crate) use self::false_acks::FalseAcks;

@@ -1,7 +1,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use portolan_core::{Name, ResourceType, Snapshot, Version};
+use portolan_core::{Name, ResourceSet, ResourceType, Snapshot, Version};
 
 use super::new_type::NewType;
 use crate::client::{
@@ -56,7 +56,8 @@ pub(super) fn handle(
         }
         let unacked = client.unacked_of(at).cloned();
         let state = &mut client.types[at];
-        state.start_delta(versions, early, unacked.as_ref())?;
+        let published = published.and_then(|snapshot| snapshot.set(state.url()));
+        state.start_delta(&versions, published, early, unacked.as_ref())?;
     } else {
         state.reply_to_delta(&change);
     }
@@ -94,11 +95,12 @@ impl TypeState {
     /// Replies to the first request.
     fn start_delta(
         &mut self,
-        versions: Vec<(Bytes, Bytes)>,
+        versions: &[(Bytes, Bytes)],
+        published: Option<&ResourceSet>,
         early: EarlyNames,
         unacked: Option<&UnackedResources>,
     ) -> Result<(), ProtocolError> {
-        let versions = self.claimed_versions(versions, unacked)?;
+        self.delivered = self.claimed_versions(versions, published, unacked)?;
         let trusts_none =
             matches!(early, EarlyNames::All) || unacked.is_some_and(UnackedResources::is_all);
         let reply = if versions.is_empty() || trusts_none {
@@ -106,7 +108,6 @@ impl TypeState {
         } else {
             InitialReply::ResumeVersions
         };
-        self.delivered = Delivered::claimed(versions.into_iter());
         self.replies.start(reply, self.subscription.is_wildcard());
         if let EarlyNames::These(names) = early {
             names.iter().for_each(|name| self.resend(name));
@@ -120,21 +121,29 @@ impl TypeState {
     /// resource is known when the resource is compared, so no version is left out here.
     fn claimed_versions(
         &self,
-        versions: Vec<(Bytes, Bytes)>,
+        versions: &[(Bytes, Bytes)],
+        published: Option<&ResourceSet>,
         unacked: Option<&UnackedResources>,
-    ) -> Result<Vec<(Name, Version)>, ProtocolError> {
+    ) -> Result<Delivered, ProtocolError> {
+        let trusts_all = unacked.is_none();
+        if trusts_all
+            && let Some(published) = published
+            && let Some(delivered) = Delivered::claimed_beside(versions, published)
+        {
+            return Ok(delivered);
+        }
         let text = |bytes| {
             text(bytes, "initial_resource_versions").map_err(|invalid| self.invalid_name(invalid))
         };
         let mut claims = Vec::with_capacity(versions.len());
-        for (name, version) in &versions {
+        for (name, version) in versions {
             let name = Name::from(text(name)?);
             let version = text(version)?;
             // That the client has some version is true in any case. No resource has the empty one.
             let is_trusted = unacked.is_none_or(|unacked| unacked.trusts_resource(&name, version));
             claims.push((name, Version::from(if is_trusted { version } else { "" })));
         }
-        Ok(claims)
+        Ok(Delivered::claimed(claims.into_iter()))
     }
 
     /// Each name that the client subscribes to needs a reply, new or not (C-154), and under a wildcard also each name that it

@@ -269,7 +269,9 @@ impl<'a> Driver<'a> {
             .observe(|callbacks, stream| callbacks.request(stream, &info));
         self.view
             .requested_with(info.type_url, inbound.request.versions());
-        Ok(self.session.handle_request(inbound.request)?)
+        Ok(self
+            .session
+            .handle_request_with(inbound.request, &self.view)?)
     }
 
     fn report_events(&mut self) {

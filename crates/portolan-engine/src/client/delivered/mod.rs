@@ -1,13 +1,20 @@
-use alloc::boxed::Box;
+mod exception;
+mod exceptions;
+
+use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use portolan_core::{
-    Diff, Identity, Name, OverlayEntry, Resource, ResourceFailure, ResourceSet, Version,
-};
+use bytes::Bytes;
+use portolan_core::{Diff, Name, Resource, ResourceSet, Version};
 
+use self::exception::{Exception, is_not_found};
+use self::exceptions::{Exceptions, Stored};
 use crate::subscription::Subscription;
+
+/// Up to this number, copying the claims is cheap, and not worth the memory for an index of the published names.
+pub(crate) const FEW_CLAIMS: usize = 256;
 
 /// Resources by name, as far as their bodies are known.
 pub(crate) type Contents = BTreeMap<Name, Option<Resource>>;
@@ -19,45 +26,63 @@ pub(crate) type Contents = BTreeMap<Name, Option<Resource>>;
 #[derive(Debug, Default)]
 pub(crate) struct Delivered {
     base: Option<ResourceSet>,
-    exceptions: BTreeMap<Name, Exception>,
+    exceptions: Exceptions,
     /// Whether an exception may have other identifiers than its name.
     has_identifiers: bool,
     /// Total length of the names and versions from `initial_resource_versions`.
     claimed_bytes: usize,
 }
 
-/// The state of one name that differs from the set.
-#[derive(Clone, Debug)]
-enum Exception {
-    Nothing,
-    Sent(Identity),
-    /// A resource that has further identifiers.
-    SentWithIdentifiers(Box<(Identity, Vec<Name>)>),
-    /// The error that it does not exist.
-    NotFound(Identity),
-    /// The version that the client named in `initial_resource_versions`.
-    Claimed(Version),
+/// The state of one name.
+enum Entry<'a> {
+    Exception(Cow<'a, Exception>),
+    Base(&'a Resource),
+    Unknown,
 }
 
 impl Delivered {
     /// The resources of a client that reconnects with `initial_resource_versions`.
     pub(crate) fn claimed(versions: impl Iterator<Item = (Name, Version)>) -> Self {
         let mut claimed_bytes = 0;
-        let claims = versions.map(|(name, version)| {
+        let claims = versions.inspect(|(name, version)| {
             claimed_bytes += name.len() + version.as_str().len();
-            (name, Exception::Claimed(version))
         });
         Self {
-            exceptions: claims.collect(),
+            exceptions: Exceptions::of_claims(claims),
             claimed_bytes,
             ..Self::default()
         }
     }
 
-    fn get(&self, name: &Name) -> OverlayEntry<'_, Exception> {
-        let based = || Some(OverlayEntry::Base(self.base()?.entry(name)?));
-        let exception = self.exceptions.get(name).map(OverlayEntry::Patched);
-        exception.or_else(based).unwrap_or(OverlayEntry::Unknown)
+    /// A faster [`claimed`](Self::claimed) for the usual client, which has most of the `published` resources. Returns `None` for
+    /// other clients, and for invalid claims.
+    pub(crate) fn claimed_beside(
+        versions: &[(Bytes, Bytes)],
+        published: &ResourceSet,
+    ) -> Option<Self> {
+        // The comparison costs O(published), which a short request must not cause.
+        let may_have_most = versions.len() >= published.entries_len() / 2;
+        if versions.len() <= FEW_CLAIMS || !may_have_most {
+            return None;
+        }
+        let lengths = versions
+            .iter()
+            .map(|(name, version)| name.len() + version.len());
+        Some(Self {
+            exceptions: Exceptions::of_claims_beside(versions, published)?,
+            claimed_bytes: lengths.sum(),
+            ..Self::default()
+        })
+    }
+
+    fn get(&self, name: &Name) -> Entry<'_> {
+        if let Some(stored) = self.exceptions.get(name) {
+            return Entry::Exception(stored.exception());
+        }
+        match self.base().and_then(|base| base.entry(name)) {
+            Some(entry) => Entry::Base(entry),
+            None => Entry::Unknown,
+        }
     }
 
     /// Compares a client without a base with its subscribed resources in `set`. Returns the sorted names that may differ,
@@ -69,11 +94,11 @@ impl Delivered {
     ) -> Vec<(&'a Name, Option<&'a Version>)> {
         let mut subscribed = now.resources(set).into_iter().peekable();
         let mut unlike = Vec::new();
-        for (name, exception) in &self.exceptions {
+        for (name, stored) in self.exceptions.iter() {
             while let Some(unclaimed) = subscribed.next_if(|r| r.name() < name) {
                 unlike.push((unclaimed.name(), None));
             }
-            let claim = exception.claim();
+            let claim = stored.claim();
             let published = subscribed.next_if(|r| r.name() == name);
             if published.is_none_or(|published| claim != Some(published.version())) {
                 unlike.push((name, claim));
@@ -91,7 +116,7 @@ impl Delivered {
     /// The claimed names that no response has mentioned yet.
     pub(crate) fn claimed_names(&self) -> impl Iterator<Item = &Name> {
         let exceptions = self.exceptions.iter();
-        exceptions.filter_map(|(name, exception)| exception.claim().and(Some(name)))
+        exceptions.filter_map(|(name, stored)| stored.claim().and(Some(name)))
     }
 
     pub(crate) fn claims_anything(&self) -> bool {
@@ -100,10 +125,7 @@ impl Delivered {
 
     /// Whether the client claimed the name, and no response has mentioned it yet.
     pub(crate) fn claims(&self, name: &Name) -> bool {
-        self.exceptions
-            .get(name)
-            .and_then(Exception::claim)
-            .is_some()
+        self.exceptions.get(name).and_then(Stored::claim).is_some()
     }
 
     /// A client without a base may have some version of a resource, although it did not name it.
@@ -133,7 +155,7 @@ impl Delivered {
 
     /// The names whose state differs from the base.
     pub(crate) fn exceptions(&self) -> impl Iterator<Item = &Name> {
-        self.exceptions.keys()
+        self.exceptions.iter().map(|(name, _)| name)
     }
 
     /// Whether the client was sent exactly `set`.
@@ -161,8 +183,8 @@ impl Delivered {
     pub(crate) fn update(&mut self, set: &ResourceSet) {
         let kept = set.pending().filter_map(|name| {
             let exception = match self.get(name) {
-                OverlayEntry::Patched(exception) => exception.clone(),
-                OverlayEntry::Base(resource) => Exception::sent(resource),
+                Entry::Exception(exception) => exception.into_owned(),
+                Entry::Base(resource) => Exception::sent(resource),
                 _ => return None,
             };
             Some((name.clone(), exception))
@@ -182,7 +204,7 @@ impl Delivered {
     /// The client was sent the removal of a resource.
     pub(crate) fn remove(&mut self, name: &Name) {
         self.exceptions.remove(name);
-        if matches!(self.get(name), OverlayEntry::Base(_)) {
+        if matches!(self.get(name), Entry::Base(_)) {
             self.exceptions.insert(name.clone(), Exception::Nothing);
         }
     }
@@ -218,8 +240,8 @@ impl Delivered {
     /// The added names whose resources were not subscribed before.
     fn new_by_name(&self, before: &EarlierSubscription<'_>) -> Vec<Name> {
         let is_new = |name: &&Name| match self.get(name) {
-            OverlayEntry::Base(resource) => !before.covers(resource),
-            OverlayEntry::Patched(exception) => !before.covers_exception(name, exception),
+            Entry::Base(resource) => !before.covers(resource),
+            Entry::Exception(exception) => !before.covers_exception(name, &exception),
             _ => false,
         };
         before.added.iter().filter(is_new).cloned().collect()
@@ -231,10 +253,11 @@ impl Delivered {
             .resolve(before.now, before.added.iter())
             .filter(|resource| !before.covers(resource));
         let exceptions = self.exceptions.iter();
-        let exceptions = exceptions.filter(|(name, exception)| {
+        let exceptions = exceptions.filter(|(name, stored)| {
+            let exception = stored.exception();
             let is_added = |name: &str| before.is_added(name);
             exception.matches(name, before.now, is_added)
-                && !before.covers_exception(name, exception)
+                && !before.covers_exception(name, &exception)
         });
         let based = based.map(Resource::name);
         let names = based.chain(exceptions.map(|(name, _)| name));
@@ -248,8 +271,9 @@ impl Delivered {
         let based = based.map(|resource| (resource.name().clone(), Exception::sent(resource)));
         let exceptions = self.exceptions.iter();
         let exceptions =
-            exceptions.filter(|(name, exception)| exception.matches(name, now, is_kept));
-        let exceptions = exceptions.map(|(name, exception)| (name.clone(), exception.clone()));
+            exceptions.filter(|(name, stored)| stored.exception().matches(name, now, is_kept));
+        let exceptions =
+            exceptions.map(|(name, stored)| (name.clone(), stored.exception().into_owned()));
         let kept: Vec<_> = based.chain(exceptions).collect();
         *self = Self::default();
         for (name, exception) in kept {
@@ -269,7 +293,7 @@ impl Delivered {
             base.into_iter()
                 .flat_map(move |base| now.resolve(base, name))
         });
-        named.filter(|resource| !exceptions.contains_key(resource.name()))
+        named.filter(|resource| !exceptions.contains(resource.name()))
     }
 
     /// Whether a resource of the client may match the subscription by another identifier than its name.
@@ -290,7 +314,7 @@ impl Delivered {
     pub(crate) fn contents(&self, now: &Subscription, sets: &[&ResourceSet]) -> Contents {
         let mut contents = Contents::new();
         let mut add = |resource: &Resource| {
-            if resource.is_resource() && !self.exceptions.contains_key(resource.name()) {
+            if resource.is_resource() && !self.exceptions.contains(resource.name()) {
                 contents.insert(resource.name().clone(), Some(resource.clone()));
             }
         };
@@ -299,10 +323,10 @@ impl Delivered {
             (Some(_), false) => self.resolve(now, now.names().iter()).for_each(&mut add),
             (None, _) => {}
         }
-        for (name, exception) in &self.exceptions {
+        for (name, stored) in self.exceptions.iter() {
             if self.holds_name(name, now) {
                 let mut versions = sets.iter().filter_map(|set| set.get(name));
-                let sent = versions.find(|resource| exception.is(resource));
+                let sent = versions.find(|resource| stored.exception().is(resource));
                 contents.insert(name.clone(), sent.cloned());
             }
         }
@@ -312,7 +336,7 @@ impl Delivered {
     /// The version that the client was sent, if no single name was sent since.
     pub(crate) fn newest_version(&self, name: &Name) -> Option<&Version> {
         match self.get(name) {
-            OverlayEntry::Base(base) => Some(base.version()),
+            Entry::Base(base) => Some(base.version()),
             _ => None,
         }
     }
@@ -320,8 +344,8 @@ impl Delivered {
     /// Whether the client has this version of the resource.
     pub(crate) fn holds(&self, resource: &Resource, subscription: &Subscription) -> bool {
         match self.get(resource.name()) {
-            OverlayEntry::Patched(exception) => exception.is(resource),
-            OverlayEntry::Base(base) => base.same_content(resource) && subscription.covers(base),
+            Entry::Exception(exception) => exception.is(resource),
+            Entry::Base(base) => base.same_content(resource) && subscription.covers(base),
             _ => false,
         }
     }
@@ -330,12 +354,16 @@ impl Delivered {
     /// not exist.
     pub(crate) fn holds_name(&self, name: &Name, subscription: &Subscription) -> bool {
         match self.get(name) {
-            OverlayEntry::Patched(Exception::Nothing | Exception::NotFound(_)) => false,
-            OverlayEntry::Patched(exception) => {
+            Entry::Exception(exception)
+                if matches!(*exception, Exception::Nothing | Exception::NotFound(_)) =>
+            {
+                false
+            }
+            Entry::Exception(exception) => {
                 let is_named = |name: &str| subscription.names().contains(name);
                 subscription.covers_name(name) || exception.matches(name, subscription, is_named)
             }
-            OverlayEntry::Base(base) => subscription.covers(base) && !is_not_found(base),
+            Entry::Base(base) => subscription.covers(base) && !is_not_found(base),
             _ => false,
         }
     }
@@ -368,54 +396,6 @@ impl EarlierSubscription<'_> {
     fn covers_exception(&self, name: &Name, exception: &Exception) -> bool {
         self.had_wildcard || exception.matches(name, self.now, |name| self.contains(name))
     }
-}
-
-impl Exception {
-    fn sent(entry: &Resource) -> Self {
-        let identity = entry.identity();
-        if is_not_found(entry) {
-            return Self::NotFound(identity);
-        }
-        let others: Vec<_> = entry.other_identifiers().cloned().collect();
-        if others.is_empty() {
-            Self::Sent(identity)
-        } else {
-            Self::SentWithIdentifiers(Box::new((identity, others)))
-        }
-    }
-
-    fn claim(&self) -> Option<&Version> {
-        match self {
-            Self::Claimed(version) => Some(version),
-            _ => None,
-        }
-    }
-
-    /// Whether the client has this version of the resource.
-    fn is(&self, resource: &Resource) -> bool {
-        match self {
-            Self::Sent(identity) | Self::NotFound(identity) => *identity == resource.identity(),
-            Self::SentWithIdentifiers(sent) => sent.0 == resource.identity(),
-            Self::Claimed(version) => version == resource.version(),
-            Self::Nothing => false,
-        }
-    }
-
-    /// Whether `is_named` holds of an identifier of the resource, as far as its identifiers are known.
-    fn matches(&self, name: &Name, now: &Subscription, is_named: impl Fn(&str) -> bool) -> bool {
-        let by_other = || match self {
-            _ if !now.is_by_identifier() => false,
-            Self::SentWithIdentifiers(sent) => sent.1.iter().any(|other| is_named(other)),
-            Self::Claimed(_) => name.glob().is_some_and(|glob| is_named(&glob)),
-            Self::Sent(_) | Self::NotFound(_) | Self::Nothing => false,
-        };
-        is_named(name) || by_other()
-    }
-}
-
-/// Whether the entry is the error that the resource does not exist, which is the same as a removal (C-367).
-fn is_not_found(entry: &Resource) -> bool {
-    entry.failure().is_some_and(ResourceFailure::is_not_found)
 }
 
 #[cfg(test)]

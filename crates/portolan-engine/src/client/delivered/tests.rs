@@ -1,6 +1,5 @@
 use alloc::{format, vec};
 
-use bytes::Bytes;
 use portolan_core::well_known::ROUTE;
 use portolan_core::{ResourceBuilder, ResourceError};
 
