@@ -42,6 +42,40 @@ async fn transitions_can_depend_on_the_node() {
     assert_eq!(second.removed_resources, ["old"]);
 }
 
+/// The session compares so many versions without copying them.
+#[tokio::test(start_paused = true)]
+async fn a_client_that_reconnects_with_many_clusters_gets_only_the_differences() {
+    let names = Vec::from_iter((0..300).map(|number| format!("c{number}")));
+    let clusters = Vec::from_iter(names.iter().map(|name| (name.as_str(), &b"1"[..])));
+    let xds = XdsServer::builder(Arc::new(TestSource::with_clusters(&clusters))).build();
+    let (_new_client, all) = reconnect(&xds, "new").await;
+    let versions = all
+        .resources
+        .into_iter()
+        .map(|resource| (resource.name, resource.version));
+    let mut request = delta_clusters("returning");
+    let claims = &mut request.initial_resource_versions;
+    claims.extend(versions);
+    claims.remove("c1");
+    claims.insert("c2".to_owned(), "outdated".to_owned());
+    claims.insert("old".to_owned(), "1".to_owned());
+
+    let mut client = Client::open(&xds, DELTA).await;
+    client.send(&request);
+    let first: DeltaDiscoveryResponse = client.message().await;
+    let sent = first
+        .resources
+        .iter()
+        .map(|resource| resource.name.as_str());
+    assert_eq!(Vec::from_iter(sent), ["c1", "c2"]);
+    assert!(first.removed_resources.is_empty());
+    client.send(&delta_answer(&first, None));
+    client.pass(Duration::from_secs(5)).await;
+    let second: DeltaDiscoveryResponse = client.message().await;
+    assert!(second.resources.is_empty());
+    assert_eq!(second.removed_resources, ["old"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_operator_ends_the_delays_of_one_node() {
     let source = TestSource::with_clusters(&[("a", b"1")]);
