@@ -14,6 +14,8 @@ pub struct Hold {
     pub since: SystemTime,
 }
 
+// A new cause also belongs in `ALL` and in `of_hold` of `portolan-admin`, and a warning must not count in `Group::withheld`. The compiler
+// checks none of these.
 /// The kind of a [`Hold`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]

@@ -11,7 +11,7 @@ use super::Note;
 use crate::api::{AssignmentJson, NodeDescription, NodeJson, NodeState, NodeVerdict};
 use crate::type_names::type_name;
 
-/// How long a node without a stream is listed. After this time, it was probably stopped.
+/// How long a node without a stream is listed. After this time, it was probably stopped. The delivery tracker remembers it as long.
 const MEMORY: Duration = Duration::from_secs(600);
 
 /// An encoded entry, with the fields for counting and sorting. It remains for several readings if its node is unchanged.

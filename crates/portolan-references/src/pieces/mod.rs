@@ -12,13 +12,13 @@
 //!
 //! # Example
 //!
-//! The listener `web` uses a route configuration with the virtual hosts `shop` and `blog`. A change removes the login filter
+//! The filter chain `web` of a listener uses a route configuration with the virtual hosts `shop` and `blog`. A change removes the login filter
 //! from `web`, removes the route `/admin` from `shop`, and gives `blog` another cluster. The new `shop` fails a check.
 //!
 //! 1. `changed` finds three pieces: `web`, `shop` and `blog`.
 //! 2. `waiting_with([shop])` adds `web`. The old `shop` behind the new `web` would serve `/admin` without a login.
 //! 3. The kept `web` in turn holds the changed pieces below it, so the result also has `blog`.
-//! 4. `mix` of these pieces returns the new snapshot with their old versions. Changes of other listeners take effect.
+//! 4. `mix` of these pieces returns the new snapshot with their old versions. Changes of unrelated chains and listeners take effect.
 //!
 //! If `web` were unchanged, only `shop` would wait, and the mixture would have the old `shop` beside the new `blog`.
 //!

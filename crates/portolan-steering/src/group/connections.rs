@@ -2,6 +2,8 @@
 //!
 //! These methods run under the lock of the group for each request, so they only note what happened. Several of them return whether the
 //! driver must run a pass, which makes the decisions.
+//!
+//! The id of a stream is valid until its view is dropped, and can then be reused. The checks for a missing stream are only defensive.
 
 use std::task::Waker;
 

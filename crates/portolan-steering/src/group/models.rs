@@ -1,8 +1,8 @@
 //! The events from the publisher and the disk: a model arrives, a write ends, or the publisher drops the group.
 //!
 //! The publisher sets `v2` while the nodes have `v1`. [`Group::set_model`] stages `v2`, and [`Group::begin_write`] returns an archive
-//! that includes it. The nodes only get `v2` after [`Group::write_ended`], so a restart cannot restore something older than they have.
-//! If the disk is slow, [`Group::hurry`] lets the endpoints and secrets of `v2` go ahead.
+//! that includes it. The nodes normally get `v2` after [`Group::write_ended`]. If the disk is slow, [`Group::hurry`] releases the endpoints
+//! and secrets first, and later the configuration. Only after a failed or overdue write can a restart restore an older model than the nodes have.
 
 use std::time::Duration;
 

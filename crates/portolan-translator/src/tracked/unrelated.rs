@@ -77,7 +77,8 @@ pub(super) fn is_unrelated_replacement(
         let is_unrelated = if *new.type_url() == ROUTE {
             !holds.involves(&key)
         } else {
-            // New endpoints under the same name change no reference, so they pass even below a held route.
+            // New endpoints under the same name change no reference, so they pass even below a held route. Secrets must not pass here:
+            // `hold_private_keys` only runs in a search, and keeps renewed keys from a group whose function fails.
             Types::ENDPOINTS.contains(new.type_url()) && !holds.overrides(&key)
         };
         if !is_unrelated {

@@ -127,8 +127,9 @@ impl Planner {
         } else if resumed.reports_version {
             self.removals.resume_known_type(cx, client);
         }
-        // Unknown resources are replaced now, and so were those of a unit that did not wait. The new type may have other resources of
-        // their units.
+        // Before the request for clusters, a type with unknown resources can wait unsent (`is_unknown`). After that request,
+        // `Resume::read_claims` clears the claims, so this plan replaces these resources. No update may then wait, because it may
+        // share a unit with them. The same applies after a unit has stepped aside.
         let is_replaced = resumed.set.is_none() && !self.resume.is_unknown(client);
         // Without an old version, a delay protects no request. The server can supply one that it permitted on the previous stream.
         let lacks_old_version = !resumed.reports_version && !covers_subscription(cx, resumed);
