@@ -29,7 +29,7 @@ use crate::{
 /// use core::time::Duration;
 /// use std::sync::Arc;
 ///
-/// use portolan_core::{Publication, Snapshot, Publication, Resource, Snapshot, View, well_known::CLUSTER};
+/// use portolan_core::{Publication, Resource, Snapshot, View, well_known::CLUSTER};
 /// use portolan_engine::{Request, Scope, Session, SessionConfig, SotwRequest, Variant};
 ///
 /// #[derive(Debug)]
