@@ -22,6 +22,7 @@ mod listing;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::path::PathBuf;
@@ -34,7 +35,10 @@ use tokio::time::sleep;
 
 use crate::listing::Directory;
 #[doc(hidden)]
-pub use crate::listing::{Files, Stamp};
+pub use crate::listing::Stamp;
+
+/// The content of each file, by its path relative to the directory.
+pub type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 type Build<M> = dyn Fn(&Files) -> Result<M, BoxError> + Send + Sync;
 

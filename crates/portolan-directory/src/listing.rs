@@ -8,11 +8,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use crate::Files;
+
 /// The limit for nested folders, since symbolic links can form a cycle.
 const MAX_DEPTH: usize = 16;
-
-/// The content of each file, by its path relative to the directory.
-pub type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 #[derive(Debug)]
 pub(crate) struct Directory {

@@ -58,6 +58,3 @@ impl fmt::Display for Place {
         }
     }
 }
-
-/// A problem of the text, with its position.
-pub(crate) type Remark = (Position, String);

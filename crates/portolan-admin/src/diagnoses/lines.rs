@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::diagnosis::MAX_WITHHELD;
-use super::{Diagnosis, DiagnosisKind};
+use super::{Diagnosis, DiagnosisKind, MAX_WITHHELD};
 use crate::api::{NamedReason, ProblemJson};
 
 /// The numbers of groups, further reasons and commands that a line names.

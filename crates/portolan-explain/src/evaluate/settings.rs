@@ -6,7 +6,8 @@ use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
 use portolan_types::envoy::config::route::v3::{Route, RouteAction, VirtualHost};
 use prost::Message as _;
 
-use super::routing::{Routed, weighted};
+use super::action::weighted;
+use super::routing::Routed;
 use crate::model::unmodelled::{UnmodelledFields, name_fields};
 
 pub(super) fn of(routed: &Routed<'_>) -> UnmodelledFields {

@@ -12,8 +12,7 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 use prost::Message as _;
 
 use super::FieldPlace;
-use super::intake::Prepared;
-use super::manager::RouteSource;
+use super::manager::{Prepared, RouteSource};
 use super::table::RouteTable;
 
 #[derive(Debug)]

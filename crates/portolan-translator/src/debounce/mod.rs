@@ -12,14 +12,23 @@
 //! maximum.
 
 mod config;
-mod lane;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
 pub use self::config::DebounceConfig;
-pub(crate) use self::lane::Lane;
+
+/// How urgent a change is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Config,
+    Endpoints,
+}
+
+impl Lane {
+    pub(crate) const ALL: [Self; 2] = [Self::Config, Self::Endpoints];
+}
 
 /// Combines changes into runs.
 ///
