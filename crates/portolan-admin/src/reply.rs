@@ -1,5 +1,7 @@
 //! The form of all responses.
 
+use std::time::SystemTime;
+
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use portolan_core::LogLimit;
@@ -23,8 +25,15 @@ pub(crate) fn json(body: impl IntoResponse) -> impl IntoResponse {
         (header::CONTENT_TYPE, json),
         (header::X_CONTENT_TYPE_OPTIONS, only),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
+        (header::DATE, date()),
     ];
     (headers, body)
+}
+
+/// The command computes ages from this header. hyper would add a cached one, which stands still after the clock has stepped back.
+fn date() -> HeaderValue {
+    let now = httpdate::fmt_http_date(SystemTime::now());
+    HeaderValue::try_from(now).expect("a date is ASCII")
 }
 
 /// A request that cannot be answered.
@@ -112,5 +121,21 @@ impl IntoResponse for Problem {
             }),
         )
             .into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_and_errors_have_their_own_date() {
+        let answer = Json(1).into_response();
+        let error = Problem::not_found("no group").into_response();
+        for response in [answer, error] {
+            let date = response.headers()[header::DATE].to_str().unwrap();
+            let age = httpdate::parse_http_date(date).unwrap().elapsed().unwrap();
+            assert!(age.as_secs() < 3600);
+        }
     }
 }
