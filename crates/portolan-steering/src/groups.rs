@@ -14,6 +14,8 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::archive::Archive;
+use crate::boot::Boot;
+use crate::clock::is_step;
 use crate::coordinator::Coordinator;
 use crate::driver::Driver;
 use crate::fleet::Fleet;
@@ -30,6 +32,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_PER_RECORD: Duration = Duration::from_micros(200);
 /// The number of groups without nodes that keep their history.
 const MAX_ABSENT: usize = 1_000;
+/// How often the wall clock is checked for a step.
+const CLOCK_CHECK: Duration = Duration::from_secs(5);
 const HOUR: Duration = Duration::from_secs(3600);
 /// Ages of a record, in hours. A replica renews the records of its groups, and deletes others.
 const RENEWAL: u32 = 6;
@@ -77,12 +81,16 @@ impl Groups {
             stores,
             state: Mutex::default(),
         });
+        let boot = Boot::read();
         groups.restore();
         groups.spawn_task(fleet.keep_synced());
         let (coordinator, weak) = (Arc::clone(&groups.coordinator), Arc::downgrade(&groups));
         groups.spawn_task(coordinator.keep_steering(move || Some(weak.upgrade()?.all())));
         groups.spawn_task(watch(Arc::downgrade(&groups), Arc::clone(&groups.stores)));
         groups.spawn_task(expire(Arc::downgrade(&groups)));
+        if groups.stores.disk.is_some() {
+            groups.spawn_task(follow_clock(Arc::downgrade(&groups), boot));
+        }
         groups
     }
 
@@ -400,6 +408,25 @@ async fn watch(groups: Weak<Groups>, stores: Arc<Stores>) {
     }
 }
 
+/// Lets idle groups store their corrected times after a step of the wall clock. After a reboot, the length of the step is unknown.
+async fn follow_clock(groups: Weak<Groups>, mut known: Boot) {
+    loop {
+        sleep(CLOCK_CHECK).await;
+        let present = Boot::read();
+        if !is_step(known.time, present.time) {
+            continue;
+        }
+        known = present;
+        let Some(groups) = groups.upgrade() else {
+            return;
+        };
+        // Each pass of a driver follows the clock, and saves a changed archive.
+        for driver in groups.all() {
+            driver.wake();
+        }
+    }
+}
+
 async fn expire(groups: Weak<Groups>) {
     loop {
         sleep(HOUR).await;
@@ -441,5 +468,40 @@ impl Drop for Lease {
             entry.leases -= 1;
         }
         state.remove_if_unused(&self.name);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_cache::{Constant, SnapshotCache};
+    use portolan_core::{Snapshot, SnapshotWriter};
+
+    use super::*;
+    use crate::Steering;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_group_follows_a_step_of_the_wall_clock() {
+        let key = "edge".to_owned();
+        let (writer, reader) = SnapshotCache::new(Constant::new(key.clone())).split();
+        let cache = Steering::builder().start(writer, reader);
+        let _ = cache.set(&key, Snapshot::empty());
+        sleep(HOUR / 2).await;
+        let groups = &cache.steering().groups;
+        let driver = groups.get(&key).unwrap();
+        let since = || driver.group().archive.model().unwrap().since;
+        let right = since();
+
+        // Gives the archive the times of a clock that was an hour slow.
+        let mut slow = Boot::read();
+        slow.time -= HOUR;
+        driver.group().archive.follow_clock(slow);
+        driver.group().is_unsaved = false;
+        sleep(CLOCK_CHECK * 2).await;
+        assert!(is_step(since(), right));
+
+        groups.spawn_task(follow_clock(Arc::downgrade(groups), slow));
+        sleep(CLOCK_CHECK * 2).await;
+        assert!(!is_step(since(), right));
+        assert!(driver.group().is_unsaved);
     }
 }

@@ -187,7 +187,11 @@ impl GroupState {
 
     /// Corrects the times of the history after steps of the wall clock.
     pub(super) fn follow_clock(&mut self) {
-        self.is_unsaved |= self.archive.follow_clock(Boot::read());
+        let has_moved = self.archive.follow_clock(Boot::read());
+        // A restored group must not write for this: another process that shares the file may have stored a newer model.
+        if has_moved && self.is_live() {
+            self.is_unsaved = true;
+        }
     }
 
     /// A configuration without the pieces that are quarantined for a client version. `None` if this replica lacks the configuration.
