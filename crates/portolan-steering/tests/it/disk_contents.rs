@@ -89,6 +89,43 @@ async fn equal_resources_and_hosts_are_stored_once_and_a_downgrade_copies_them()
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_downgrade_refuses_a_store_that_is_in_use() {
+    let directory = tempdir().unwrap();
+    let file = directory.path().join("db");
+    let replica = Replica::start(on_disk(&directory));
+    publish(&replica, "g", &sidecar(0, 0));
+    let error = DiskStore::downgrade(&file).unwrap_err().to_string();
+    assert!(error.contains("a process has the file open"), "{error}");
+    publish(&replica, "g", &sidecar(0, 1));
+    stop(replica).await;
+    DiskStore::downgrade(&file).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_continued_log_follows_the_setting_for_secrets_of_the_new_process() {
+    let start = |directory: &Path, stores_secrets| {
+        let mut steering = on_disk(directory);
+        if stores_secrets {
+            steering = steering.with_stored_secrets();
+        }
+        Replica::start(steering)
+    };
+    for stores_secrets in [false, true] {
+        let directory = tempdir().unwrap();
+        let replica = start(directory.path(), !stores_secrets);
+        publish(&replica, "g", &sidecar(0, 0));
+        stop(replica).await;
+
+        let replica = start(directory.path(), stores_secrets);
+        publish(&replica, "g", &with(&sidecar(0, 0), [fixture::secret("s")]));
+        stop(replica).await;
+
+        let restored = start(directory.path(), true).0.get(&"g".to_owned());
+        assert_eq!(restored.unwrap().set(&SECRET).is_some(), stores_secrets);
+    }
+}
+
 #[test]
 fn a_downgrade_refuses_other_files_and_creates_none() {
     let directory = tempdir().unwrap();

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt::Display;
 use std::path::Path;
 
-use rusqlite::TransactionBehavior;
+use rusqlite::{ErrorCode, TransactionBehavior};
 
 use super::contents;
 use super::log;
@@ -16,7 +16,14 @@ pub(super) fn to_format_1(path: &Path) -> Result<(), Box<dyn Error + Send + Sync
     // SQLite would create a missing file.
     std::fs::metadata(path)?;
     let mut connection = schema::connect(path)?;
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    // A running process would convert the file back with its next write. In this mode, each other connection makes the file busy.
+    connection.execute_batch("PRAGMA locking_mode = EXCLUSIVE")?;
+    let transaction = match connection.transaction_with_behavior(TransactionBehavior::Exclusive) {
+        Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) => {
+            return Err("a process has the file open; stop it first".into());
+        }
+        other => other?,
+    };
     match schema::number(&transaction, "PRAGMA user_version")? {
         0 => return Err("the file is not a store".into()),
         1 => return Ok(()),

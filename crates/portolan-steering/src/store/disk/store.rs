@@ -107,13 +107,14 @@ impl DiskStore {
         .with_max_size(1 << 30)
     }
 
-    /// Converts a store to format 1, so that the releases which refuse format 2 can open it. Nothing is lost. Call it while no
-    /// process uses the file, because the next write of this release converts the file back.
+    /// Converts a store to format 1, so that the releases which refuse format 2 can open it. Nothing is lost. The next
+    /// write of this release converts the file back.
     ///
     /// In format 1, each group has a copy of its resources, so the file grows if groups share them.
     ///
     /// # Errors
-    /// The file is missing, damaged, locked or not a store, or the disk is full. The file then keeps its format and its content.
+    /// The file is missing, damaged or not a store, a process has it open, or the disk is full. The file then keeps its format and
+    /// its content.
     pub fn downgrade(path: impl AsRef<Path>) -> Result<(), StoreError> {
         let path = path.as_ref();
         downgrade::to_format_1(path).map_err(|error| error_at(path, error))
