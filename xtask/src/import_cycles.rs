@@ -9,8 +9,15 @@ use anyhow::{Context, Result, ensure};
 
 use crate::workspace::Workspace;
 
-/// The other crates still have cycles.
-const CRATES: [&str; 2] = ["portolan-engine", "portolan-steering"];
+/// The other crates have cycles, such as a type and its builder, or functions that call each other.
+const CRATES: [&str; 6] = [
+    "portolan-engine",
+    "portolan-replicas",
+    "portolan-resources",
+    "portolan-rest",
+    "portolan-steering",
+    "portolan-testkit",
+];
 
 type ModulePath = Vec<String>;
 
@@ -131,10 +138,11 @@ fn defining_module(imports: &Imports, importer: &[String], path: &[String]) -> O
             continue;
         }
         module.pop();
+        // A path such as `self::zone` is among the paths of its own file, and must not resolve to itself.
         if let Some(reexport) = imports
             .get(&module)?
             .iter()
-            .find(|path| path.last() == Some(name))
+            .find(|other| other.last() == Some(name) && other.as_slice() != path)
         {
             return defining_module(imports, &module, reexport);
         }
@@ -170,6 +178,11 @@ mod tests {
         for text in ["use crate::a::First;", "fn f(_: super::a::first::First) {}"] {
             assert_eq!(cycles(text), ["a::first", "second"], "{text}");
         }
+    }
+
+    #[test]
+    fn a_path_to_an_item_of_the_same_file_is_no_cycle() {
+        assert_eq!(cycles("fn f() { self::g() }"), [""; 0]);
     }
 
     #[test]

@@ -24,6 +24,7 @@ use crate::history::Types;
 use crate::query::Query;
 use crate::reply::{Json, Problem};
 use crate::secret_summary::SecretSummary;
+use crate::time::published_at;
 use crate::type_names::type_name;
 
 /// The number of listed groups.
@@ -230,10 +231,6 @@ pub(crate) fn group_of(node: &NodeStatus) -> Option<&str> {
 pub(crate) fn label(snapshot: &Snapshot) -> Option<String> {
     let mut labels = snapshot.sets().filter_map(|(url, _)| snapshot.label(url));
     labels.next().map(ToString::to_string)
-}
-
-pub(crate) fn published_at(publication: &PastPublication) -> Option<String> {
-    publication.published().map(crate::time::text)
 }
 
 /// Answers `GET /api/v1/groups/{name}`.

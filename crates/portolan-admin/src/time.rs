@@ -1,6 +1,7 @@
 use std::fmt::Display;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use portolan_cache::PastPublication;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serializer};
 
@@ -15,6 +16,10 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<SystemTi
 
 pub(crate) fn text(time: SystemTime) -> String {
     display(time).to_string()
+}
+
+pub(crate) fn published_at(publication: &PastPublication) -> Option<String> {
+    publication.published().map(text)
 }
 
 fn display(time: SystemTime) -> impl Display {

@@ -1,21 +1,12 @@
 //! The validation as a gate of the publish loop.
 
-use std::collections::VecDeque;
 use std::error::Error;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
 
-use portolan_core::internal::lock;
-use portolan_core::{Snapshot, TypeUrl, Version};
 use portolan_translator::{Gate, GateError, Proposal};
 
+use crate::accepted::content;
 use crate::{EnvoyGate, EnvoyGateError, Rejection, Verdict};
-
-/// The number of accepted snapshots that a gate remembers.
-const MAX_ACCEPTED: usize = 64;
-/// A verdict also depends on the machine, for example on certificate files, so it expires.
-const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// Denies a snapshot that Envoy rejects, with a [`Rejection`] as the reason. It also denies the snapshot if there is no
 /// verdict, with an [`EnvoyGateError`]. If that is a fault of the machine, the loop [tries again](GateError::no_verdict).
@@ -46,36 +37,6 @@ fn without_verdict(error: EnvoyGateError) -> GateError {
     }
 }
 
-type Content = Vec<(TypeUrl, Version)>;
-
-fn content(snapshot: &Snapshot) -> Content {
-    let sets = snapshot.sets();
-    sets.map(|(url, set)| (url.clone(), set.version().clone()))
-        .collect()
-}
-
-/// The snapshots that Envoy accepted last, newest first.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Accepted(Arc<Mutex<VecDeque<(Instant, Content)>>>);
-
-impl Accepted {
-    fn contains(&self, content: &Content) -> bool {
-        let mut last = self.last();
-        last.retain(|(at, _)| at.elapsed() < MAX_AGE);
-        last.iter().any(|(_, known)| known == content)
-    }
-
-    fn add(&self, content: Content) {
-        let mut last = self.last();
-        last.truncate(MAX_ACCEPTED - 1);
-        last.push_front((Instant::now(), content));
-    }
-
-    fn last(&self) -> MutexGuard<'_, VecDeque<(Instant, Content)>> {
-        lock(&self.0)
-    }
-}
-
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.invalid {
@@ -93,6 +54,7 @@ impl Error for Rejection {}
 #[cfg(test)]
 #[cfg(unix)]
 mod tests {
+    use portolan_core::Snapshot;
     use portolan_resources::{AddTyped as _, build};
 
     use super::*;

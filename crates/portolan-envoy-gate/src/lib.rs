@@ -33,6 +33,7 @@
 //! validates a route configuration that no listener uses in a listener of its own. Secrets from a config dump have no
 //! content; the gate leaves them out.
 
+mod accepted;
 mod blame;
 mod compat;
 mod error;
@@ -49,9 +50,9 @@ use portolan_core::{Name, Snapshot, TypeUrl};
 use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use prost::Message as _;
 
+use self::accepted::Accepted;
 pub use self::error::EnvoyGateError;
 use self::fold::{Fold, FoldedResource, Key};
-use self::gate::Accepted;
 use self::process::Run;
 use self::proxies::Proxies;
 

@@ -5,7 +5,7 @@ use portolan_types::envoy::config::core::v3::Node;
 use serde::Serialize;
 
 use crate::WriteError;
-use crate::write::Readable;
+use crate::readable::Readable;
 
 /// A bootstrap for gRPC clients and servers that request their configuration with xDS.
 ///

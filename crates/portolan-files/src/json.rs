@@ -7,8 +7,8 @@ use prost::{Message, Name};
 use prost_reflect::{DeserializeOptions, DynamicMessage};
 
 use crate::WriteError;
+use crate::readable::Readable;
 use crate::schema::Schema;
-use crate::write::Readable;
 
 /// A value can have two bytes in the text, and a hundred times as many in memory.
 const MAX_VALUES: usize = 100_000;

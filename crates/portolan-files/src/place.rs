@@ -58,3 +58,6 @@ impl fmt::Display for Place {
         }
     }
 }
+
+/// A problem of the text, with its position.
+pub(crate) type Remark = (Position, String);

@@ -8,7 +8,7 @@ use portolan_core::Resource;
 use portolan_core::well_known::{CLUSTER, LISTENER, SECRET};
 use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use prost::Message;
-use prost_reflect::{DescriptorError, MessageDescriptor};
+use prost_reflect::MessageDescriptor;
 
 use crate::Place;
 use crate::document::Finder;
@@ -18,7 +18,7 @@ use crate::locate::locate;
 use crate::parse::{Parsed, parse};
 use crate::place::Position;
 use crate::problem::{MAX_PROBLEMS, Problem, Problems};
-use crate::schema::Schema;
+use crate::schema::{InvalidDescriptors, Schema, UnknownType};
 
 /// The stack for reading a file. It suffices for the deepest file also without optimization, whatever stack the caller has.
 const STACK_BYTES: usize = 16 * 1024 * 1024;
@@ -74,16 +74,6 @@ pub enum ReadError {
     #[error("{}", .0.first().map(ToString::to_string).unwrap_or_default())]
     Invalid(Vec<Problem>),
 }
-
-/// The bytes are not a valid `google.protobuf.FileDescriptorSet` with all imports.
-#[derive(Debug, thiserror::Error)]
-#[error("not a descriptor set with all its imports")]
-pub struct InvalidDescriptors(#[from] DescriptorError);
-
-/// The schema has no type of this name.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("unknown type {0:?}; use a name such as Cluster or envoy.config.cluster.v3.Cluster")]
-pub struct UnknownType(pub(crate) String);
 
 impl Reader {
     /// The maximum size of a file, and of the text that its aliases repeat: 64 MiB.

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use portolan_core::internal::protobuf;
-use prost_reflect::{DescriptorPool, MessageDescriptor};
-
-use crate::{InvalidDescriptors, UnknownType};
+use prost_reflect::{DescriptorError, DescriptorPool, MessageDescriptor};
 
 /// Message types by name: those of the xDS APIs, and those of the user.
 #[derive(Clone, Debug, Default)]
@@ -83,3 +81,13 @@ impl Schema {
         message.expect("the committed schema has the types that this crate names")
     }
 }
+
+/// The bytes are not a valid `google.protobuf.FileDescriptorSet` with all imports.
+#[derive(Debug, thiserror::Error)]
+#[error("not a descriptor set with all its imports")]
+pub struct InvalidDescriptors(#[from] DescriptorError);
+
+/// The schema has no type of this name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown type {0:?}; use a name such as Cluster or envoy.config.cluster.v3.Cluster")]
+pub struct UnknownType(pub(crate) String);

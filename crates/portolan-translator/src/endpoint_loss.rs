@@ -5,10 +5,7 @@ use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_core::{Name, Resource, TypeUrl};
 
 use crate::Proposal;
-
-/// A list collection of endpoints (LEDS). The members of a glob collection have the type `LOCALITY_ENDPOINT`.
-pub(crate) const ENDPOINT_LIST: TypeUrl =
-    TypeUrl::from_static("type.googleapis.com/envoy.config.endpoint.v3.LbEndpointCollection");
+use crate::endpoint_list::ENDPOINT_LIST;
 
 /// `ClusterLoadAssignment.endpoints`.
 const LOCALITIES: u32 = 2;

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use crate::difference::{Difference, differences};
-use crate::{BoxError, Repairs};
+use crate::{BoxError, Repair, Repairs};
 
 /// Checks a snapshot before it is published.
 ///
@@ -170,4 +170,35 @@ impl Error for GateError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         self.0.reason.source()
     }
+}
+
+/// Lets each gate repair the result of the gate before it.
+pub(crate) fn run_repairs<G>(
+    gates: &[Box<dyn Gate<G>>],
+    group: &G,
+    previous: Option<&Snapshot>,
+    mut next: Snapshot,
+) -> (Snapshot, Vec<Repair>) {
+    let mut repairs = Repairs {
+        previous: previous.cloned(),
+        list: Vec::new(),
+    };
+    for gate in gates {
+        let applied = repairs.list.len();
+        gate.repair(&Proposal::new(group, previous, &next), &mut repairs);
+        if repairs.list.len() == applied {
+            continue;
+        }
+        let mut repaired = next.edit();
+        for repair in &repairs.list[applied..] {
+            repaired.remove(&repair.type_url, &repair.name);
+            if let Some(replacement) = repair.replacement.clone() {
+                repaired
+                    .insert_shared(replacement)
+                    .expect("the name was just removed");
+            }
+        }
+        next = repaired.build();
+    }
+    (next, repairs.list)
 }

@@ -150,14 +150,6 @@ impl<G> Drop for WatchedGroups<G> {
     }
 }
 
-impl<M, G: GroupKey, D> crate::Publisher<M, G, D> {
-    /// Forgets a group that has no nodes and is not registered. It gets no linger time, and loses its last known good snapshot.
-    #[doc(hidden)]
-    pub fn forget_group(&self, group: &G) {
-        self.registrar.abandon(group);
-    }
-}
-
 /// Registers groups that the loop translates even without nodes.
 #[derive(Debug)]
 pub(crate) struct Registrar<G>(Arc<Shared<G>>);
@@ -168,7 +160,7 @@ impl<G: GroupKey> Registrar<G> {
     }
 
     /// Has no effect if the group has nodes or is registered when the loop reads the change.
-    fn abandon(&self, group: &G) {
+    pub(crate) fn abandon(&self, group: &G) {
         let mut state = self.0.lock();
         if !state.closed {
             state.abandoned.insert(group.clone());

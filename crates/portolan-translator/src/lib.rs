@@ -229,6 +229,7 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod causes;
 mod change;
 mod config;
 mod confirm_deletion;
@@ -236,8 +237,10 @@ mod confirm_deletion;
 #[cfg_attr(not(feature = "consistency"), path = "consistency/off.rs")]
 mod consistency;
 mod debounce;
+mod deletion_id;
 mod delivery_tracker;
 mod difference;
+mod endpoint_list;
 mod endpoint_loss;
 mod flushes;
 mod gate;
@@ -265,10 +268,11 @@ mod validate;
 mod wait_result;
 
 pub use change::Change;
-pub use confirm_deletion::{ConfirmError, DeletionId};
+pub use confirm_deletion::ConfirmError;
 #[cfg(feature = "consistency")]
 pub use consistency::Inconsistent;
 pub use debounce::DebounceConfig;
+pub use deletion_id::DeletionId;
 pub use delivery_tracker::DeliveryTracker;
 pub use delivery_tracker::{NodeOutcome, Rejection, WaitScope};
 pub use difference::{Names, TypeDiff};
@@ -285,11 +289,11 @@ pub use model_source::PartlyInvalid;
 pub use model_source::{Feed, Follower, ModelSource, Polled, ReadError, SourceState, SourceStatus};
 pub use no_such_group::NoSuchGroup;
 pub use past_denial::PastDenial;
-pub use publish_error::PublishError;
+pub use publish_error::{Closed, PublishError};
 /// *For implementers* who run the publish loop without a `ControlPlane`.
 pub use publish_loop::PublishLoop;
 pub use publish_loop::PublishLoopBuilder;
-pub use publisher::{Closed, Publisher};
+pub use publisher::Publisher;
 pub use repair::{Repair, Repairs};
 pub use report::{Extent, Outcome, PublishObserver, PublishReport, Reports, Stage, StageTimes};
 pub use revision::Revision;

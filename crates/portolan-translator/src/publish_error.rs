@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portolan_core::GroupKey;
 
-use crate::{Closed, Reports};
+use crate::Reports;
 
 /// The maximum number of groups in the message of an error.
 const MAX_LISTED: usize = 3;
@@ -24,6 +24,12 @@ pub enum PublishError<G: GroupKey> {
     #[error(transparent)]
     EditFailed(Arc<dyn Error + Send + Sync>),
 }
+
+/// The publish loop has ended: it was dropped, its task was aborted, or its runtime was shut down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the publish loop has ended")]
+#[non_exhaustive]
+pub struct Closed;
 
 /// Lists the first failed groups, each with its reason.
 struct Failures<'a, G>(&'a Reports<G>);

@@ -15,8 +15,8 @@ use crate::pending_changes::PendingChanges;
 use crate::stages::Stages;
 use crate::status::Board;
 use crate::{
-    Change, DeletionId, GroupRollout, PublishError, PublishReport, PublishStatus, Publishing,
-    Reports, Revision, Rollout, WaitError, WaitScope,
+    Change, Closed, DeletionId, GroupRollout, PublishError, PublishReport, PublishStatus,
+    Publishing, Reports, Revision, Rollout, WaitError, WaitScope,
 };
 
 /// Passes models to a [`PublishLoop`](crate::PublishLoop). Clones share the same loop.
@@ -38,12 +38,6 @@ pub struct Publisher<M, G: GroupKey, D = ()> {
     pub(crate) tracker: Option<Arc<DeliveryTracker<G>>>,
     pub(crate) max_details: usize,
 }
-
-/// The publish loop has ended: it was dropped, its task was aborted, or its runtime was shut down.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the publish loop has ended")]
-#[non_exhaustive]
-pub struct Closed;
 
 impl<M, G: GroupKey, D> Publisher<M, G, D> {
     /// Replaces the model, and waits until the loop has published it for each group of nodes. Returns the reports of
@@ -306,6 +300,12 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     #[must_use]
     pub fn status(&self) -> PublishStatus {
         PublishStatus(Arc::<Board<G>>::clone(&self.board))
+    }
+
+    /// Forgets a group that has no nodes and is not registered. It gets no linger time, and loses its last known good snapshot.
+    #[doc(hidden)]
+    pub fn forget_group(&self, group: &G) {
+        self.registrar.abandon(group);
     }
 }
 

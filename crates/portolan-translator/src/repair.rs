@@ -2,9 +2,7 @@ use std::fmt;
 
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
-use crate::{Gate, Proposal};
-
-/// Collects the repairs of a [`Gate`].
+/// Collects the repairs of a [`Gate`](crate::Gate).
 ///
 /// While a snapshot needs repairs, the loop translates the whole group after each change.
 ///
@@ -28,8 +26,8 @@ use crate::{Gate, Proposal};
 /// ```
 #[derive(Debug)]
 pub struct Repairs {
-    previous: Option<Snapshot>,
-    list: Vec<Repair>,
+    pub(crate) previous: Option<Snapshot>,
+    pub(crate) list: Vec<Repair>,
 }
 
 impl Repairs {
@@ -83,35 +81,4 @@ impl fmt::Display for Repair {
         let message = self.type_url.message_name();
         write!(f, "{verb} {message} {:?}: {}", self.name, self.reason)
     }
-}
-
-/// Lets each gate repair the result of the gate before it.
-pub(crate) fn run<G>(
-    gates: &[Box<dyn Gate<G>>],
-    group: &G,
-    previous: Option<&Snapshot>,
-    mut next: Snapshot,
-) -> (Snapshot, Vec<Repair>) {
-    let mut repairs = Repairs {
-        previous: previous.cloned(),
-        list: Vec::new(),
-    };
-    for gate in gates {
-        let applied = repairs.list.len();
-        gate.repair(&Proposal::new(group, previous, &next), &mut repairs);
-        if repairs.list.len() == applied {
-            continue;
-        }
-        let mut repaired = next.edit();
-        for repair in &repairs.list[applied..] {
-            repaired.remove(&repair.type_url, &repair.name);
-            if let Some(replacement) = repair.replacement.clone() {
-                repaired
-                    .insert_shared(replacement)
-                    .expect("the name was just removed");
-            }
-        }
-        next = repaired.build();
-    }
-    (next, repairs.list)
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use portolan_core::{Generation, GroupKey};
 
+use crate::causes::with_causes;
 use crate::consistency::Findings;
-use crate::model_source::with_causes;
 use crate::tracked::PartError;
 use crate::{BoxError, DeletionId, GateError, Names, PastDenial, PublishError, Revision, TypeDiff};
 

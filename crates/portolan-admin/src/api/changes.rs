@@ -7,7 +7,8 @@ use portolan_steering::{ConfigId, EventKind, Until};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{DifferenceJson, NamedReason};
+use super::difference::DifferenceJson;
+use super::fleet::{NamedReason, NoteJson};
 
 #[derive(Debug, Deserialize, Serialize)]
 pub struct HistoryJson {
@@ -236,7 +237,7 @@ pub struct ProgressJson {
     pub replicas: NamedReasons,
     /// They concern nodes that count as ACKed too.
     #[serde(default)]
-    pub notes: Vec<super::NoteJson>,
+    pub notes: Vec<NoteJson>,
     /// The configuration that the requested group assigns to its nodes, except to canaries.
     pub configuration: Option<ConfigId>,
     /// The configuration of each group. Only replicas get it.

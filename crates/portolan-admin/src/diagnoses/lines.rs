@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::{Diagnosis, DiagnosisKind, MAX_WITHHELD};
+use super::diagnosis::MAX_WITHHELD;
+use super::{Diagnosis, DiagnosisKind};
 use crate::api::{NamedReason, ProblemJson};
 
 /// The numbers of groups, further reasons and commands that a line names.

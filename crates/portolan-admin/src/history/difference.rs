@@ -1,12 +1,11 @@
 //! The resources that differ between two snapshots, without their secrets.
 
-use portolan_cache::CONFIGURATION;
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_files::Printer;
 use portolan_steering::Steering;
 
 use super::fields::Fields;
-use super::updates::describe_updates;
+use super::updates::{describe_updates, is_configuration};
 use crate::api::{ChangeCounts, DifferenceEnd, DifferenceJson, DrainJson, ResourceChangeJson};
 use crate::type_names::type_name;
 
@@ -19,11 +18,6 @@ pub(crate) enum Types<'a> {
     All,
     /// With the types that steering has declared.
     Configuration(Option<&'a Steering>),
-}
-
-/// Whether a rollback or a rollout affects this type.
-pub(crate) fn is_configuration(url: &TypeUrl, steering: Option<&Steering>) -> bool {
-    steering.is_some_and(|steering| steering.steers(url)) || CONFIGURATION.contains(url)
 }
 
 impl DifferenceJson {

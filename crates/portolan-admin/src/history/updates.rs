@@ -1,17 +1,21 @@
 //! The changes of endpoints, secrets and other types that are no part of a configuration.
 
-use portolan_cache::PastPublication;
+use portolan_cache::{CONFIGURATION, PastPublication};
 use portolan_core::well_known::{ENDPOINT, SECRET};
 use portolan_core::{LogLimit, Snapshot, TypeUrl};
 use portolan_steering::{PastUpdate, Steering};
 
-use super::is_configuration;
 use crate::api::UpdateJson;
-use crate::groups::published_at;
+use crate::time::published_at;
 use crate::type_names::type_name;
 
 /// The number of named resources of each type.
 const MAX_NAMES: usize = 3;
+
+/// Whether a rollback or a rollout affects this type.
+pub(crate) fn is_configuration(url: &TypeUrl, steering: Option<&Steering>) -> bool {
+    steering.is_some_and(|steering| steering.steers(url)) || CONFIGURATION.contains(url)
+}
 
 /// Takes the updates oldest first, and returns them newest first.
 pub(super) fn steered_updates(updates: &[PastUpdate]) -> Vec<UpdateJson> {

@@ -7,11 +7,10 @@ use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::config::route::v3::route_action::{
     ClusterSpecifier, HostRewriteSpecifier,
 };
-use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
-use portolan_types::envoy::config::route::v3::{RedirectAction, Route, RouteAction};
+use portolan_types::envoy::config::route::v3::{RedirectAction, RouteAction};
 use portolan_types::envoy::r#type::matcher::v3::RegexMatchAndSubstitute;
 
-use super::routing::Routed;
+use super::routing::{Routed, weighted};
 use super::settings;
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
@@ -248,19 +247,6 @@ impl Way<'_> {
             self.budget,
         )
     }
-}
-
-/// The weighted clusters that can get requests.
-pub(super) fn weighted(route: &Route) -> impl Iterator<Item = &ClusterWeight> {
-    let all = match &route.action {
-        Some(Action::Route(RouteAction {
-            cluster_specifier: Some(ClusterSpecifier::WeightedClusters(all)),
-            ..
-        })) => &all.clusters[..],
-        _ => &[],
-    };
-    all.iter()
-        .filter(|cluster| cluster.weight.unwrap_or_default() > 0)
 }
 
 /// Empty for a missing header, and `None` if Envoy can change it.

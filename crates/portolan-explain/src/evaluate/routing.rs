@@ -1,12 +1,17 @@
 //! The way of an HTTP request, up to its route.
 
+use portolan_types::envoy::config::route::v3::route::Action;
+use portolan_types::envoy::config::route::v3::route_action::ClusterSpecifier;
 use portolan_types::envoy::config::route::v3::virtual_host::TlsRequirementType;
+use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
+use portolan_types::envoy::config::route::v3::{Route, RouteAction};
 
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
 use crate::model::digest;
 use crate::model::filters::{ActiveFilter, Overrides};
-use crate::model::manager::{EarlyEnd, ManagerModel, Prepared, RouteSource, is_grpc};
+use crate::model::intake::{EarlyEnd, Prepared, is_grpc};
+use crate::model::manager::{ManagerModel, RouteSource};
 use crate::model::path::without_parameters;
 use crate::model::rule::{Clause, Fit, RouteRule, Subject};
 use crate::model::table::{HostRoutes, RouteTable};
@@ -268,4 +273,17 @@ fn why_not(rule: &RouteRule, fit: Fit<'_>) -> (&'static str, String) {
         Fit::Never(reason) => ("near miss", reason.to_owned()),
         _ => ("skipped", rule.clauses[0].to_string()),
     }
+}
+
+/// The weighted clusters that can get requests.
+pub(super) fn weighted(route: &Route) -> impl Iterator<Item = &ClusterWeight> {
+    let all = match &route.action {
+        Some(Action::Route(RouteAction {
+            cluster_specifier: Some(ClusterSpecifier::WeightedClusters(all)),
+            ..
+        })) => &all.clusters[..],
+        _ => &[],
+    };
+    all.iter()
+        .filter(|cluster| cluster.weight.unwrap_or_default() > 0)
 }

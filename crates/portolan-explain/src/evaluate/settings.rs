@@ -6,8 +6,7 @@ use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
 use portolan_types::envoy::config::route::v3::{Route, RouteAction, VirtualHost};
 use prost::Message as _;
 
-use super::action::weighted;
-use super::routing::Routed;
+use super::routing::{Routed, weighted};
 use crate::model::unmodelled::{UnmodelledFields, name_fields};
 
 pub(super) fn of(routed: &Routed<'_>) -> UnmodelledFields {

@@ -22,7 +22,7 @@ use portolan_types::envoy::extensions::filters::http::rbac::v3::{Rbac, RbacPerRo
 use prost::Message;
 use prost::bytes::Bytes;
 
-use super::manager::Prepared;
+use super::intake::Prepared;
 use super::rule::{Clause, RouteRule, Subject};
 use super::{extension_type, http_type};
 use crate::budget::Budget;

@@ -15,7 +15,7 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 use prost::Message;
 
 use super::filter_work::FilterWork;
-use super::manager::Prepared;
+use super::intake::Prepared;
 use super::{digest, extension_type, http_type, private_type};
 use crate::budget::Budget;
 

@@ -3,6 +3,7 @@
 pub(crate) mod chain;
 pub(crate) mod filter_work;
 pub(crate) mod filters;
+pub(crate) mod intake;
 pub(crate) mod listener;
 pub(crate) mod manager;
 pub(crate) mod path;

@@ -12,7 +12,8 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 use prost::Message as _;
 
 use super::FieldPlace;
-use super::manager::{Prepared, RouteSource};
+use super::intake::Prepared;
+use super::manager::RouteSource;
 use super::table::RouteTable;
 
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use portolan_core::{Name, Resource, Snapshot};
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use prost::Message as _;
 
-use super::changed_names;
+use super::reach::changed_names;
 use crate::model::unmodelled::{UnmodelledFields, name_fields};
 
 const MAX_NAMED: usize = 20;

@@ -17,11 +17,11 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use portolan_core::well_known::{
     CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
-use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
+use portolan_core::{ResourceSet, Snapshot, TypeUrl};
 use serde::Serialize;
 
 pub use self::change::{RequestChange, RequestChangeKind};
-use self::reach::ChangedNames;
+use self::reach::{ChangedNames, changed_names};
 use crate::budget::{Budget, CompiledBytes};
 use crate::evaluate::Detail;
 use crate::{Evaluator, HttpRequest};
@@ -114,14 +114,6 @@ pub fn keeps_all_outcomes(previous: Option<&Snapshot>, next: &Snapshot) -> bool 
     previous.is_some_and(|previous| {
         have_same(previous, next, &ROUTING) && have_same(previous, next, &[CLUSTER])
     })
-}
-
-/// The resources of a type that were added, changed or removed.
-fn changed_names(old: &Snapshot, new: &Snapshot, url: &TypeUrl) -> Vec<Name> {
-    let nothing = ResourceSet::empty();
-    let before = old.set(url).unwrap_or(&nothing);
-    let after = new.set(url).unwrap_or(&nothing);
-    after.diff_from(before).names().cloned().collect()
 }
 
 fn have_same(old: &Snapshot, new: &Snapshot, urls: &[TypeUrl]) -> bool {

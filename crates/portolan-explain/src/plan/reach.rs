@@ -8,10 +8,8 @@ use std::collections::HashSet;
 use portolan_core::well_known::{
     EXTENSION_CONFIG, FILTER_CHAIN, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
-use portolan_core::{Name, Snapshot};
+use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
 use prost::encoding::decode_varint;
-
-use super::changed_names;
 
 /// The names of the changed resources, and of those that refer to one.
 #[derive(Debug, Default)]
@@ -83,4 +81,12 @@ impl ChangedNames {
         }
         false
     }
+}
+
+/// The resources of a type that were added, changed or removed.
+pub(super) fn changed_names(old: &Snapshot, new: &Snapshot, url: &TypeUrl) -> Vec<Name> {
+    let nothing = ResourceSet::empty();
+    let before = old.set(url).unwrap_or(&nothing);
+    let after = new.set(url).unwrap_or(&nothing);
+    after.diff_from(before).names().cloned().collect()
 }

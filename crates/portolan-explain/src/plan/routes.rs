@@ -13,7 +13,7 @@ use portolan_types::envoy::config::route::v3::{Route, RouteMatch};
 use prost::Message as _;
 
 use super::ImpactSearch;
-use crate::model::manager::METHODS;
+use crate::model::intake::METHODS;
 use crate::model::rule::{Clause, RouteRule, Subject};
 use crate::model::table::{HostRoutes, RuleIndex};
 use crate::model::text::TextTest;

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use super::examples::examples;
 use super::{Purpose, Solver, Values};
-use crate::model::manager::METHODS;
+use crate::model::intake::METHODS;
 use crate::model::rule::{Clause, Subject};
 use crate::model::text::{Anchor, TextTest, number};
 

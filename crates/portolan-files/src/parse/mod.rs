@@ -15,13 +15,11 @@ use std::path::Path;
 use self::encoding::Decoded;
 use crate::Reader;
 use crate::place::Position;
+pub(crate) use crate::place::Remark;
 use crate::tree::{Entry, Node, Value};
 
 /// The maximum number of values that are written in a file.
 const MAX_VALUES: usize = 16_000_000;
-
-/// A problem of the text, with its position.
-pub(crate) type Remark = (Position, String);
 
 /// The content of a file.
 #[derive(Debug, Default)]

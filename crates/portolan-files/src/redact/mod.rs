@@ -1,5 +1,6 @@
 //! Finds the secrets in a message and removes them. The fleet page and the stores rely on this one decision.
 
+mod any;
 mod content;
 mod fields;
 mod plain;
@@ -13,17 +14,14 @@ use portolan_types::Any;
 use portolan_types::prost_types::value::Kind;
 use portolan_types::prost_types::{self, Struct};
 use prost::Message as _;
-use prost_reflect::{DynamicMessage, MapKey, MessageDescriptor, ReflectMessage as _, Value};
+use prost_reflect::{DynamicMessage, MapKey, ReflectMessage as _, Value};
 
+use self::any::{MAX_DEPTH, message_type};
 use self::content::{has_key, is_web_key, may_have_key, without_keys};
 use self::fields::Sensitivity;
 pub(crate) use self::fields::is_sensitive;
 use self::plain::is_plain;
 use crate::encode::typed_struct;
-use crate::schema::Schema;
-
-/// The maximum number of messages in an `Any` around each other.
-const MAX_DEPTH: usize = 32;
 
 /// A message without its secrets.
 pub(crate) struct Redacted {
@@ -188,10 +186,6 @@ impl Redactor {
             Sensitivity::Secret | Sensitivity::Location => Some(REDACTED.into()),
         }
     }
-}
-
-fn message_type(type_url: &str) -> Option<MessageDescriptor> {
-    Schema::default().find(type_url.rsplit('/').next().unwrap_or(type_url))
 }
 
 /// A message of a type that the schema does not have, or with invalid bytes.

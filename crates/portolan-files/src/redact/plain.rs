@@ -5,8 +5,9 @@ use memchr::memmem::find;
 use portolan_core::internal::protobuf::{Value, fields};
 use prost_reflect::{Kind, MessageDescriptor};
 
+use super::any::{MAX_DEPTH, message_type};
 use super::content::is_binary_key;
-use super::{MAX_DEPTH, is_sensitive, message_type};
+use super::is_sensitive;
 
 /// True only if the redactor would find no secret. It decides about all messages that are unusual in any way.
 pub(super) fn is_plain(type_url: &str, body: &[u8]) -> bool {

@@ -3,9 +3,9 @@
 use prost_reflect::MessageDescriptor;
 use serde_json::Value;
 
+use super::any::message_type;
 use super::content::{has_key, is_web_key};
 use super::fields::Sensitivity;
-use super::message_type;
 
 /// Whether a value has a secret. `message` is its type, as far as the schema has one.
 pub(super) fn has_secret(

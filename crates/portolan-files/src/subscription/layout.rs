@@ -10,7 +10,16 @@ use portolan_core::{Resource, TypeUrl};
 use portolan_types::envoy::config::core::v3::config_source::ConfigSourceSpecifier;
 use portolan_types::envoy::config::core::v3::{ConfigSource, PathConfigSource};
 
-use super::FileFormat;
+/// The format of [`SubscriptionFiles`](super::SubscriptionFiles).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FileFormat {
+    /// JSON, with the extension `.json`. It can only hold messages of the xDS APIs.
+    #[default]
+    Json,
+    /// Encoded messages of any type, with the extension `.pb`.
+    Binary,
+}
 
 /// The types with one file for each resource, and their folders. Referenced types come first.
 pub(super) const FOLDERS: [(TypeUrl, &str); 5] = [

@@ -1,5 +1,6 @@
 //! Writes the files of Envoy's filesystem subscription.
 
+mod error;
 mod layout;
 mod rewrite;
 mod storage;
@@ -18,6 +19,8 @@ use portolan_types::envoy::config::bootstrap::v3::bootstrap::DynamicResources;
 use portolan_types::envoy::config::core::v3::Node;
 use prost::Message as _;
 
+pub use self::error::SubscriptionError;
+pub use self::layout::FileFormat;
 use self::layout::{FOLDERS, Layout};
 use self::rewrite::Rewriter;
 use self::storage::{File, Storage, name_in};
@@ -59,44 +62,11 @@ pub struct SubscriptionFiles {
     allows_mass_deletion: bool,
 }
 
-/// The format of [`SubscriptionFiles`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum FileFormat {
-    /// JSON, with the extension `.json`. It can only hold messages of the xDS APIs.
-    #[default]
-    Json,
-    /// Encoded messages of any type, with the extension `.pb`.
-    Binary,
-}
-
 /// The changes that [`SubscriptionFiles::write`] made. Paths are relative to the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Written {
     replaced: Vec<PathBuf>,
     removed: Vec<PathBuf>,
-}
-
-/// The reason why a snapshot was not written.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum SubscriptionError {
-    /// Files cannot express the snapshot, which is the fault of its data. No file has changed.
-    #[error("{0}")]
-    Unsupported(String),
-    /// The snapshot deletes the last listener or cluster, or more than half of at least ten. Usually its model is incomplete.
-    /// No file has changed.
-    #[error("{0}")]
-    MassDeletion(String),
-    /// The directory cannot be used. The files that exist fit together, and another call continues the change.
-    #[error("{}: {source}", path.display())]
-    #[non_exhaustive]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
 }
 
 /// The files of a snapshot in the order of their moves.

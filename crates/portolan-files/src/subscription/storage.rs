@@ -15,9 +15,9 @@ use prost_reflect::DynamicMessage;
 
 use super::layout::{Layout, hash};
 use super::{FileFormat, SubscriptionError};
+use crate::readable::Readable;
 use crate::redact::has_secret;
 use crate::schema::Schema;
-use crate::write::Readable;
 
 /// Marks a directory whose files may be replaced and deleted.
 const MARKER: &str = ".portolan";

@@ -80,12 +80,9 @@ use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{References, Resource, Snapshot, TypeUrl};
 
 use self::divided::Divided;
-pub use self::piece::{Piece, PieceChange};
+pub use self::piece::{Piece, PieceChange, STAND_IN};
 use self::rules::Rules;
 pub use self::unstored::{UNSTORED, Unstored};
-
-/// The start of the names of placeholders: the virtual host and the filter chains that reject the requests for withheld pieces.
-pub const STAND_IN: &str = "portolan.withheld";
 
 /// The indices of the two snapshots.
 const OLD: usize = 0;

@@ -3,8 +3,10 @@ use std::fmt;
 use portolan_core::well_known::LISTENER;
 use portolan_core::{Name, Reference, Resource, TypeUrl};
 
-use super::STAND_IN;
 use super::divided::{self, Divided};
+
+/// The start of the names of placeholders: the virtual host and the filter chains that reject the requests for withheld pieces.
+pub const STAND_IN: &str = "portolan.withheld";
 
 /// A resource, a virtual host in a route configuration, or a filter chain in a listener. A resource sorts right before its members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

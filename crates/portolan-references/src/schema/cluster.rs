@@ -3,8 +3,8 @@
 use portolan_core::well_known::{ENDPOINT, LISTENER, LOCALITY_ENDPOINT};
 use portolan_core::{Strength, TypeUrl};
 
-use super::listener::{EXTENSION_SOURCE, HTTP_FILTER};
-use super::matching::MATCHER;
+use super::listener::HTTP_FILTER;
+use super::matching::{EXTENSION_SOURCE, MATCHER};
 use super::route::REQUEST_MIRROR_POLICY;
 use super::tls::TRANSPORT_SOCKET;
 use super::{

@@ -2,7 +2,7 @@
 
 use portolan_core::well_known::{ROUTE, SCOPED_ROUTE};
 
-use super::matching::{MATCHER, TYPED_EXTENSION_CONFIG};
+use super::matching::{EXTENSION_SOURCE, MATCHER, TYPED_EXTENSION_CONFIG};
 use super::route::{ROUTE_CONFIGURATION, SCOPED_ROUTE_CONFIGURATION};
 use super::services::{ACCESS_LOG, GRPC_SERVICE, HTTP_URI, RATE_LIMIT_SERVICE};
 use super::tls::TRANSPORT_SOCKET;
@@ -100,12 +100,6 @@ pub(super) static HTTP_FILTER: Message = Message {
         &[At("config_discovery", 5), At("config_source", 1)],
         &[At("config_discovery", 5), At("default_config", 2)],
     )),
-};
-
-pub(super) static EXTENSION_SOURCE: Message = Message {
-    name: "envoy.config.core.v3.ExtensionConfigSource",
-    fields: &[any("default_config", 2)],
-    discovers: None,
 };
 
 static HTTP_CONNECTION_MANAGER: Message = Message {

@@ -1,6 +1,5 @@
 //! Messages that contain other kinds of messages: match trees and nested extensions.
 
-use super::listener::EXTENSION_SOURCE;
 use super::{At, Discovers, Field, Holds, Message, any, field, many, one, repeated};
 
 pub(super) static TYPED_EXTENSION_CONFIG: Message = Message {
@@ -155,5 +154,11 @@ static DYNAMIC_CONFIG: Message = Message {
 static COMPOSITE_CHAIN: Message = Message {
     name: "envoy.extensions.filters.http.composite.v3.FilterChainConfiguration",
     fields: &[many("typed_config", 1, &TYPED_EXTENSION_CONFIG)],
+    discovers: None,
+};
+
+pub(super) static EXTENSION_SOURCE: Message = Message {
+    name: "envoy.config.core.v3.ExtensionConfigSource",
+    fields: &[any("default_config", 2)],
     discovers: None,
 };

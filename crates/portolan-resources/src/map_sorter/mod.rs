@@ -1,5 +1,6 @@
 //! Resources from encoded messages whose maps have a random order.
 
+mod error;
 mod schema;
 mod sort;
 
@@ -8,6 +9,7 @@ use std::sync::{Arc, LazyLock};
 use portolan_core::{Name, Resource, ResourceBuilder, TypeUrl};
 use portolan_types::FILE_DESCRIPTOR_SET;
 
+pub use self::error::MapSortError;
 use self::schema::Schema;
 
 static XDS: LazyLock<Arc<Schema>> = LazyLock::new(|| {
@@ -110,35 +112,6 @@ impl Default for MapSorter {
     fn default() -> Self {
         Self::new()
     }
-}
-
-/// A [`MapSorter`] cannot read its descriptors or a message.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum MapSortError {
-    /// The descriptor set is invalid or incomplete.
-    #[error("invalid descriptor set: {reason}")]
-    #[non_exhaustive]
-    Descriptors {
-        /// The fault of the set.
-        reason: String,
-    },
-    /// The sorter has no descriptor for the type of the resource.
-    #[error("no descriptor for {:?}; add it with `with_descriptors`", type_url.as_str())]
-    #[non_exhaustive]
-    UnknownType {
-        /// The type of the resource.
-        type_url: TypeUrl,
-    },
-    /// The body is not a protobuf message, or is nested too deeply.
-    #[error("the resource {name:?} has {reason}")]
-    #[non_exhaustive]
-    Malformed {
-        /// The name of the resource.
-        name: String,
-        /// The first fault, with its place.
-        reason: String,
-    },
 }
 
 #[cfg(test)]

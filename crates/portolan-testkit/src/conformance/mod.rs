@@ -84,6 +84,7 @@ mod memory;
 mod play;
 mod server;
 mod simulation;
+mod source;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -92,7 +93,7 @@ mod text;
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::{Node, Snapshot, Source, TypeUrl};
+use portolan_core::{Node, TypeUrl};
 use portolan_engine::Variant;
 
 pub use self::case::{Case, CaseError};
@@ -103,7 +104,8 @@ pub use self::server::{
     ServerUnderTest,
 };
 use self::simulation::Simulation;
-use crate::{Setup, TestSource};
+pub use self::source::SourceUnderTest;
+use crate::Setup;
 
 /// The node ID of all streams of a case.
 pub const NODE: &str = "testkit";
@@ -148,38 +150,6 @@ const FILES: [(&str, &str); 28] = files![
     "dup.txt",
     "size.txt",
 ];
-
-/// A source that cases run against, and how to publish through it.
-pub trait SourceUnderTest {
-    /// The type of the source. All clones must return the same publications.
-    type Source: Source + Clone + 'static;
-
-    /// The source that sessions read from.
-    fn source(&self) -> Self::Source;
-
-    /// Publishes a snapshot for the node [`NODE`].
-    fn publish(&self, snapshot: Snapshot);
-
-    /// Withdraws the publication of the node.
-    fn unpublish(&self);
-}
-
-impl SourceUnderTest for TestSource {
-    type Source = Self;
-
-    fn source(&self) -> Self {
-        self.clone()
-    }
-
-    fn publish(&self, snapshot: Snapshot) {
-        // The inherent method, of the same name.
-        Self::publish(self, snapshot);
-    }
-
-    fn unpublish(&self) {
-        self.clear();
-    }
-}
 
 /// All cases.
 ///

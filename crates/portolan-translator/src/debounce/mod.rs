@@ -12,23 +12,14 @@
 //! maximum.
 
 mod config;
+mod lane;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
 pub use self::config::DebounceConfig;
-
-/// How urgent a change is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lane {
-    Config,
-    Endpoints,
-}
-
-impl Lane {
-    pub(crate) const ALL: [Self; 2] = [Self::Config, Self::Endpoints];
-}
+pub(crate) use self::lane::Lane;
 
 /// Combines changes into runs.
 ///

@@ -1,7 +1,7 @@
 use std::error::Error;
+use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
-use std::{fmt, iter};
 
 use portolan_core::LogLimit;
 use portolan_core::internal::lock;
@@ -9,9 +9,10 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::reads::ReadRequests;
+use super::read_requests::ReadRequests;
 use super::{PartlyInvalid, SourceState, SourceStatus};
 use crate::BoxError;
+use crate::causes::with_causes;
 
 /// Receives the models of a [`ModelSource`](crate::ModelSource).
 pub struct Feed<M> {
@@ -159,16 +160,4 @@ impl Reporter {
         };
         tracing::warn!(source, error = LogLimit::cut(error), suppressed, "{text}");
     }
-}
-
-/// The message of an error, with the causes that it does not contain already.
-pub(crate) fn with_causes(error: &(dyn Error + 'static)) -> Arc<str> {
-    let mut text = error.to_string();
-    for cause in iter::successors(error.source(), |&cause| cause.source()) {
-        let cause = cause.to_string();
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text.into()
 }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::feed::Reporter;
-use super::reads::ReadRequests;
+use super::read_requests::ReadRequests;
 use super::status::MAX_LAG;
 use super::{Feed, ModelSource, SourceState, SourceStatus};
 #[cfg(feature = "metrics")]

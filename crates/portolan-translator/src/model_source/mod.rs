@@ -3,6 +3,7 @@
 mod feed;
 mod follower;
 mod polled;
+mod read_requests;
 mod reads;
 mod status;
 #[cfg(test)]
@@ -11,7 +12,6 @@ mod tests;
 use std::convert::Infallible;
 
 pub use self::feed::Feed;
-pub(crate) use self::feed::with_causes;
 pub use self::follower::Follower;
 pub(crate) use self::follower::ShownFollower;
 pub use self::polled::Polled;

@@ -13,7 +13,8 @@ use portolan_core::{Name, Reference, References, Resource, ResourceSet, Snapshot
 use portolan_references::pieces::Pieces;
 
 use crate::difference::Difference;
-use crate::endpoint_loss::{self, ENDPOINT_LIST};
+use crate::endpoint_list::ENDPOINT_LIST;
+use crate::endpoint_loss;
 use crate::{Names, Proposal, TypeDiff, malformed};
 
 /// The endpoints and secrets that a group took from a denied snapshot.

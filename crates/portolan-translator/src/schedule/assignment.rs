@@ -54,3 +54,20 @@ pub(crate) enum DeletionGuard {
     /// The guard checks it, and allows only this deletion.
     Confirmed(DeletionId),
 }
+
+/// The result of a group's job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// The published snapshot contains the model.
+    Current,
+    /// Like `Current`, but the snapshot keeps resources that could not be built again.
+    Partial,
+    /// The group keeps its published snapshot.
+    Failed,
+    /// Like `Failed`, but only until the linger time has passed, because the group's own function failed.
+    FunctionFailed,
+    /// The model has no such group, and its snapshot is deleted.
+    NoSuchGroup,
+    /// There was no thread for the job.
+    NotTried,
+}

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use portolan_core::GroupKey;
 
-pub(crate) use self::assignment::{Assignment, DeletionGuard, Publication, Work};
+pub(crate) use self::assignment::{Assignment, DeletionGuard, Ending, Publication, Work};
 use self::group::{Group, Leaving, State};
 use self::queue::{Class, Queue, Turn};
 use self::retries::Retries;
@@ -50,23 +50,6 @@ pub(crate) struct Schedule<G, D> {
     all_groups_due: Revision,
     /// The groups that an unreleased change affects.
     unreleased: BTreeSet<G>,
-}
-
-/// The result of a group's job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
-    /// The published snapshot contains the model.
-    Current,
-    /// Like `Current`, but the snapshot keeps resources that could not be built again.
-    Partial,
-    /// The group keeps its published snapshot.
-    Failed,
-    /// Like `Failed`, but only until the linger time has passed, because the group's own function failed.
-    FunctionFailed,
-    /// The model has no such group, and its snapshot is deleted.
-    NoSuchGroup,
-    /// There was no thread for the job.
-    NotTried,
 }
 
 /// The translation of one group.

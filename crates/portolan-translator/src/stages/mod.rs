@@ -13,12 +13,13 @@ use tokio::time::Instant;
 
 pub(crate) use self::gates::Denied;
 use crate::consistency::{Consistency, Findings};
+use crate::gate::run_repairs;
 use crate::reader_of_references::ReaderOfReferences;
 use crate::schedule::{Assignment, DeletionGuard, Publication, Work};
 use crate::tracked::{Assembly, Tracking};
 use crate::translator::{BoxedIncremental, BoxedTranslator};
 use crate::{
-    BoxError, Extent, Gate, MassDeletionGuard, Proposal, Repair, Revision, Stage, TypeDiff, repair,
+    BoxError, Extent, Gate, MassDeletionGuard, Proposal, Repair, Revision, Stage, TypeDiff,
 };
 
 /// The translator, and all checks of its result.
@@ -201,7 +202,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         {
             return StagesResult::without_diff(Judgement::Unchanged(publication));
         }
-        let (next, repairs) = repair::run(&self.gates, group, base.previous, next);
+        let (next, repairs) = run_repairs(&self.gates, group, base.previous, next);
         let proposal = Proposal::new(group, base.previous, &next);
         let diff = self.summary(&proposal);
         let mut findings = Findings::default();

@@ -6,11 +6,10 @@ use portolan_core::LogLimit;
 use portolan_core::internal::text::cut_middle;
 use tokio::time::Instant;
 
-use crate::model_source::with_causes;
-
 /// The number of reasons that a problem names, and their bytes together. A problem keeps 1,024 characters.
 const MAX_REASONS: usize = 3;
 const MAX_REASONS_LEN: usize = 990;
+use crate::causes::with_causes;
 use crate::{
     DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome,
     PublishReport, consistency,

@@ -18,7 +18,7 @@ use super::rows::Value;
 use super::run::{Outcome, Run};
 use super::type_set::Types;
 use super::{Map, PartError, Reader, Tables};
-use crate::model_source::with_causes;
+use crate::causes::with_causes;
 use crate::{BoxError, NoSuchGroup};
 
 /// How deep calls of `include_value` can be nested. Each level uses the stack.

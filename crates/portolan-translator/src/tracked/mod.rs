@@ -20,7 +20,7 @@
 // 4. `isolation` starts a `hold_search`, which holds the virtual host `shop`. The snapshot to publish has the published version of
 //    `shop` with its old cluster, and the new version of `mail`. If the checks deny a piece of it, this step repeats.
 // 5. After the publication, each changed part gets a `part_state`: the new cluster has failed, `host shop` and `routes` wait, and
-//    `host mail` is published. `status` adds the answers of the nodes.
+//    `host mail` is published. `status_sources` adds the answers of the nodes.
 //
 // # Words
 //
@@ -39,7 +39,7 @@
 //
 // # Files
 //
-// The public API: `translator`, `tables`, `part`, `reader`, `edit`, `error`, `status` and `watch`.
+// The public API: `translator`, `tables`, `part`, `reader`, `edit`, `error`, `status` (computed in `status_sources`) and `watch`.
 //
 // Shared by all groups. Apart from the last good run behind a failed one, the runs depend only on the model:
 //
@@ -68,6 +68,8 @@ mod hold_search;
 mod holds;
 mod inherited;
 mod isolation;
+mod key;
+mod map;
 mod members;
 mod part;
 mod part_state;
@@ -79,6 +81,7 @@ mod rows;
 mod run;
 mod siblings;
 mod status;
+mod status_sources;
 mod tables;
 mod touched_keys;
 mod translator;
@@ -87,13 +90,14 @@ mod unpublished;
 mod unrelated;
 mod watch;
 
-use portolan_core::{Name, Resource, TypeUrl};
-
 pub(crate) use self::assembly::Assembly;
 pub(crate) use self::denials::Objection;
 pub use self::error::PartError;
 pub(crate) use self::groups::Groups;
 pub(crate) use self::inherited::Keep;
+pub(crate) use self::key::Key;
+use self::key::key_of;
+use self::map::Map;
 pub use self::part::Part;
 pub use self::reader::Reader;
 pub use self::status::PartStatus;
@@ -103,12 +107,3 @@ pub use self::translator::Tracked;
 pub use self::translator::Tracking;
 pub(crate) use self::type_set::Types;
 pub use self::watch::PartWatch;
-
-type Map<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
-
-/// Identifies a resource in a snapshot.
-pub(crate) type Key = (TypeUrl, Name);
-
-fn key_of(resource: &Resource) -> Key {
-    (resource.type_url().clone(), resource.name().clone())
-}

@@ -9,7 +9,7 @@ use portolan_core::well_known::{
 };
 use portolan_references::pieces::DECIDING;
 
-use crate::endpoint_loss::ENDPOINT_LIST;
+use crate::endpoint_list::ENDPOINT_LIST;
 
 /// A set of resource types. All types that the library does not know count as one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until};
 
-use super::status::StatusSources;
+use super::status_sources::StatusSources;
 use super::touched_keys::{Cover, MAX_TOUCHED, TouchedKeys};
 use super::{Groups, Part, PartStatus, Tables};
 use crate::{DeliveryTracker, Publisher};

@@ -4,6 +4,7 @@
 //! module follows RE2's stages: [`parse`], the rewrites of the [`tree`], and the [`program`]. The crate `regex-syntax` provides
 //! the Unicode tables, but its parser accepts other expressions than RE2's. ADR 0084 has the reasons and the accuracy.
 
+mod charset;
 mod class;
 mod parse;
 mod program;
@@ -11,18 +12,10 @@ mod program;
 mod tests;
 mod tree;
 
+pub(super) use self::charset::Charset;
 pub(super) use self::parse::{Unparsed, parse};
 pub(super) use self::program::size;
 pub(super) use self::tree::Expr;
-
-/// How RE2 reads an expression and the text that it matches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Charset {
-    /// Each byte is a character. Envoy 1.40 does this, unless `envoy.reloadable_features.re2_use_latin1_mode` is off.
-    Latin1,
-    /// Older Envoys do this. Their programs are larger: a `.` needs nine instructions instead of two.
-    Utf8,
-}
 
 /// The largest regular expression that your Envoys accept, in instructions of RE2's program.
 ///

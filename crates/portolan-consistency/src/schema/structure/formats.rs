@@ -3,7 +3,6 @@
 use super::body::{Body, Field};
 use super::commands::{Parameters, parameters_of, similar_to};
 use super::reporter::Reporter;
-use super::routes::HEADER;
 use super::values::INLINE_STRING;
 
 pub(super) const HEADER_VALUE: Field = Field("value", 2);
@@ -12,6 +11,7 @@ pub(super) const JSON_FORMAT: Field = Field("json_format", 2);
 pub(super) const TEXT_FORMAT_SOURCE: Field = Field("text_format_source", 5);
 pub(super) const FORMATTERS: Field = Field("formatters", 6);
 pub(super) const STRUCT_FIELDS: Field = Field("fields", 1);
+pub(super) const HEADER: Field = Field("header", 1);
 pub(super) const ENTRY_KEY: Field = Field("key", 1);
 pub(super) const ENTRY_VALUE: Field = Field("value", 2);
 pub(super) const STRING_VALUE: Field = Field("string_value", 3);

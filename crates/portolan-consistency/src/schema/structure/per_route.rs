@@ -1,7 +1,7 @@
 //! The configurations of HTTP filters in routes, virtual hosts and route configurations.
 
 use super::body::{Body, Field};
-use super::extensions::{Kind, kind_of};
+use super::extensions::{HTTP_FILTERS, Kind, kind_of, two_types};
 use super::formats::{ENTRY_KEY, ENTRY_VALUE};
 use super::reporter::Reporter;
 
@@ -10,28 +10,7 @@ pub(super) const IS_OPTIONAL: Field = Field("is_optional", 2);
 pub(super) const DISABLED: Field = Field("disabled", 3);
 pub(super) const TOKEN_BUCKET: Field = Field("token_bucket", 3);
 
-pub(super) const HTTP_FILTERS: &str = "envoy.extensions.filters.http.";
 const WRAPPER: &str = "envoy.config.route.v3.FilterConfig";
-
-/// The filters that have another type for routes: the package, the filter's type, and the route's type.
-pub(super) const TWO_TYPES: [(&str, &str, &str); 12] = [
-    ("api_key_auth.v3.", "ApiKeyAuth", "ApiKeyAuthPerRoute"),
-    ("basic_auth.v3.", "BasicAuth", "BasicAuthPerRoute"),
-    ("buffer.v3.", "Buffer", "BufferPerRoute"),
-    ("compressor.v3.", "Compressor", "CompressorPerRoute"),
-    ("cors.v3.", "Cors", "CorsPolicy"),
-    ("ext_authz.v3.", "ExtAuthz", "ExtAuthzPerRoute"),
-    ("ext_proc.v3.", "ExternalProcessor", "ExtProcPerRoute"),
-    (
-        "header_mutation.v3.",
-        "HeaderMutation",
-        "HeaderMutationPerRoute",
-    ),
-    ("jwt_authn.v3.", "JwtAuthentication", "PerRouteConfig"),
-    ("lua.v3.", "Lua", "LuaPerRoute"),
-    ("ratelimit.v3.", "RateLimit", "RateLimitPerRoute"),
-    ("rbac.v3.", "RBAC", "RBACPerRoute"),
-];
 
 /// The filters without a configuration for routes.
 pub(super) const WITHOUT_ROUTE_TYPE: [&str; 3] = [
@@ -39,15 +18,6 @@ pub(super) const WITHOUT_ROUTE_TYPE: [&str; 3] = [
     "health_check.v3.HealthCheck",
     "router.v3.Router",
 ];
-
-/// The two types of the filter that has this one, and whether it is the route's.
-pub(super) fn two_types(name: &str) -> Option<(&'static str, &'static str, bool)> {
-    let name = name.strip_prefix(HTTP_FILTERS)?;
-    TWO_TYPES.iter().find_map(|(package, filter, route)| {
-        let name = name.strip_prefix(package)?;
-        (name == *filter || name == *route).then_some((*filter, *route, name == *route))
-    })
-}
 
 /// Checks the map `typed_per_filter_config` of a message.
 pub(super) fn configurations(message: Body<'_>, map: Field, reporter: &mut Reporter<'_>) {

@@ -2,7 +2,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::body::{Body, Field};
-use super::formats::{self, Commands};
+use super::formats::{self, Commands, HEADER};
 use super::per_route;
 use super::reporter::Reporter;
 use super::values::inline;
@@ -88,7 +88,6 @@ pub(super) const OF_WEIGHTED_CLUSTER: Headers = Headers {
     ],
     filters: Field("typed_per_filter_config", 10),
 };
-pub(super) const HEADER: Field = Field("header", 1);
 pub(super) const KEY: Field = Field("key", 1);
 
 pub(super) fn configuration(table: Body<'_>, reporter: &mut Reporter<'_>) {

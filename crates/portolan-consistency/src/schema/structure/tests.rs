@@ -272,7 +272,7 @@ fn of_routes() -> Vec<(&'static str, Vec<Field>)> {
         ),
         (
             "envoy.config.core.v3.HeaderValueOption",
-            vec![routes::HEADER],
+            vec![formats::HEADER],
         ),
         ("envoy.config.core.v3.HeaderValue", vec![routes::KEY]),
         ("envoy.type.matcher.v3.RegexMatcher", vec![patterns::REGEX]),
@@ -511,10 +511,10 @@ fn each_message_that_a_check_names_exists() {
     for name in lists.concat() {
         described(&pool, name);
     }
-    let pairs = per_route::TWO_TYPES.into_iter();
+    let pairs = extensions::TWO_TYPES.into_iter();
     let pairs = pairs
         .flat_map(|(package, filter, route)| [filter, route].map(|it| format!("{package}{it}")));
     for name in pairs.chain(per_route::WITHOUT_ROUTE_TYPE.map(String::from)) {
-        described(&pool, &format!("{}{name}", per_route::HTTP_FILTERS));
+        described(&pool, &format!("{}{name}", extensions::HTTP_FILTERS));
     }
 }

@@ -2,6 +2,7 @@
 
 mod clusters;
 mod listeners;
+mod mux_kind;
 mod providers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use portolan_engine::{ErrorDetail, Request, Response, Variant};
 
 use self::clusters::Clusters;
 use self::listeners::Listeners;
+pub use self::mux_kind::EnvoyMux;
 use self::providers::Providers;
 use super::Client;
 use super::mux::Mux;
@@ -20,32 +22,6 @@ use super::validator::{Validator, is_garbled};
 
 /// The status code of Envoy's NACKs.
 const INTERNAL: i32 = 13;
-
-/// Envoy's protocol variants and implementations.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum EnvoyMux {
-    /// SotW with the legacy mux, the default: repeats its endpoints request when a cluster changed.
-    Legacy,
-    /// SotW with the unified mux: sends no request when a cluster changed.
-    Unified,
-    /// Delta: sends no request when a cluster changed.
-    Delta,
-}
-
-impl EnvoyMux {
-    /// All variants.
-    pub const ALL: [Self; 3] = [Self::Legacy, Self::Unified, Self::Delta];
-
-    /// The variant of the protocol.
-    #[must_use]
-    pub const fn variant(self) -> Variant {
-        match self {
-            Self::Legacy | Self::Unified => Variant::Sotw,
-            Self::Delta => Variant::Delta,
-        }
-    }
-}
 
 /// A client that behaves as Envoy 1.40 does on an aggregated stream, for [fixtures](crate::fixture) of clusters,
 /// endpoints, listeners, filter chains, routes, scoped routes, secrets and extension configurations.
