@@ -14,8 +14,11 @@ pub struct Hold {
     pub since: SystemTime,
 }
 
-// A new cause also belongs in `ALL` and in `of_hold` of `portolan-admin`, and a warning must not count in `Group::withheld`. The compiler
-// checks none of these.
+// The compiler checks none of these steps for a new cause:
+// - Add it to `ALL`, or it has no metrics.
+// - Map it in `DiagnosisKind::of_hold` of `portolan-admin`, or its kind is `Unknown`.
+// - If it is a warning, map it to a kind for which `is_warning` holds, and add it to the causes that `Group::withheld` ignores.
+// - Choose its position in this enum. `Group::holds` sorts by that position, and `Group::withheld` reports the last hold as the reason.
 /// The kind of a [`Hold`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]

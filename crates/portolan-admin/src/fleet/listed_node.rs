@@ -11,7 +11,10 @@ use super::Note;
 use crate::api::{AssignmentJson, NodeDescription, NodeJson, NodeState, NodeVerdict};
 use crate::type_names::type_name;
 
-/// How long a node without a stream is listed. After this time, it was probably stopped. The delivery tracker remembers it as long.
+/// How long a node without a stream is listed at most. After this time, the node was probably stopped. The node leaves the list earlier if
+/// the server's registry, which keeps a limited number of ended streams, drops its stream.
+///
+/// Keep this equal to `MEMORY` in `delivery_tracker/departures.rs` of `portolan-translator`, which counts disconnected nodes for a part.
 const MEMORY: Duration = Duration::from_secs(600);
 
 /// An encoded entry, with the fields for counting and sorting. It remains for several readings if its node is unchanged.

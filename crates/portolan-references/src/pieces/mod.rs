@@ -12,13 +12,15 @@
 //!
 //! # Example
 //!
-//! The filter chain `web` of a listener uses a route configuration with the virtual hosts `shop` and `blog`. A change removes the login filter
-//! from `web`, removes the route `/admin` from `shop`, and gives `blog` another cluster. The new `shop` fails a check.
+//! The filter chain `web` of a listener uses the route configuration `main`, with the virtual hosts `shop` and `blog`. A change removes the
+//! login filter from `web`, removes the route `/admin` from `shop`, and gives `blog` another cluster. The new `shop` fails a check.
 //!
-//! 1. `changed` finds three pieces: `web`, `shop` and `blog`.
+//! 1. `changed` finds `web` among the listeners, and `shop` and `blog` among the route configurations.
 //! 2. `waiting_with([shop])` adds `web`. The old `shop` behind the new `web` would serve `/admin` without a login.
-//! 3. The kept `web` in turn holds the changed pieces below it, so the result also has `blog`.
-//! 4. `mix` of these pieces returns the new snapshot with their old versions. Changes of unrelated chains and listeners take effect.
+//! 3. The kept `web` in turn holds the changed resources below it, down to but without the clusters. So the result also has `main` as a
+//!    whole, which covers `blog`. Another changed chain that uses `main` would wait too.
+//! 4. `mix` of these pieces returns the new snapshot with their old versions. A changed chain in the same listener takes effect if it
+//!    shares no routes or extension configuration with `web`, and exchanges no connections with it.
 //!
 //! If `web` were unchanged, only `shop` would wait, and the mixture would have the old `shop` beside the new `blog`.
 //!

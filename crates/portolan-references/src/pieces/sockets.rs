@@ -14,7 +14,8 @@ pub(super) struct Sockets {
     by_name: BTreeMap<Name, [Vec<Socket>; 2]>,
     /// The resources by the [keys](Socket::key) of their addresses. Only equal keys can collide.
     by_key: BTreeMap<String, BTreeSet<Name>>,
-    /// The resources with a version whose addresses the reader does not know.
+    /// The resources with a version whose addresses are unknown. If there is one, [`Pieces::units`] joins all changed resources of the
+    /// type. `partners` ignores this set, so an unknown address holds no other listener in [`Pieces::waiting_with`].
     unknown: BTreeSet<Name>,
 }
 

@@ -152,6 +152,7 @@ impl GroupRollout {
         common: &Common,
         tally: &mut Tally,
     ) {
+        // The coordinator only calls this for a group with a rollout, so the check is defensive.
         if let Some(own) = state.decisions().rollout() {
             let rollout = own.following(shared);
             self.add_to_tally(state, group, &rollout, Some(common), tally);

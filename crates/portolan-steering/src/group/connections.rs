@@ -3,7 +3,8 @@
 //! These methods run under the lock of the group for each request, so they only note what happened. Several of them return whether the
 //! driver must run a pass, which makes the decisions.
 //!
-//! The id of a stream is valid until its view is dropped, and can then be reused. The checks for a missing stream are only defensive.
+//! A `SteeredView` gets the id of its stream from [`Group::open`], and calls [`Group::close`] when it is dropped. Nothing else removes an
+//! open stream, so the checks for a missing stream in this file are only defensive. A later stream can get the id of a closed one.
 
 use std::task::Waker;
 

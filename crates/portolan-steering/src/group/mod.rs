@@ -7,7 +7,8 @@
 //! Six Envoys have the configuration `v1`. The plan starts with three labelled canaries, and the quarantine is on. The publisher sets
 //! the model `v2`, which changes the virtual hosts `shop` and `blog`. The new `blog` is invalid.
 //!
-//! 1. [`Group::set_model`] stages `v2`, and the driver writes it to the disk. [`Group::write_ended`] adds it to the archive, which starts a rollout.
+//! 1. [`Group::set_model`] *stages* `v2`: no node gets it while the driver writes it to the disk. [`Group::write_ended`] then adds `v2` to
+//!    the archive in memory, and that starts a rollout.
 //! 2. [`Group::outdated`] wakes the canaries, and [`Group::load`] gives them `v2`. The other streams keep `v1`.
 //! 3. The canaries NACK. [`Group::turn_ended`] notes each answer in its stream.
 //! 4. In the next pass of the driver, [`Group::roll_out`] counts three NACKs and decides on a rollback to `v1`.

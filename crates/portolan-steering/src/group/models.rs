@@ -1,8 +1,14 @@
 //! The events from the publisher and the disk: a model arrives, a write ends, or the publisher drops the group.
 //!
 //! The publisher sets `v2` while the nodes have `v1`. [`Group::set_model`] stages `v2`, and [`Group::begin_write`] returns an archive
-//! that includes it. The nodes normally get `v2` after [`Group::write_ended`]. If the disk is slow, [`Group::hurry`] releases the endpoints
-//! and secrets first, and later the configuration. Only after a failed or overdue write can a restart restore an older model than the nodes have.
+//! that includes it. The nodes normally get `v2` only after [`Group::write_ended`], so that a restart does not restore an older model than
+//! they have. There are three exceptions:
+//!
+//! - The write is slow. [`Group::hurry`] releases the endpoints, secrets and runtime layers first, and the configuration after a longer
+//!   wait. It releases the whole model at the first deadline if the configuration is unchanged, or if the group has no earlier model from
+//!   the publisher.
+//! - The write fails. The nodes get `v2` anyway, and later models are not staged until a write succeeds.
+//! - There is no disk, so no model is staged.
 
 use std::time::Duration;
 

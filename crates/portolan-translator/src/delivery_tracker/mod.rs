@@ -185,6 +185,7 @@ impl<G: GroupKey> DeliveryTracker<G> {
     }
 
     fn notify_watches(&self, recheck: Recheck) {
+        // The streams of all groups share this channel, and `send_modify` takes its lock even if no watch exists.
         if self.changes.receiver_count() == 0 {
             return;
         }

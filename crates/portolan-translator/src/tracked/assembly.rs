@@ -66,6 +66,7 @@ impl Assembly {
             self.apply_change(id, old.as_ref());
         }
         let conflicts_changed = self.parts.contents.finish();
+        // A conflict is a cause of holds, and even an edit that counts as unrelated can start or end one.
         if conflicts_changed {
             self.isolation.reconsider();
         }

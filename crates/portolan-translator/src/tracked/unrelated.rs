@@ -77,8 +77,10 @@ pub(super) fn is_unrelated_replacement(
         let is_unrelated = if *new.type_url() == ROUTE {
             !holds.involves(&key)
         } else {
-            // New endpoints under the same name change no reference, so they pass even below a held route. Secrets must not pass here:
-            // `hold_private_keys` only runs in a search, and keeps renewed keys from a group whose function fails.
+            // A held route configuration does not hold the endpoints below it, so they only count as related if the holds decide their
+            // own version. The references of endpoints, for example to an internal listener, are not compared.
+            // A secret must count as related. If the function of the group has failed, `hold_private_keys` holds a renewed key, and it
+            // only runs in a new search for holds.
             Types::ENDPOINTS.contains(new.type_url()) && !holds.overrides(&key)
         };
         if !is_unrelated {

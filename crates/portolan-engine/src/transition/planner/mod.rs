@@ -258,7 +258,7 @@ impl Planner {
         earliest(self.deadline, self.routes_first.deadline())
     }
 
-    /// Returns once for each deadline that it has passed, so that another plan is needed.
+    /// Returns whether a deadline has passed, so that another plan is needed. That deadline is cleared, so it counts only once.
     pub(crate) fn expire(&mut self, now: Duration) -> bool {
         let was_resuming = self.resume.deadline().is_some();
         self.resume.expire(now);

@@ -127,12 +127,13 @@ impl Planner {
         } else if resumed.reports_version {
             self.removals.resume_known_type(cx, client);
         }
-        // Before the request for clusters, a type with unknown resources can wait unsent (`is_unknown`). After that request,
-        // `Resume::read_claims` clears the claims, so this plan replaces these resources. No update may then wait, because it may
-        // share a unit with them. The same applies after a unit has stepped aside.
+        // Until the client requests clusters, the server can delay a whole type whose resources are unknown, by sending no response.
+        // With that request, `Resume::read_claims` has cleared the claims, so `is_unknown` is false and this plan permits the published
+        // resources of the type. No other update may then wait, because any update may belong to a unit with these resources.
         let is_replaced = resumed.set.is_none() && !self.resume.is_unknown(client);
         // Without an old version, a delay protects no request. The server can supply one that it permitted on the previous stream.
         let lacks_old_version = !resumed.reports_version && !covers_subscription(cx, resumed);
+        // After the planner has stepped aside, the client may combine two configurations, so its old versions may not work.
         if self.has_stepped_aside() || is_replaced || lacks_old_version {
             return Delayable::Removals;
         }
