@@ -104,8 +104,10 @@ impl Isolation {
     ) -> Result<Snapshot, PartError> {
         let edited_routes = std::mem::take(&mut self.edited_routes);
         if !edited_routes.is_empty() {
+            // A route configuration can contain a private key, which only a search withholds from a group whose function has failed.
+            let function_works = parts.function_error().is_none();
             let are_unrelated = match (&self.holds, previous) {
-                (Some(holds), Some(previous)) => {
+                (Some(holds), Some(previous)) if function_works => {
                     let built = parts.built();
                     unrelated::have_unrelated_targets(
                         holds,

@@ -51,6 +51,6 @@ fn has_private_key(resource: &Resource) -> bool {
         let mut contexts = protobuf::repeated(&body, VALIDATION_CONTEXT);
         return resource.is_resource() && contexts.next().is_none();
     }
-    // A listener or a cluster can have its key inline.
+    // A listener, a cluster or a route configuration can have a key inline.
     without_secrets(&body).is_some()
 }

@@ -6,7 +6,7 @@
 //!
 //! For example, the group holds the host `shop`, and the host `mail` gets a new rule in a route configuration of its own. The edit is
 //! unrelated if the new values pass [`is_unrelated_value`], the route configuration passes [`is_unrelated_replacement`], and its clusters
-//! pass [`have_unrelated_targets`].
+//! pass [`have_unrelated_targets`]. While the function of the group fails, each edit of a route configuration is related.
 
 use portolan_core::well_known::ROUTE;
 use portolan_core::{References, Resource, Snapshot};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use portolan::ControlPlaneBuilder;
-use portolan::prelude::well_known::{CLUSTER, SECRET};
+use portolan::prelude::well_known::{CLUSTER, ROUTE, SECRET};
 use portolan::prelude::*;
 use portolan::steering::{ConfigId, DiskStore, Steering, Until};
 use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
@@ -275,6 +275,42 @@ async fn a_group_whose_function_fails_gets_new_roots_but_no_private_key() {
         edit.await.unwrap();
         assert_eq!(received(&mut client).await, ["inline", "leaf"]);
     }
+}
+
+/// An edit of a route configuration alone needs no search for holds in a healthy group.
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_function_fails_gets_no_private_key_in_its_routes() {
+    const ROUTES: Part = Part::new("routes", |_, model, out| {
+        let version = model.get(VERSIONS, "routes").unwrap_or(&1);
+        let route =
+            build::direct_response("/", 200, format!("-----BEGIN PRIVATE KEY-----{version}"));
+        let host = build::virtual_host("any", ["*"], [route]);
+        out.add(&build::route_configuration("routes", [host]))?;
+        Ok(())
+    });
+    let with_routes = |id: &String, model: &Reader, out: &mut SnapshotBuilder| {
+        model.include(ROUTES, "");
+        sidecar(id, model, out)
+    };
+    let plane = start(ControlPlane::builder(
+        NodeId::default(),
+        Tracked::new(with_routes),
+    ))
+    .await;
+    let mut client = connect(&plane, "a").await;
+    client.subscribe(&ROUTE, &["routes"]);
+    assert!(received(&mut client).await.contains(&"routes".to_owned()));
+    let edit = plane.edit(|model| model.insert(FAILS, "", ()));
+    edit.await.unwrap();
+    delete(&plane).await;
+
+    let edit = plane.edit(|model| model.insert(VERSIONS, "routes", 2));
+    edit.await.unwrap();
+    assert_eq!(received(&mut client).await, NOTHING);
+
+    let edit = plane.edit(|model| model.insert(WORKLOADS, "a", 80));
+    edit.await.unwrap();
+    assert_eq!(received(&mut client).await, ["routes"]);
 }
 
 #[tokio::test(start_paused = true)]
