@@ -14,12 +14,12 @@ const SHARDS: usize = 16;
 type Shard<T> = HashTable<(u64, Weak<T>)>;
 
 /// Weak pointers by the hash of their content.
-pub(crate) struct Interner<T> {
+pub(crate) struct Interner<T: ?Sized> {
     shards: [Mutex<Shard<T>>; SHARDS],
     hasher: RandomState,
 }
 
-impl<T> Interner<T> {
+impl<T: ?Sized> Interner<T> {
     pub(crate) fn hash(&self, content: impl Hash) -> u64 {
         self.hasher.hash_one(content)
     }
@@ -52,7 +52,7 @@ impl<T> Interner<T> {
     }
 }
 
-impl<T> Default for Interner<T> {
+impl<T: ?Sized> Default for Interner<T> {
     fn default() -> Self {
         Self {
             shards: std::array::from_fn(|_| Mutex::new(HashTable::new())),
@@ -61,7 +61,7 @@ impl<T> Default for Interner<T> {
     }
 }
 
-fn find<T>(shard: &Shard<T>, hash: u64, is_equal: impl Fn(&T) -> bool) -> Option<Arc<T>> {
+fn find<T: ?Sized>(shard: &Shard<T>, hash: u64, is_equal: impl Fn(&T) -> bool) -> Option<Arc<T>> {
     let is_match = |(own, weak): &(u64, Weak<T>)| {
         *own == hash && weak.upgrade().is_some_and(|value| is_equal(&value))
     };

@@ -48,6 +48,11 @@ impl Name {
         Self(Arc::from(text))
     }
 
+    /// Creates a name from the text of another name.
+    pub(crate) fn from_shared(text: Arc<str>) -> Self {
+        Self(text)
+    }
+
     /// Returns the glob collection that contains a resource of this name: `xdstp://authority/type/directory/*?params`,
     /// with the same context parameters. Returns `None` if the name is not in URL form.
     ///

@@ -16,6 +16,9 @@ const MIN_SHARED: usize = 16;
 /// The long lists of references in the process.
 static LISTS: LazyLock<Interner<Box<[Reference]>>> = LazyLock::new(Interner::default);
 
+/// The names and paths in these lists.
+static TEXTS: LazyLock<Interner<str>> = LazyLock::new(Interner::default);
+
 /// *For implementers:* Reads references to other resources from the body of a resource.
 ///
 /// The core and engine crates cannot decode messages, so another crate implements this trait. Each resource is read
@@ -126,15 +129,67 @@ impl Facts {
         if let ReferenceList::Own(list) = &mut self.references
             && list.len() >= MIN_SHARED
         {
-            let list = Arc::new(std::mem::take(list));
-            let texts = list
-                .iter()
-                .map(|reference| (reference.name(), reference.path()));
-            let hash = LISTS.hash(Vec::from_iter(texts));
-            let shared = LISTS.share(hash, &list, |known| *known == *list);
-            self.references = ReferenceList::Shared(shared);
+            self.references = ReferenceList::Shared(share_list(std::mem::take(list)));
         }
         self
+    }
+}
+
+fn share_list(mut list: Box<[Reference]>) -> Arc<Box<[Reference]>> {
+    let texts = list
+        .iter()
+        .map(|reference| (reference.name(), reference.path()));
+    let hash = LISTS.hash(Vec::from_iter(texts));
+    if let Some(equal) = LISTS.get(hash, |known| *known == list) {
+        return equal;
+    }
+    // The texts take most of a list. Other groups, and versions with one more host, have nearly all of them too.
+    for reference in &mut list {
+        reference.name = Name::from_shared(share_text(&reference.name));
+        reference.path = Path::Shared(share_text(&reference.path));
+    }
+    let list = Arc::new(list);
+    LISTS.share(hash, &list, |known| *known == *list)
+}
+
+fn share_text(text: &str) -> Arc<str> {
+    let hash = TEXTS.hash(text);
+    let is_equal = |known: &str| known == text;
+    match TEXTS.get(hash, is_equal) {
+        Some(known) => known,
+        None => TEXTS.share(hash, &Arc::from(text), is_equal),
+    }
+}
+
+/// The path of a reference. Its form does not count in comparisons.
+#[derive(Clone)]
+enum Path {
+    Own(Cow<'static, str>),
+    Shared(Arc<str>),
+}
+
+impl Deref for Path {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        match self {
+            Self::Own(path) => path,
+            Self::Shared(path) => path,
+        }
+    }
+}
+
+impl PartialEq for Path {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for Path {}
+
+impl fmt::Debug for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&**self, f)
     }
 }
 
@@ -181,7 +236,7 @@ impl fmt::Debug for ReferenceList {
 pub struct Reference {
     target: TypeUrl,
     name: Name,
-    path: Cow<'static, str>,
+    path: Path,
     strength: Strength,
     own_stream: bool,
     mirror: bool,
@@ -199,7 +254,7 @@ impl Reference {
         Self {
             target: target.into(),
             name: name.into(),
-            path: path.into(),
+            path: Path::Own(path.into()),
             strength: Strength::Hard,
             own_stream: false,
             mirror: false,
@@ -350,5 +405,19 @@ mod tests {
         let [first, equal, other] = ["a", "a", "b"].map(|path| facts(path).shared());
         assert!(std::ptr::eq(first.references(), equal.references()));
         assert_eq!([first, other], ["a", "b"].map(facts));
+    }
+
+    #[test]
+    fn different_lists_share_their_texts() {
+        let list = |numbers: std::ops::Range<usize>| {
+            let reference =
+                |number| Reference::new(CLUSTER, format!("c{number}"), format!("hosts[{number}]"));
+            Facts::new(Vec::from_iter(numbers.map(reference)), ReadyWhen::Acked)
+        };
+        let [first, second] = [0..20, 5..25].map(|numbers| list(numbers).shared());
+        let (one, other) = (&first.references()[5], &second.references()[0]);
+        assert!(std::ptr::eq(one.name().as_str(), other.name().as_str()));
+        assert!(std::ptr::eq(one.path(), other.path()));
+        assert_eq!([first, second], [0..20, 5..25].map(list));
     }
 }
