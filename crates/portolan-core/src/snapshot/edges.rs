@@ -69,7 +69,7 @@ pub(super) struct Edges(Arc<Node>);
 #[derive(Clone, Debug)]
 enum Node {
     Leaf(Vec<Edge>),
-    Inner(Vec<Arc<Node>>),
+    Inner(Vec<Arc<Self>>),
 }
 
 impl Edges {
