@@ -473,7 +473,8 @@ impl Drop for Lease {
 
 #[cfg(test)]
 mod tests {
-    use portolan_cache::{Constant, SnapshotCache};
+    use portolan_cache::SnapshotCache;
+    use portolan_core::node_hash::Constant;
     use portolan_core::{Snapshot, SnapshotWriter};
 
     use super::*;
