@@ -17,8 +17,8 @@
 //!
 //! 1. `changed` finds `web` among the listeners, and `shop` and `blog` among the route configurations.
 //! 2. `waiting_with([shop])` adds `web`. The old `shop` behind the new `web` would serve `/admin` without a login.
-//! 3. The kept `web` in turn holds the changed resources below it, down to but without the clusters. So the result also has `main` as a
-//!    whole, which covers `blog`. Another changed chain that uses `main` would wait too.
+//! 3. The kept `web` in turn holds the changed routes and filters below it, also behind an internal listener, but no clusters or endpoints.
+//!    So the result also has `main` as a whole, which covers `blog`. Another changed chain that uses `main` would wait too.
 //! 4. `mix` of these pieces returns the new snapshot with their old versions. A changed chain in the same listener takes effect if it
 //!    shares no routes or extension configuration with `web`, and exchanges no connections with it.
 //!

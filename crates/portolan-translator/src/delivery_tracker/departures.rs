@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::reply::StreamState;
 
-/// After this time, a node was probably stopped. The fleet page lists a disconnected node for the same time.
+/// After this time, a node was probably stopped. The fleet page lists a disconnected node for at most the same time.
 const MEMORY: Duration = Duration::from_secs(600);
 /// Clients choose their ids, so their number has a limit.
 const MAX_NODES: usize = 10_000;

@@ -18,6 +18,9 @@ use super::type_set::Types;
 /// The field `validation_context` of Envoy's `Secret`. Its other kinds are certificates, ticket keys and generic secrets.
 const VALIDATION_CONTEXT: u32 = 4;
 
+/// The object identifier `pkcs7-data` in DER. Each PKCS #12 file with a password has it in the clear, at its start.
+const PKCS12_MARK: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
+
 /// Holds each new or changed resource with a private key, if the function of the group has failed.
 pub(super) fn hold_private_keys(
     parts: &GroupParts,
@@ -52,5 +55,25 @@ fn has_private_key(resource: &Resource) -> bool {
         return resource.is_resource() && contexts.next().is_none();
     }
     // A listener, a cluster or a route configuration can have a key inline.
-    without_secrets(&body).is_some()
+    let mut windows = body.windows(PKCS12_MARK.len());
+    without_secrets(&body).is_some() || windows.any(|window| window == PKCS12_MARK)
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::well_known::LISTENER;
+
+    use super::*;
+
+    #[test]
+    fn an_inline_pkcs12_file_counts_as_a_private_key() {
+        // The first bytes of a file from `openssl pkcs12 -export`.
+        let file = b"\x30\x82\x09\x41\x02\x01\x03\x30\x82\x09\x07\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01\xa0";
+        let listener = |content: &[u8]| {
+            let body = [&[0x1a, content.len() as u8], content].concat();
+            Resource::builder(LISTENER, "tls", body).build().unwrap()
+        };
+        assert!(has_private_key(&listener(file)));
+        assert!(!has_private_key(&listener(&file[..16])));
+    }
 }

@@ -128,8 +128,9 @@ impl Planner {
             self.removals.resume_known_type(cx, client);
         }
         // Until the client requests clusters, the server can delay a whole type whose resources are unknown, by sending no response.
-        // With that request, `Resume::read_claims` has cleared the claims, so `is_unknown` is false and this plan permits the published
-        // resources of the type. No other update may then wait, because any update may belong to a unit with these resources.
+        // After that request and any pause for the claim of clusters, `Resume::read_claims` has cleared the claims. So `is_unknown` is
+        // false, and this plan permits the published resources of the type.
+        // No other update may then wait, because any update may belong to a unit with these resources.
         let is_replaced = resumed.set.is_none() && !self.resume.is_unknown(client);
         // Without an old version, a delay protects no request. The server can supply one that it permitted on the previous stream.
         let lacks_old_version = !resumed.reports_version && !covers_subscription(cx, resumed);
