@@ -16,6 +16,9 @@ const GROUP: &str = "fleet";
 /// Many more resources than fit into one chunk.
 const RESOURCES: usize = 1_000;
 
+/// Only ends a test that hangs. One publication sends 500 MB to all clients, which can take a busy machine more than 30 s.
+const HANG: Duration = Duration::from_secs(300);
+
 /// A client with its own task that reads and ACKs, and reports its newest version.
 struct Client {
     version: watch::Receiver<String>,
@@ -40,7 +43,7 @@ impl Client {
     async fn reach(&mut self, version: &str) -> Result<(), TestError> {
         let marked = format!("{version}*");
         let reached = self.version.wait_for(|version| *version == marked);
-        tokio::time::timeout(Duration::from_secs(30), reached).await??;
+        tokio::time::timeout(HANG, reached).await??;
         Ok(())
     }
 }
