@@ -415,7 +415,8 @@ mod tests {
             Facts::new(Vec::from_iter(numbers.map(reference)), ReadyWhen::Acked)
         };
         let [first, second] = [0..20, 5..25].map(|numbers| list(numbers).shared());
-        let (one, other) = (&first.references()[5], &second.references()[0]);
+        let one = &first.references()[5];
+        let other = &second.references()[0];
         assert!(std::ptr::eq(one.name().as_str(), other.name().as_str()));
         assert!(std::ptr::eq(one.path(), other.path()));
         assert_eq!([first, second], [0..20, 5..25].map(list));
