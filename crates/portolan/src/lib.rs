@@ -215,6 +215,8 @@ mod default_checks;
 mod error_rates;
 #[cfg(feature = "explain")]
 mod expectations;
+#[cfg(all(debug_assertions, not(test)))]
+mod precompiled;
 mod sources;
 #[cfg(feature = "testing")]
 pub mod testing;
