@@ -1,4 +1,4 @@
-"""Measures the cost of depending on Portolan: the builds of the example `minimal`, beside a plain tonic server with `envoy-types`.
+"""Measures the cost of depending on Portolan: the builds of the README's program, beside a plain tonic server with `envoy-types`.
 
     python3 benches/build.py              # debug builds
     python3 benches/build.py --release
@@ -131,9 +131,9 @@ def main() -> None:
         sys.exit(__doc__)
     print("| program | cold: time, CPU | incremental | stripped | slowest crates |")
     print("|---|--:|--:|--:|---|")
-    portolan = f'portolan = {{ path = "{ROOT / "crates/portolan"}" }}\n'
-    minimal = (ROOT / "examples/src/bin/minimal.rs").read_text()
-    measure("Portolan", portolan, minimal, flags)
+    portolan = f'portolan = {{ path = "{ROOT / "crates/portolan"}", features = ["health"] }}\n'
+    program = (ROOT / "examples/src/bin/embed_in_tonic.rs").read_text()
+    measure("Portolan", portolan, program, flags)
     measure("tonic and `envoy-types`", PLAIN_DEPENDENCIES, PLAIN, flags)
 
 

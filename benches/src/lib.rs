@@ -5,6 +5,8 @@
 mod client;
 mod clusters;
 mod collection;
+#[cfg(test)]
+mod heap_tests;
 mod linear;
 mod mux;
 mod sparse;

@@ -4,10 +4,11 @@
 //! The names and delivered resources of a stream are a reference to a shared set, plus exceptions. The session moves this reference
 //! with each publication; otherwise a stream would keep all resources of its first set in memory.
 
-use portolan_benches::{Client, Collection, Stream, Wants};
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_engine::{DeltaRequest, Variant};
+
+use crate::{Client, Collection, Stream, Wants};
 
 const SIZES: [usize; 2] = [1_000, 10_000];
 
