@@ -43,6 +43,7 @@ mod status;
 mod test;
 mod tools;
 mod traffic;
+mod unbuilt_tests;
 mod validate_diff;
 mod words;
 mod workflows;

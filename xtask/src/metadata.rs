@@ -38,6 +38,8 @@ pub(crate) struct Package {
     /// Declared dependencies that a user of the library compiles, with any feature.
     pub(crate) dependencies: BTreeSet<String>,
     pub(crate) dev_dependencies: BTreeSet<String>,
+    /// The root files of the targets with `test = false`, relative to the workspace root.
+    pub(crate) untested_roots: Vec<String>,
 }
 
 impl Metadata {
@@ -136,6 +138,13 @@ impl Package {
                 Some("dev") => package.dev_dependencies.insert(name),
                 _ => package.dependencies.insert(name),
             };
+        }
+        for target in json["targets"].as_array().into_iter().flatten() {
+            if target["test"] == false {
+                let path = target["src_path"].as_str()?.strip_prefix(root)?;
+                let path = path.trim_start_matches(['/', '\\']).replace('\\', "/");
+                package.untested_roots.push(path);
+            }
         }
         let is_required = |name: &str| {
             let mut dependencies = json["dependencies"].as_array().into_iter().flatten();

@@ -6,12 +6,14 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::unbuilt_tests;
 use crate::workspace::Workspace;
 
 /// The complete output of the last run, with a line for each test.
 const RESULTS: &str = "target/test-results.txt";
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    unbuilt_tests::check(workspace)?;
     let readme = fs::read_to_string(workspace.path("README.md")).context("README.md")?;
     let script = script(&readme).context("README.md has no fenced command under `## Test`")?;
     let arguments = script
