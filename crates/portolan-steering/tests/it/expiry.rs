@@ -4,11 +4,16 @@ use std::time::Duration;
 
 use portolan_core::SnapshotWriter;
 use portolan_steering::Steering;
-use tokio::time::sleep;
+use tokio::time::advance;
 
 use crate::bed::{GROUP, Replica, fleet, model};
 
-const HOUR: Duration = Duration::from_secs(3600);
+/// Advances the time by minutes. A `sleep` would run the tasks that wake each second 86,400 times for a day.
+async fn pass_hours(hours: u32) {
+    for _ in 0..hours * 60 {
+        advance(Duration::from_secs(60)).await;
+    }
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_cleared_group_keeps_its_history_only_if_it_had_a_node_within_a_day() {
@@ -16,7 +21,7 @@ async fn a_cleared_group_keeps_its_history_only_if_it_had_a_node_within_a_day() 
         let (replica, fleet) = fleet(Steering::builder().keeping_histories(), nodes).await;
         drop(fleet);
         replica.publish(&model("b"));
-        sleep(HOUR * absence).await;
+        pass_hours(absence).await;
         replica.0.clear(&GROUP.to_owned());
         let status = replica.0.steering().status(GROUP);
         assert_eq!(
