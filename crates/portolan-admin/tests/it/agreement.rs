@@ -180,7 +180,7 @@ async fn live(seed: u64, metrics: &PrometheusHandle) -> Vec<String> {
 #[test]
 fn metrics_part_status_and_wait_agree_with_the_problems_and_the_nodes() {
     let mut causes = BTreeSet::new();
-    for seed in seeds() {
+    for seed in seeds(6) {
         let recorder = PrometheusBuilder::new().build_recorder();
         let _recording = metrics::set_default_local_recorder(&recorder);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -389,7 +389,7 @@ impl Gateway {
 async fn part_status_and_progress_agree_with_a_node_that_rejects_several_resources() {
     let mut rejected_twice = BTreeSet::new();
     let mut has_awaited_removal = false;
-    for seed in seeds() {
+    for seed in seeds(6) {
         let mut gateway = Gateway::start().await;
         let mut random = random(seed);
         gateway.check().await;

@@ -102,9 +102,9 @@ pub(crate) async fn connect(xds: &XdsServer, id: &str, cluster: &str) -> Delta {
     opened.unwrap().reading_ahead()
 }
 
-/// The seeds in `PORTOLAN_SEEDS`.
-pub(crate) fn seeds() -> Range<u64> {
-    let seeds = std::env::var("PORTOLAN_SEEDS").unwrap_or_else(|_| "0..6".to_owned());
+/// The seeds in `PORTOLAN_SEEDS`, or else the first `count` ones.
+pub(crate) fn seeds(count: u32) -> Range<u64> {
+    let seeds = std::env::var("PORTOLAN_SEEDS").unwrap_or_else(|_| format!("0..{count}"));
     let (first, end) = seeds.split_once("..").unwrap();
     first.parse().unwrap()..end.parse().unwrap()
 }

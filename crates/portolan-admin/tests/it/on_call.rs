@@ -357,7 +357,7 @@ async fn live(store: &Path, world: &Shared, random: &mut impl FnMut(u64) -> u64)
 #[test]
 fn commands_send_only_what_they_showed_and_statements_agree_with_the_nodes() {
     let mut outcomes = BTreeSet::new();
-    for seed in seeds() {
+    for seed in seeds(portolan_cases::count(6)) {
         println!("seed {seed}");
         let (directory, world) = (tempfile::tempdir().unwrap(), Shared::default());
         let mut random = random(seed);
@@ -376,6 +376,9 @@ fn commands_send_only_what_they_showed_and_statements_agree_with_the_nodes() {
             runtime.block_on(live(&directory.path().join("store"), &world, &mut random));
         }
         world.with(|world| outcomes.append(&mut world.outcomes));
+    }
+    if !portolan_cases::is_full_run() {
+        return;
     }
     for outcome in [
         "invalid start",

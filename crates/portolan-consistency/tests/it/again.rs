@@ -68,6 +68,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(256)))]
+
     #[test]
     fn successive_checks_find_the_same_as_a_full_check(steps in prop::collection::vec((step(), any::<bool>()), 1..40)) {
         let names = ["a", "b", "c"];

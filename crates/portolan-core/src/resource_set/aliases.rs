@@ -144,7 +144,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(32))]
+        #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(32)))]
 
         #[test]
         fn an_alias_finds_all_resources_that_have_it(edits in edits()) {

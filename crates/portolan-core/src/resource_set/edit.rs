@@ -259,7 +259,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(32))]
+        #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(32)))]
 
         #[test]
         fn a_set_with_replacements_equals_a_new_set(rounds in vec(vec((0..LEN / 17, 0..8usize), 1..5), 1..12)) {

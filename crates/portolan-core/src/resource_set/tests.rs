@@ -148,7 +148,7 @@ fn a_name_that_becomes_pending_is_not_an_addition() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(64)))]
 
     #[test]
     fn a_set_behaves_like_an_ordered_map(rounds in vec(edits(), 1..6)) {

@@ -97,7 +97,9 @@ fn each_request_has_its_old_or_its_new_outcome_in_a_mixed_snapshot() {
         .iter()
         .flat_map(|server| names.map(|host| request(server, host).unwrap()))
         .collect();
-    let seeds = std::env::var("PORTOLAN_PIECES_CASES").map_or(300, |it| it.parse().unwrap());
+    let default = portolan_cases::count(300).into();
+    let seeds =
+        std::env::var("PORTOLAN_PIECES_CASES").map_or(default, |count| count.parse().unwrap());
     let (mut faults, mut true_mixtures) = (Vec::new(), 0);
     for seed in 0..seeds {
         let mut rng = Rng::with_seed(seed);
@@ -147,5 +149,8 @@ fn each_request_has_its_old_or_its_new_outcome_in_a_mixed_snapshot() {
         faults.len(),
         &faults[..faults.len().min(8)]
     );
-    assert!(true_mixtures > 10, "{true_mixtures}");
+    assert!(
+        true_mixtures > portolan_cases::count(10) as usize,
+        "{true_mixtures}"
+    );
 }

@@ -505,6 +505,8 @@ impl Snapshots {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(256)))]
+
     /// After any sequence of steps no group has two jobs at once. After all groups were translated successfully, every
     /// snapshot contains every change that affects its group, and only the existing groups are left.
     #[test]

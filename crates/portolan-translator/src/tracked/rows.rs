@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(32))]
+        #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(32)))]
 
         #[test]
         fn rows_and_their_edits_equal_those_of_a_sorted_map(

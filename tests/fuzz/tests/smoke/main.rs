@@ -14,7 +14,8 @@ static PANICS: AtomicUsize = AtomicUsize::new(0);
 /// The number of damaged copies per target: `FUZZ_SMOKE_RUNS`, or a default.
 fn runs() -> usize {
     let runs = std::env::var("FUZZ_SMOKE_RUNS").ok();
-    runs.and_then(|text| text.parse().ok()).unwrap_or(400)
+    let default = portolan_cases::count(400) as usize;
+    runs.and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
 /// Runs a target. Panics that the code under test catches count too.

@@ -265,6 +265,8 @@ impl World {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(256)))]
+
     #[test]
     fn a_change_wakes_exactly_the_affected_streams(ops in prop::collection::vec(op(), 0..60)) {
         let mut world = World::new();

@@ -341,6 +341,8 @@ impl World {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(256)))]
+
     #[test]
     fn every_stream_receives_the_union_of_the_parts(ops in prop::collection::vec(op(), 0..80)) {
         let mut world = World::new();

@@ -180,7 +180,7 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(512))]
+    #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(512)))]
 
     #[test]
     fn no_interleaving_loses_a_wake_up(ops in ops()) {

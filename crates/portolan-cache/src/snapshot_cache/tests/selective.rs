@@ -234,6 +234,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(256)))]
+
     #[test]
     fn no_stream_misses_a_change_or_counts_as_settled_on_one(steps in prop::collection::vec(step(), 0..200)) {
         let (writer, reader) = cache();

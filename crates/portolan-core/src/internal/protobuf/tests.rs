@@ -79,7 +79,7 @@ fn any_message() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2_000))]
+    #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(2_000)))]
 
     #[test]
     fn valid_and_damaged_messages_are_read_as_prost_reads_them(

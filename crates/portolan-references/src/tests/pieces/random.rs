@@ -175,7 +175,8 @@ fn may_end(got: &Way, before: &Way, after: &Way) -> bool {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("PIECES_SEEDS").map_or(100, |count| count.parse().unwrap())
+    let default = portolan_cases::count(100).into();
+    0..std::env::var("PIECES_SEEDS").map_or(default, |count| count.parse().unwrap())
 }
 
 #[test]

@@ -442,7 +442,7 @@ fn expected(histories: &[History], node: &str, aimed: Option<(u64, usize)>, now:
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1024))]
+    #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(1024)))]
 
     #[test]
     fn every_outcome_matches_the_stream_histories(steps in prop::collection::vec(step(), 0..80)) {
