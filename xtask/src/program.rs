@@ -27,9 +27,10 @@ pub(crate) fn binary(workspace: &Workspace, name: &str, profile: Profile) -> Res
     let mut cargo = workspace.cargo(["build", "--quiet", "--workspace", "--bin", name]);
     // Any test target enables the features of all dev-dependencies, so that tests share the build. This one is small.
     cargo.args(["--test", "heap"]);
-    if let Profile::Release = profile {
-        cargo.arg("--release");
-    }
+    cargo.arg(match profile {
+        Profile::Test => "--profile=test",
+        Profile::Release => "--release",
+    });
     let mut programs = Program::build(&mut cargo)?.into_iter();
     let program = programs.find(|program| program.name == name && !program.is_test);
     Ok(program

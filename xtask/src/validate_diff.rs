@@ -35,6 +35,7 @@ fn compare(workspace: &Workspace, python: &Path, arguments: &[&str]) -> Result<(
     let build = [
         "build",
         "--quiet",
+        "--profile=test",
         "--workspace",
         "--features",
         "portolan-consistency/schema",
