@@ -174,15 +174,15 @@ fn may_end(got: &Way, before: &Way, after: &Way) -> bool {
     ends(got) && (ends(before) || is_closed(got) || lacks_host)
 }
 
-fn seeds() -> std::ops::Range<u64> {
-    let default = portolan_cases::count(100).into();
-    0..std::env::var("PIECES_SEEDS").map_or(default, |count| count.parse().unwrap())
+fn seeds(default: u32) -> std::ops::Range<u64> {
+    0..std::env::var("PIECES_SEEDS").map_or_else(|_| default.into(), |count| count.parse().unwrap())
 }
 
 #[test]
 fn in_any_mixture_each_request_meets_its_old_pieces_or_its_new_ones() {
     let mut counts = BTreeMap::<_, usize>::new();
-    for seed in seeds() {
+    let seeds = seeds(portolan_cases::count(100));
+    for seed in seeds.clone() {
         let choices = |version| Choices { seed, version };
         // A first snapshot keeps its routes to a cluster that is left out.
         let is_first = seed % 10 == 9;
@@ -243,7 +243,7 @@ fn in_any_mixture_each_request_meets_its_old_pieces_or_its_new_ones() {
         }
     }
     assert!(
-        counts.values().all(|count| *count as u64 > seeds().end / 4),
+        counts.values().all(|count| *count as u64 > seeds.end / 4),
         "{counts:?}"
     );
 }
@@ -251,7 +251,9 @@ fn in_any_mixture_each_request_meets_its_old_pieces_or_its_new_ones() {
 #[test]
 fn the_requests_of_a_cluster_that_is_treated_alike_meet_equal_pieces() {
     let mut alike = 0;
-    for seed in seeds() {
+    // Only a few seeds change a host in this way, so a share of them would prove nothing.
+    let seeds = seeds(100);
+    for seed in seeds.clone() {
         let [old, new] = [0, 1].map(|version| Choices { seed, version }.snapshot());
         let pieces = Pieces::new(&old, &new, &EnvoyReferences);
         for ((request, before), (_, after)) in ways(&old).iter().zip(&ways(&new)) {
@@ -278,7 +280,7 @@ fn the_requests_of_a_cluster_that_is_treated_alike_meet_equal_pieces() {
         }
     }
     assert!(
-        alike > seeds().end / 2,
+        alike > seeds.end / 2,
         "only {alike} requests passed a changed host"
     );
 }
