@@ -295,7 +295,7 @@ async fn many_groups_with_one_cause_have_one_line() {
     assert_eq!(line["groups"].as_array().unwrap().len(), 20);
 }
 
-/// The translator fails for a tenant that was removed, and the loop keeps its last snapshot.
+/// The translator fails for a tenant that was removed, and the loop keeps its last snapshot for the linger time.
 #[tokio::test(start_paused = true)]
 async fn the_problem_of_a_group_ends_when_it_has_had_no_nodes_for_the_linger_time() {
     watched!(watched);
@@ -306,6 +306,8 @@ async fn the_problem_of_a_group_ends_when_it_has_had_no_nodes_for_the_linger_tim
     pass(60).await;
     watched.expect_no_problem(&series).await;
     watched.plane.publisher().serve_group(&edge());
+    // The loop has forgotten the group, so the problem returns only after a new translation on a real thread.
+    watched.plane.publisher().flush().await.unwrap();
     watched.problem("translator_failed", "", &series).await;
 }
 
