@@ -13,13 +13,13 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     let roots: Vec<_> = roots.collect();
     let mut findings = Vec::new();
     for path in workspace.files()? {
-        let Some(root) = roots.iter().find(|root| is_module_of(root, &path)) else {
+        if !roots.iter().any(|root| is_module_of(root, &path)) {
             continue;
-        };
+        }
         let source = fs::read_to_string(workspace.path(&path)).with_context(|| path.clone())?;
         if has_tests(&source) {
             findings.push(format!(
-                "{path}: its tests never run, because the target of {root} has `test = false`"
+                "{path}: its tests never run; remove `test = false` from its target in Cargo.toml, or move them"
             ));
         }
     }
