@@ -377,6 +377,7 @@ fn commands_send_only_what_they_showed_and_statements_agree_with_the_nodes() {
         }
         world.with(|world| outcomes.append(&mut world.outcomes));
     }
+    // A single history need not have each outcome.
     if !portolan_cases::is_full_run() {
         return;
     }
