@@ -29,6 +29,26 @@ async fn a_nack_of_all_labelled_canaries_ends_the_step_without_a_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_step_fails_without_the_canaries_of_a_replica_that_gets_the_change_late() {
+    let store = MemoryStore::default();
+    let steering = || in_steps().with_decisions(store.clone());
+    let (early, mut envoys) = fleet(steering(), 1).await;
+    let (late, _) = fleet(steering(), 0).await;
+    envoys.extend(late.envoys(1..6));
+    run(&mut envoys, 1).await;
+
+    early.publish(&with_bad("b"));
+    run(&mut envoys, 3).await;
+    assert_failed(&early, "all labelled canaries NACKed");
+
+    late.publish(&with_bad("b"));
+    run(&mut envoys, 30).await;
+    assert_failed(&late, "all labelled canaries NACKed");
+    assert_eq!(routes(&envoys), "aaaaaa");
+    assert!(!have_nacked(&envoys[1..]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_other_group_gets_a_change_that_the_only_labelled_canary_nacks() {
     let mut mesh = Mesh::start(|it| mesh::in_steps(it).with_quarantine(), 12).await;
     mesh.nodes.drain(1..3);

@@ -111,6 +111,23 @@ impl Fleet {
             .await
     }
 
+    /// Publishes a release, and holds its routes back until both replicas wait for both canaries.
+    ///
+    /// A replica counts its canaries only when it has the release. If the second one were slow, the first one would otherwise
+    /// decide the step with one canary.
+    pub(super) async fn publish_to_both_canaries(
+        &mut self,
+        release: &str,
+    ) -> Result<(), TestError> {
+        for link in &self.links {
+            drop(link.hold(RELEASE));
+        }
+        self.publish(release).await?;
+        self.reports("/rollout/waiting", "2").await?;
+        self.links.iter().for_each(Forwarder::release);
+        Ok(())
+    }
+
     pub(super) async fn command(&mut self, line: &str) -> Result<(), TestError> {
         for replica in &mut self.replicas {
             replica.command(line).await?;

@@ -148,8 +148,10 @@ async fn restart_without_source(fleet: &mut Fleet) -> Result<(), TestError> {
 async fn canary_nacks(fleet: &mut Fleet) -> Result<(), TestError> {
     fleet.restart(["b", "a"], "steps").await?;
     fleet.publish("valid v7").await?;
+    // The first model of a slow replica would overtake the rollout of the next one.
+    fleet.reports("/restored", "false").await?;
     let nacks = fleet.counters("update_rejected").await?;
-    fleet.publish("invalid v8").await?;
+    fleet.publish_to_both_canaries("invalid v8").await?;
     fleet.reports("/events", "step 1: 2 nodes NACKed").await?;
     // The canary on an earlier release does not search after a rollback, so the quarantine has no quorum.
     if first_replica().is_none() {
