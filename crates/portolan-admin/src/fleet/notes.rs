@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use portolan_core::{LogLimit, ResourceTypes};
-use portolan_server::{NodeStatus, RemovalDelay};
+use portolan_server::{DelayedRemoval, NodeStatus, RemovalDelay};
 
 use crate::api::NoteJson;
 
@@ -22,11 +22,16 @@ pub(crate) struct Note {
 }
 
 impl Note {
-    /// The first delayed removal of a node. Clusters come first, because their endpoints and routes only follow them.
+    /// Names one delayed removal of a node. Clusters come first, because their endpoints and routes only follow them.
+    /// Among them, one that may get new requests comes first, so that the operator does not stop its backends.
     pub(crate) fn of_removal(node: &NodeStatus, types: &ResourceTypes) -> Option<Self> {
         let mut candidates = Vec::new();
         for (_, ty) in node.types() {
-            if let Some(removal) = ty.transition().delayed_removals().first() {
+            let removals = ty.transition().delayed_removals();
+            let in_use = removals
+                .iter()
+                .find(|removal| may_get_new_requests(removal));
+            if let Some(removal) = in_use.or(removals.first()) {
                 candidates.push((types.get(ty.type_url().as_str()), ty, removal));
             }
         }
@@ -40,6 +45,7 @@ impl Note {
         }
         let reason = match removal.reason() {
             RemovalDelay::ReferencesNacked => "a NACKed resource keeps its earlier version",
+            _ if may_get_new_requests(removal) => "nodes may still send new requests there",
             _ => "earlier requests and connections finish",
         };
         Some(Self {
@@ -66,6 +72,16 @@ impl Note {
             text: "nodes NACK a secret that only a draining listener uses".to_owned(),
             until: None,
         }
+    }
+}
+
+/// Whether the node may still have an active route or listener that refers to the removed resource.
+fn may_get_new_requests(removal: &DelayedRemoval) -> bool {
+    match removal.reason() {
+        RemovalDelay::ReferencesNacked => true,
+        // The time of the removal is known once the node has ACKed the change of each referrer.
+        RemovalDelay::ReferencesChanging => removal.until().is_none(),
+        _ => false,
     }
 }
 

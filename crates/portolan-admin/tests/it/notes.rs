@@ -59,6 +59,8 @@ async fn a_node_that_only_awaits_a_removal_has_acked_and_the_notes_name_the_rest
     let listeners = client.next().await.unwrap();
     let progress = bed.json("/api/v1/progress").await;
     assert_eq!(progress["acked"], 0, "{progress}");
+    let in_use = "the removal of CDS blue is delayed while nodes may still send new requests there";
+    assert_eq!(notes(&progress), [DRAIN, in_use]);
 
     client.ack(&listeners);
     ack_all(&mut client).await;
@@ -72,6 +74,23 @@ async fn a_node_that_only_awaits_a_removal_has_acked_and_the_notes_name_the_rest
     assert_eq!(fleet["problems"], json!([]));
     let group = bed.json("/api/v1/groups/edge").await;
     assert_eq!(group["publications"][0]["acked_by"], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_note_names_the_cluster_that_still_serves_because_its_successor_is_nacked() {
+    let bed = Bed::new();
+    bed.publish("edge", proxy_to("blue"));
+    let mut client = proxy(&bed, "n").await;
+    bed.publish("edge", proxy_to("green"));
+    ack_all(&mut client).await;
+
+    bed.publish("edge", proxy_to("red"));
+    let clusters = client.next().await.unwrap();
+    client.nack(&clusters, "Error adding/updating cluster(s) red: invalid");
+    sleep(Duration::from_secs(2)).await;
+
+    let in_use = "the removal of CDS green and 1 more is delayed while nodes may still send new requests there";
+    assert_eq!(notes(&bed.json("/api/v1/fleet").await), [DRAIN, in_use]);
 }
 
 #[tokio::test(start_paused = true)]
