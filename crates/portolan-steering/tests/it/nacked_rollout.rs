@@ -49,6 +49,24 @@ async fn a_step_fails_without_the_canaries_of_a_replica_that_gets_the_change_lat
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rollout_passes_without_the_canaries_of_a_replica_that_lacks_the_change() {
+    let store = MemoryStore::default();
+    let steering = || in_steps().with_decisions(store.clone());
+    let (early, mut envoys) = fleet(steering(), 1).await;
+    let (late, _) = fleet(steering(), 0).await;
+    envoys.extend(late.envoys(1..3));
+    envoys.extend(early.envoys(3..6));
+    run(&mut envoys, 1).await;
+
+    early.publish(&model("b"));
+    run(&mut envoys, 3).await;
+    assert_eq!(routes(&envoys), "baaaaa");
+    run(&mut envoys, 120).await;
+    assert_eq!(routes(&envoys), "bbbbbb");
+    assert_eq!(late.status().holds[0].cause, HoldCause::ReplicasDiffer);
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_other_group_gets_a_change_that_the_only_labelled_canary_nacks() {
     let mut mesh = Mesh::start(|it| mesh::in_steps(it).with_quarantine(), 12).await;
     mesh.nodes.drain(1..3);
