@@ -19,7 +19,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
         let source = fs::read_to_string(workspace.path(&path)).with_context(|| path.clone())?;
         if has_tests(&source) {
             findings.push(format!(
-                "{path}: its tests never run; remove `test = false` from its target in Cargo.toml, or move them"
+                "{path}: its tests never run; remove `test = false` from its target in Cargo.toml, or move them to the integration tests"
             ));
         }
     }
