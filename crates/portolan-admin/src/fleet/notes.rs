@@ -31,7 +31,7 @@ impl Note {
             let in_use = removals
                 .iter()
                 .find(|removal| may_get_new_requests(removal));
-            if let Some(removal) = in_use.or(removals.first()) {
+            if let Some(removal) = in_use.or_else(|| removals.first()) {
                 candidates.push((types.get(ty.type_url().as_str()), ty, removal));
             }
         }
