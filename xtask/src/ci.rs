@@ -8,7 +8,7 @@ use crate::workspace::Workspace;
 use crate::{
     adapters, alerts, api, attack, book, codegen, conformance, day, dependencies, docs, features,
     first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, mistakes, msrv,
-    package, page, prose, quick, scripts, settings, sizes, status, test, traffic, validate_diff,
+    package, page, quick, scripts, settings, sizes, spelling, status, test, traffic, validate_diff,
     words, workflows,
 };
 
@@ -29,7 +29,7 @@ pub(crate) const CI: &[Gate] = &[
     gate("layers", "crates depend on each other as designed", layers::run),
     gate("sizes", "files stay small", sizes::run),
     gate("words", "no machine paths, no registry hosts", words::run),
-    gate("prose", "texts use the terms of the protocol", prose::run),
+    gate("spelling", "typos finds no misspelled word", spelling::run),
     gate("links", "relative links in Markdown lead to a file and a heading", links::run),
     gate("book", "mdBook builds the manual, and its links work", book::run),
     gate("settings", "the reference of the settings follows the rustdoc", settings::check),
@@ -83,7 +83,6 @@ pub(crate) const QUICK: &[Gate] = &[
     gate("layers", "", layers::run),
     gate("sizes", "", sizes::run),
     gate("words", "", words::run),
-    gate("prose", "", prose::run),
     gate("lint", "", lint::main_workspace),
     gate("quick", "", quick::run),
 ];

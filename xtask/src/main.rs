@@ -32,13 +32,13 @@ mod other_dependencies;
 mod package;
 mod page;
 mod program;
-mod prose;
 mod publish;
 mod python;
 mod quick;
 mod scripts;
 mod settings;
 mod sizes;
+mod spelling;
 mod status;
 mod test;
 mod tools;
@@ -87,8 +87,6 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["settings", "--bless"] => settings::bless(&workspace),
         ["api", "--release"] => api::release(&workspace),
         ["page", "--measure"] => page::measure(&workspace),
-        ["prose", "--list", area] => prose::list(&workspace, area),
-        ["prose", "--lower"] => prose::lower(&workspace),
         ["codegen", "--check"] => codegen::check(&workspace).map(drop),
         ["attack", rest @ ..] if !rest.is_empty() => attack::run_with(&workspace, rest),
         ["clients", rest @ ..] => clients::run(&workspace, rest),
@@ -139,14 +137,6 @@ const CHORES: &[(&str, &str)] = &[
     (
         "publish",
         "publish the crates that the registry lacks, with the options of `cargo publish`",
-    ),
-    (
-        "prose --list <area>",
-        "list the phrases that the gate counts in a crate, or in `docs`",
-    ),
-    (
-        "prose --lower",
-        "lower the ceilings of the gate to the present counts",
     ),
     (
         "attack --full",
