@@ -9,7 +9,7 @@ use crate::import_cycles;
 use crate::metadata::{Metadata, Package};
 use crate::workspace::Workspace;
 
-/// The allowed dependencies of each library. A new dependency changes the architecture and needs a decision record.
+/// The allowed dependencies of each library. A new dependency changes the architecture and needs a paragraph in a design page.
 const LAYERS: &[(&str, &[&str])] = &[
     ("portolan-core", &[]),
     ("portolan-types", &[]),

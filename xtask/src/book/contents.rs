@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use super::page::path_in_book;
 use super::{SETTINGS, resolve};
 
-const INDEX: &str = "docs/README.md";
+pub(super) const INDEX: &str = "docs/README.md";
 
 pub(super) struct Contents {
     summary: String,
@@ -16,18 +16,17 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Each section of the index is a part, and each page in a first column a chapter. A listed `README.md` has the other
-    /// pages of its directory below it.
+    /// Each section of the index is a part, and each page in a first column a chapter.
     ///
     /// Returns an error if a page of `docs/` is not in the book.
-    pub(super) fn new(files: &[String], read: impl Fn(&str) -> Result<String>) -> Result<Self> {
+    pub(super) fn new(files: &[String], index: &str) -> Result<Self> {
         let mut contents = Self {
             summary: "# Summary\n\n".to_owned(),
             files: BTreeSet::new(),
         };
         contents.add("", "Portolan", "README.md");
         contents.add("", "Contents", INDEX);
-        for line in read(INDEX)?.lines() {
+        for line in index.lines() {
             if let Some(part) = line.strip_prefix("## ") {
                 contents.summary += &format!("\n# {part}\n\n");
             }
@@ -38,19 +37,6 @@ impl Contents {
                 }
                 ensure!(files.contains(&path), "{INDEX} lists {link}: no such page");
                 contents.add("- ", title, &path);
-                let Some(directory) = path.strip_suffix("README.md") else {
-                    continue;
-                };
-                let is_below = |file: &&String| {
-                    let name = file.strip_prefix(directory);
-                    name.is_some_and(|name| name.ends_with(".md") && !name.contains('/'))
-                };
-                for page in files.iter().filter(is_below) {
-                    let text = read(page)?;
-                    let title = text.lines().find_map(|line| line.strip_prefix("# "));
-                    let title = title.with_context(|| format!("{page} has no title"))?;
-                    contents.add("  - ", title, page);
-                }
             }
         }
         let in_docs = |file: &&String| file.starts_with("docs/") && *file != SETTINGS;
@@ -93,21 +79,18 @@ pub(super) mod tests {
     use super::*;
 
     const TEXT: &str = "# Manual\n## Guide\n| page | subject |\n|---|---|\n| [A](a.md), [Safety](../SECURITY.md) | see [B](b.md) |\n\
-                        | [Section](a.md#x), [Files](api) | |\n## Internals\n| [Decisions](adr/README.md) | |\n";
+                        | [Section](a.md#x), [Files](api) | |\n## Internals\n| [Notes](notes/README.md) | |\n";
 
     pub(in crate::book) fn contents(further: &[&str]) -> Result<Contents> {
-        let files = ["SECURITY.md", "docs/a.md", "docs/a.svg", "docs/adr/1.md"];
+        let files = ["SECURITY.md", "docs/a.md", "docs/a.svg"];
         let files = [
             &files,
-            &["docs/adr/README.md", INDEX, SETTINGS][..],
+            &["docs/notes/README.md", INDEX, SETTINGS][..],
             further,
         ]
         .concat();
         let files: Vec<String> = files.into_iter().map(str::to_owned).collect();
-        Contents::new(&files, |path| match path {
-            INDEX => Ok(TEXT.to_owned()),
-            _ => Ok("# One\n".to_owned()),
-        })
+        Contents::new(&files, TEXT)
     }
 
     #[test]
@@ -116,7 +99,7 @@ pub(super) mod tests {
         assert_eq!(
             contents.summary(),
             "# Summary\n\n[Portolan](index.md)\n[Contents](docs/index.md)\n\n# Guide\n\n- [A](docs/a.md)\n- [Safety](SECURITY.md)\n\n\
-             # Internals\n\n- [Decisions](docs/adr/index.md)\n  - [One](docs/adr/1.md)\n"
+             # Internals\n\n- [Notes](docs/notes/index.md)\n"
         );
         assert!(contents.contains("docs/a.svg") && !contents.contains(SETTINGS));
     }

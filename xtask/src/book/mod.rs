@@ -29,7 +29,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     }
     let files = workspace.files()?;
     let read = |path: &str| fs::read_to_string(workspace.path(path)).context(path.to_owned());
-    let contents = Contents::new(&files, read)?;
+    let contents = Contents::new(&files, &read(contents::INDEX)?)?;
     let repository = repository(workspace)?;
     for path in contents.files() {
         let copy = book.join("src").join(page::path_in_book(path));

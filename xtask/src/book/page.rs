@@ -105,8 +105,8 @@ mod tests {
             "[a](#x) [b](../SECURITY.md#y) ![c](a.svg) [d](https://example.org/README.md)\n";
         assert_eq!(on_the_web(unchanged), unchanged);
         assert_eq!(
-            on_the_web("[a](adr/README.md#x), [b](../examples/README.md#y) and [c](api)."),
-            "[a](adr/index.md#x), [b](https://git.example/p/blob/c0/examples/README.md#y) and \
+            on_the_web("[a](notes/README.md#x), [b](../examples/README.md#y) and [c](api)."),
+            "[a](notes/index.md#x), [b](https://git.example/p/blob/c0/examples/README.md#y) and \
              [c](https://git.example/p/blob/c0/docs/api).\n"
         );
         let checkout = Repository::Checkout("/a b/".to_owned());

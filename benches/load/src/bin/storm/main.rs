@@ -1,4 +1,4 @@
-//! Measures a control plane while all of its clients connect at once. `docs/operate/storms.md` explains the table.
+//! Measures a control plane while all of its clients connect at once. `docs/benchmarks.md` has its results.
 
 mod bystander;
 mod row;

@@ -2,7 +2,8 @@
 //!
 //! Envoy rejects an expression whose program is larger than a limit. The size is no simple function of the text, so this
 //! module follows RE2's stages: [`parse`], the rewrites of the [`tree`], and the [`program`]. The crate `regex-syntax` provides
-//! the Unicode tables, but its parser accepts other expressions than RE2's. ADR 0084 has the reasons and the accuracy.
+//! the Unicode tables, but its parser accepts other expressions than RE2's.
+//! `docs/internals/design/checks.md` has the reasons and the accuracy.
 
 mod charset;
 mod class;

@@ -10,7 +10,7 @@ use crate::faults::bed::{Bed, both};
 
 /// Fault: every change was queued for a proxy that had not ACKed the previous one.
 ///
-/// The server waits five seconds for an ACK (ADR 0004); this client answers earlier.
+/// The server waits five seconds for an ACK; this client answers earlier.
 #[test]
 fn b87_a_client_that_does_not_ack_has_one_response_in_flight() {
     const HALF: u32 = 500;

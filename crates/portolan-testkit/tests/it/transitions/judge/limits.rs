@@ -1,7 +1,8 @@
 //! The smallest histories in which a delay does worse than ordered transitions, and no later decision can mend it.
 //!
 //! Each begins with the move of a route to a new cluster, which has to be delayed. The harm comes from an event that the server
-//! cannot foresee then. `docs/internals/transitions.md` lists them as limitations, and these tests keep that list true.
+//! cannot foresee then. `transitions.md` and `reconnects.md` in `docs/internals/design` list them as limitations,
+//! and these tests keep those lists true.
 
 use std::time::Duration;
 
