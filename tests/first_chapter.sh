@@ -27,7 +27,7 @@ built)
     printf '%s\n' '#!/bin/sh' 'case $1 in new) mkdir -p "$2/src" ;; run) exec "$PORTOLAN" ;; esac' >bin/cargo
     chmod +x bin/cargo
     ;;
-git) install=(--git "$PORTOLAN" portolan-cli) ;;
+git) install=(--locked --git "$PORTOLAN" portolan-cli) ;;
 packages)
     mkdir .cargo
     echo '[patch.crates-io]' >.cargo/config.toml

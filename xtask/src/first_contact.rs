@@ -26,7 +26,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     Ok(String::new())
 }
 
-/// Builds the chapter's program and the command as a user does, with the newest dependencies.
+/// Builds the chapter's program and the command as a user does. The program gets the newest dependencies.
 pub(crate) fn install(workspace: &Workspace) -> Result<String> {
     let url = format!("file://{}", workspace.path("").display());
     first_chapter(workspace, "git", url.as_ref())?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::adapters;
 use crate::layers::HARNESS;
@@ -12,6 +12,9 @@ use crate::workspace::{Workspace, succeed};
 /// A workspace with only the libraries, because the tools in this repository need newer dependencies.
 const DIRECTORY: &str = "target/minimal-versions";
 
+/// Older versions have faults, which `Cargo.toml` names.
+const FIRST_WITHOUT_FAULT: [(&str, &str); 2] = [("h2", "0.4.19"), ("tonic", "0.14.9")];
+
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let directory = workspace.path(DIRECTORY);
     copy_manifest(&workspace.path("."), &directory, "crates/*")?;
@@ -19,8 +22,23 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     // Cargo reads the manifests of dev-dependencies too. Their features must not hide one that a library lacks.
     link(&workspace.path("tests"), &directory.join("tests"))?;
     check(workspace, &directory, &["--exclude", HARNESS])?;
+    let versions = checked_versions(&fs::read_to_string(directory.join("Cargo.lock"))?)?;
     check_adapters(workspace, &directory.join(adapters::DIRECTORY))?;
-    Ok(String::new())
+    Ok(versions)
+}
+
+/// Lists the versions of [`FIRST_WITHOUT_FAULT`] in a lock file. Fails unless each is exactly that version: a newer one shows that no
+/// library depends on the crate directly, so that a program can have an older one.
+fn checked_versions(lock_file: &str) -> Result<String> {
+    let mut versions = Vec::new();
+    for (name, version) in FIRST_WITHOUT_FAULT {
+        ensure!(
+            lock_file.contains(&format!("name = \"{name}\"\nversion = \"{version}\"")),
+            "a library must require at least {name} {version}, and no newer one"
+        );
+        versions.push(format!("{name} {version}"));
+    }
+    Ok(versions.join(", "))
 }
 
 /// The adapters find the other libraries beside `directory`.
@@ -90,6 +108,16 @@ fn link(_: &Path, to: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_version_with_a_known_fault_fails() {
+        let lock_file = |h2| {
+            format!("name = \"h2\"\nversion = \"{h2}\"\n\nname = \"tonic\"\nversion = \"0.14.9\"\n")
+        };
+        let versions = checked_versions(&lock_file("0.4.19")).unwrap();
+        assert_eq!(versions, "h2 0.4.19, tonic 0.14.9");
+        assert!(checked_versions(&lock_file("0.4.10")).is_err());
+    }
 
     #[test]
     fn the_workspace_contains_no_tools() {

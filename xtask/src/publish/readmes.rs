@@ -169,8 +169,8 @@ mod tests {
 
     #[test]
     fn the_commands_install_from_the_registry() {
-        let text = "You need Rust. Portolan is not in the registry yet, so\nuse `URL`:\n\ncargo install --git URL portolan-cli\n";
-        let expected = "You need Rust.\n\ncargo install portolan-cli\n";
+        let text = "You need Rust. Portolan is not in the registry yet, so\nuse `URL`:\n\ncargo install --locked --git URL portolan-cli\n";
+        let expected = "You need Rust.\n\ncargo install --locked portolan-cli\n";
         assert_eq!(published("README.md", text), expected);
     }
 
