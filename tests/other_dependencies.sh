@@ -35,25 +35,35 @@ exporter_for() {
     grep -F "| \`$1\` |" "$page" | grep -oE 'metrics-exporter-prometheus. [0-9.]+' | grep -oE '[0-9.]+$'
 }
 
-# Runs the program of the page, and one that uses the store beside its own SQLite. Usage: run NAME FEATURE RUSQLITE
+# Runs the program of the page, and one that uses the store beside its own SQLite. `extra_check` is the part of `bundled-full` that
+# makes rusqlite stricter. Usage: run NAME FEATURE RUSQLITE
 run() {
     new_package "$1" "admin,store,$2"
     cargo add --quiet "metrics-exporter-prometheus@$(exporter_for "$2")" --no-default-features
     cargo add --quiet tokio --features macros,rt-multi-thread
-    cargo add --quiet "$3"
+    cargo add --quiet "$3" --features extra_check
+    cargo add --quiet tracing-subscriber --no-default-features --features fmt
     # shellcheck disable=SC2016
     sed -n '/^```rust/,/^```$/p' "$page" | grep -v '^```' >src/main.rs
     mkdir src/bin
     cat >src/bin/store.rs <<'END'
 fn main() -> Result<(), portolan::prelude::BoxError> {
-    drop(portolan::steering::DiskStore::open("state.db")?);
+    use portolan::steering::DiskStore;
+
+    tracing_subscriber::fmt::init();
+    drop(DiskStore::open("state.db")?);
+    let name_is_no_utf8 = "INSERT INTO archives VALUES (CAST(x'ff' AS TEXT), 0, x'')";
+    rusqlite::Connection::open("state.db")?.execute(name_is_no_utf8, [])?;
+    drop(DiskStore::open("state.db")?);
+    DiskStore::downgrade("state.db")?;
     let query = "SELECT count(*) FROM archives";
     let groups: i64 = rusqlite::Connection::open("state.db")?.query_row(query, [], |row| row.get(0))?;
     assert_eq!(groups, 0);
     Ok(())
 }
 END
-    cargo run --quiet --bin store
+    cargo run --quiet --bin store >"$work/$1.log"
+    grep -q 'the store is damaged' "$work/$1.log"
     cargo run --quiet --bin "$1" >metrics.txt
     grep -x 'portolan_translations_total{outcome="published"} 1' metrics.txt
     grep -x 'portolan_stuck_groups{cause="panicked"} 0' metrics.txt
@@ -79,4 +89,6 @@ if [[ $mode == build ]]; then
     run newest metrics-0-25 rusqlite
     run oldest metrics rusqlite@0.32
     diff "$work/newest.series" "$work/oldest.series"
+    # Only the SQLite of the oldest one has the WAL fault.
+    [[ $(cd "$work" && grep -l 'can corrupt a store' newest.log oldest.log) == oldest.log ]]
 fi

@@ -167,6 +167,18 @@ async fn damaged_snapshots_and_unknown_files_are_not_used() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_name_that_is_no_utf8_costs_only_its_own_row() {
+    let directory = tempdir().unwrap();
+    drop(fleet(on_disk(&directory), 0).await);
+    let insert = "INSERT INTO archives VALUES (CAST(x'ff' AS TEXT), 0, x'')";
+    let connection = Connection::open(directory.path().join("db")).unwrap();
+    connection.execute(insert, []).unwrap();
+    drop(connection);
+    assert!(restored(&directory).is_some());
+    assert!(directory.path().join("db.damaged").exists());
+}
+
+#[tokio::test(start_paused = true)]
 async fn secrets_and_inline_keys_reach_the_disk_only_on_request() {
     let cluster = |name, secret: Secret| {
         let Some(secret::Type::TlsCertificate(certificate)) = secret.r#type else {

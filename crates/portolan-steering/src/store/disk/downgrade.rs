@@ -17,7 +17,7 @@ pub(super) fn to_format_1(path: &Path) -> Result<(), Box<dyn Error + Send + Sync
     std::fs::metadata(path)?;
     let mut connection = schema::connect(path)?;
     // A running process would convert the file back with its next write. In this mode, each other connection makes the file busy.
-    connection.execute_batch("PRAGMA locking_mode = EXCLUSIVE")?;
+    schema::set(&connection, "PRAGMA locking_mode = EXCLUSIVE")?;
     let transaction = match connection.transaction_with_behavior(TransactionBehavior::Exclusive) {
         Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) => {
             return Err("a process has the file open; stop it first".into());

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
 use rusqlite::config::DbConfig::{SQLITE_DBCONFIG_RESET_DATABASE, SQLITE_DBCONFIG_WRITABLE_SCHEMA};
-use rusqlite::types::Value;
+use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, ErrorCode, params_from_iter};
 
 use super::contents;
@@ -175,7 +175,7 @@ fn salvage(connection: &Connection, table: &str) -> Vec<Vec<Value>> {
             ))?;
             let mut rows = query.query([])?;
             while let Some(row) = rows.next()? {
-                let value = |at| Value::try_from(row.get_ref(at).ok()?).ok();
+                let value = |at| owned(row.get_ref(at).ok()?);
                 found.extend((0..3).map(value).collect::<Option<Vec<_>>>());
             }
             Ok(())
@@ -185,6 +185,17 @@ fn salvage(connection: &Connection, table: &str) -> Vec<Vec<Value>> {
         }
     }
     found
+}
+
+/// Returns `None` for a text that is no UTF-8. Before 0.39, the conversion of rusqlite panics for it.
+fn owned(value: ValueRef<'_>) -> Option<Value> {
+    Some(match value {
+        ValueRef::Null => Value::Null,
+        ValueRef::Integer(number) => Value::Integer(number),
+        ValueRef::Real(number) => Value::Real(number),
+        ValueRef::Text(text) => Value::Text(str::from_utf8(text).ok()?.to_owned()),
+        ValueRef::Blob(bytes) => Value::Blob(bytes.to_vec()),
+    })
 }
 
 /// The groups with a wrong checksum, or with a resource that is missing or damaged.

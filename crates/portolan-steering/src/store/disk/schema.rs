@@ -64,8 +64,7 @@ pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
 pub(super) fn format(connection: &Connection) -> rusqlite::Result<i64> {
     patiently(connection, || {
         match number(connection, "PRAGMA user_version")? {
-            0 => connection
-                .execute_batch("PRAGMA journal_mode = WAL")
+            0 => set(connection, "PRAGMA journal_mode = WAL")
                 .and_then(|()| connection.execute_batch(TABLES))
                 .and_then(|()| connection.execute_batch(CONTENTS))
                 .and_then(|()| connection.execute_batch("COMMIT"))
@@ -95,8 +94,23 @@ pub(super) fn unsupported(format: i64) -> String {
 /// Sets the options that a backup or an earlier release lacks.
 pub(super) fn complete(connection: &Connection) -> rusqlite::Result<()> {
     patiently(connection, || {
-        connection.execute_batch("PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = 8388608")
+        set(connection, "PRAGMA journal_mode = WAL")?;
+        set(connection, "PRAGMA journal_size_limit = 8388608")
     })
+}
+
+/// Runs a `PRAGMA` that returns its new value. In `execute_batch`, that row is an error with rusqlite 0.32 to 0.34 and `bundled-full`.
+pub(super) fn set(connection: &Connection, pragma: &str) -> rusqlite::Result<()> {
+    let mut statement = connection.prepare(pragma)?;
+    let mut rows = statement.query([])?;
+    while rows.next()?.is_some() {}
+    Ok(())
+}
+
+/// Whether a version of SQLite, such as 3,051,002 for 3.51.2, can corrupt a file that two connections write. SQLite calls this the
+/// WAL-reset bug, and has corrected it in three branches.
+pub(super) fn has_wal_fault(version: i32) -> bool {
+    !matches!(version, 3_044_006..3_045_000 | 3_050_007..3_051_000 | 3_051_003..)
 }
 
 /// Returns whether the file has the table of users. A full or locked file works without it.
@@ -138,6 +152,21 @@ fn patiently<T>(
                 std::thread::sleep(Duration::from_millis(10));
             }
             result => return result,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sqlite_of_rusqlite_before_0_39_has_the_wal_fault() {
+        for faulty in [3_044_005, 3_046_000, 3_050_006, 3_051_001, 3_051_002] {
+            assert!(has_wal_fault(faulty), "{faulty}");
+        }
+        for corrected in [3_044_006, 3_050_007, 3_051_003, 3_053_000] {
+            assert!(!has_wal_fault(corrected), "{corrected}");
         }
     }
 }

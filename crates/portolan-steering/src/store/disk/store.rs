@@ -68,6 +68,12 @@ impl DiskStore {
     pub fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
         let path = path.as_ref();
         let failed = |error: rusqlite::Error| error_at(path, error);
+        if schema::has_wal_fault(rusqlite::version_number()) {
+            tracing::warn!(
+                version = rusqlite::version(),
+                "this SQLite can corrupt a store that two processes use; update to rusqlite 0.39 or SQLite 3.51.3"
+            );
+        }
         // Closing an existing file would release the locks that SQLite holds on it.
         let was_empty = match schema::create_private(path).map(drop) {
             Ok(()) => false,
@@ -108,7 +114,7 @@ impl DiskStore {
     }
 
     /// Converts a store to format 1, so that the releases which refuse format 2 can open it. Nothing is lost. The next
-    /// write of this release converts the file back.
+    /// write of 0.1.3 or later converts the file back.
     ///
     /// In format 1, each group has a copy of its resources, so the file grows if groups share them.
     ///
