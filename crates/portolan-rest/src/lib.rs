@@ -2,7 +2,8 @@
 //!
 //! Envoy uses it if the `api_type` of a `ConfigSource` is `REST`, for example behind a network that passes only plain HTTP. It
 //! then requests each type again and again: every `refresh_delay`, it sends a discovery request as JSON, and receives a
-//! discovery response, or the status 304 if nothing has changed.
+//! discovery response, or the status 304 if nothing has changed. An assignment with `endpoint_stale_after` is sent in each
+//! response, which renews it. So keep `refresh_delay` below half of that time.
 //!
 //! Use gRPC where you can. With REST, updates arrive late, the server cannot order them, and Envoy sends no NACKs. If an
 //! Envoy still has its old version after three equal responses, the server reports a NACK to its log, metrics and
@@ -42,6 +43,7 @@
 //! A request can have 4 MiB and 100,000 values, and must arrive within 10 s. A node without a snapshot gets the status 503.
 
 mod call;
+mod leases;
 mod problem;
 mod request;
 
@@ -81,7 +83,8 @@ async fn discover<K: ServiceKind>(
     let request = reader.read(body).await?;
     let version = request.version_info.clone();
     let response = call::fetch::<K>(&xds, head, request).await?;
-    if response.version_info == version && !version.is_empty() {
+    let is_unchanged = response.version_info == version && !version.is_empty();
+    if is_unchanged && !response.resources.iter().any(leases::has_lease) {
         return Ok(StatusCode::NOT_MODIFIED.into_response());
     }
     let json = portolan_files::to_json(&response).map_err(|error| call::failed(&error))?;

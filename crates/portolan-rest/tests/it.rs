@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use http::{Request, StatusCode};
@@ -53,6 +54,30 @@ async fn b88_a_response_has_the_field_names_of_the_schema_and_an_unchanged_versi
     let version = response["version_info"].as_str().unwrap();
     let (status, _) = post(&xds, "/v3/discovery:clusters", request(version)).await;
     assert_eq!(status, StatusCode::NOT_MODIFIED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_assignment_with_a_lease_is_sent_again_unchanged() {
+    let (writer, reader) = SnapshotCache::new(NodeId::default()).split();
+    let mut leased = build::assignment("leased", []);
+    let lease = Duration::from_secs(6).try_into().unwrap();
+    leased.policy.get_or_insert_default().endpoint_stale_after = Some(lease);
+    let mut snapshot = Snapshot::builder();
+    snapshot.add(&leased).unwrap();
+    snapshot.add(&build::assignment("plain", [])).unwrap();
+    let _ = writer.set(&"edge-1".to_owned(), snapshot.build());
+    let xds = XdsServer::builder(Arc::new(reader)).build();
+
+    for (name, expected) in [
+        ("leased", StatusCode::OK),
+        ("plain", StatusCode::NOT_MODIFIED),
+    ] {
+        let mut request = json!({ "node": { "id": "edge-1" }, "resource_names": [name] });
+        let (_, first) = post(&xds, "/v3/discovery:endpoints", request.to_string()).await;
+        request["version_info"] = first["version_info"].clone();
+        let (status, _) = post(&xds, "/v3/discovery:endpoints", request.to_string()).await;
+        assert_eq!(status, expected, "{name}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
