@@ -1,11 +1,13 @@
 """A gRPC client that calls without a pause until its standard input ends. See ../README.md."""
 
+import os
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
+import grpc.experimental
 
 THREADS = 4
 PAUSE = 0.004
@@ -32,10 +34,18 @@ def call(method, ended: threading.Event, calls: list[int]) -> None:
         time.sleep(PAUSE)
 
 
+def connect(target: str) -> grpc.Channel:
+    """With XDS_CREDENTIALS, the cluster decides about TLS."""
+    if "XDS_CREDENTIALS" not in os.environ:
+        return grpc.insecure_channel(target)
+    fallback = grpc.experimental.insecure_channel_credentials()
+    return grpc.secure_channel(target, grpc.xds_channel_credentials(fallback))
+
+
 def main() -> None:
     ended = threading.Event()
     calls: list[int] = []
-    channel = grpc.insecure_channel(sys.argv[1])
+    channel = connect(sys.argv[1])
     # Old versions read from the control plane only while a thread waits for the channel, which failing calls do not.
     channel.subscribe(lambda state: None)
     method = channel.unary_unary("/portolan.test.Backend/Name")

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::StreamExt as _;
 
-use crate::{Identity, TestError};
+use crate::{Authority, Identity, TestError};
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
@@ -55,7 +55,17 @@ impl Backend {
 
     /// Like [`start`](Self::start), for clients that use TLS.
     pub async fn start_tls(name: &str, identity: &Identity) -> Result<Self, TestError> {
-        Self::listen(LOOPBACK, Some(identity.acceptor()?), named(name)).await
+        Self::listen(LOOPBACK, Some(identity.acceptor(None)?), named(name)).await
+    }
+
+    /// Like [`start_tls`](Self::start_tls), for clients with a certificate of this authority.
+    pub async fn start_mutual_tls(
+        name: &str,
+        identity: &Identity,
+        clients: &Authority,
+    ) -> Result<Self, TestError> {
+        let tls = identity.acceptor(Some(clients))?;
+        Self::listen(LOOPBACK, Some(tls), named(name)).await
     }
 
     /// Like [`start`](Self::start), with other responses than a name.

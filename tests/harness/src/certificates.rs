@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, ServerTlsConfig};
@@ -90,12 +91,21 @@ impl Identity {
         timeout(TIMEOUT, handshake).await?
     }
 
-    /// Accepts TLS connections with this certificate, for HTTP/1.1 and HTTP/2.
-    pub(crate) fn acceptor(&self) -> Result<TlsAcceptor, TestError> {
+    /// Accepts TLS connections with this certificate, for HTTP/1.1 and HTTP/2. With an authority, clients need its certificate.
+    pub(crate) fn acceptor(&self, clients: Option<&Authority>) -> Result<TlsAcceptor, TestError> {
         let (certificate, key) = self.der();
-        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let provider = Arc::new(ring::default_provider());
+        let mut verifier = WebPkiClientVerifier::no_client_auth();
+        if let Some(authority) = clients {
+            let mut roots = RootCertStore::empty();
+            roots.add(authority.der())?;
+            let provider = Arc::clone(&provider);
+            verifier =
+                WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build()?;
+        }
+        let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
+            .with_client_cert_verifier(verifier)
             .with_single_cert(vec![certificate], key)?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(TlsAcceptor::from(Arc::new(config)))

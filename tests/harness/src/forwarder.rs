@@ -50,7 +50,7 @@ impl Forwarder {
 
     /// Accepts TLS in front of a server without TLS.
     pub async fn with_tls(server: SocketAddr, identity: &Identity) -> Result<Self, TestError> {
-        Self::start([server], Some(identity.acceptor()?)).await
+        Self::start([server], Some(identity.acceptor(None)?)).await
     }
 
     async fn start(

@@ -7,6 +7,10 @@ use super::{network_filter, rbac};
 /// A network filter that closes the connections that no policy allows. Put it before a [`tcp_proxy`](super::tcp_proxy). `name` is the
 /// prefix of its statistics, and each policy has a name.
 ///
+/// **Envoy applies the rules only when the client sends its first byte.** Until then, a denied client receives all that the server sends, such
+/// as a greeting or a feed of events. So use this filter only if the server is silent until the client has sent something. With mutual TLS,
+/// list the permitted names in `match_typed_subject_alt_names` of the listener instead, which ends the handshake of each other client.
+///
 /// The rules are part of the listener. After a change, open connections keep the old rules until Envoy's drain time has passed. For
 /// HTTP, use [`rbac_per_route`](super::rbac_per_route) instead.
 #[must_use]

@@ -25,8 +25,8 @@ use rcgen::SanType;
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use crate::translate::{
-    CERTIFICATES, Certificate, Inbound, PERMISSIONS, ROOTS, SERVICE, SERVICES, Service, Transport,
-    WORKLOADS, Workload, guard, identity, sidecar,
+    CERTIFICATES, Certificate, Inbound, PERMISSIONS, Protocol, ROOTS, SERVICE, SERVICES, Service,
+    Transport, WORKLOADS, Workload, guard, identity, sidecar,
 };
 
 /// The prefix of the identities with which sidecars connect to the control plane.
@@ -124,6 +124,8 @@ fn service(port: u16) -> Service {
 
 fn mesh(authority: &Authority) -> Result<Tables, BoxError> {
     let name = |number: u16| format!("service-{}", number % 100);
+    // The last ten services are databases.
+    let is_http = |number: &u16| number % 100 < 90;
     let mut model = Tables::new();
     model.insert(
         ROOTS,
@@ -141,19 +143,25 @@ fn mesh(authority: &Authority) -> Result<Tables, BoxError> {
         model.insert(CERTIFICATES, name(number), certificate);
     }
     for number in 0..200 {
-        let calls = Vec::from_iter((number..number + 5).map(name));
-        for destination in &calls {
+        for destination in (number..number + 5).map(name) {
             model.insert(PERMISSIONS, format!("{destination}/{}", name(number)), ());
         }
         let inbound = Inbound {
             address: local(9000 + number % 100),
             application: local(8000),
+            protocol: if is_http(&number) {
+                Protocol::Http
+            } else {
+                Protocol::Tcp
+            },
         };
+        let databases = (number..number + 5).filter(|called| !is_http(called));
         let workload = Workload {
             service: name(number),
             inbound: Some(inbound),
             outbound_port: 15001,
-            calls,
+            calls: Vec::from_iter((number..number + 5).filter(is_http).map(name)),
+            tcp_calls: Vec::from_iter(databases.map(|called| (name(called), 16000 + called % 100))),
         };
         model.insert(WORKLOADS, format!("pod-{number}"), workload);
     }

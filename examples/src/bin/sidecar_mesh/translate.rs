@@ -5,6 +5,15 @@ use std::net::{Ipv4Addr, SocketAddr};
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Table};
 use portolan::translator::{MassDeletionGuard, NoSuchGroup};
+use portolan::types::envoy::extensions::transport_sockets::tls::v3::common_tls_context::{
+    CombinedCertificateValidationContext, ValidationContextType,
+};
+use portolan::types::envoy::extensions::transport_sockets::tls::v3::subject_alt_name_matcher::SanType;
+use portolan::types::envoy::extensions::transport_sockets::tls::v3::{
+    CertificateValidationContext, DownstreamTlsContext, SdsSecretConfig, SubjectAltNameMatcher,
+};
+use portolan::types::envoy::r#type::matcher::v3::StringMatcher;
+use portolan::types::envoy::r#type::matcher::v3::string_matcher::MatchPattern;
 
 /// By name.
 pub(crate) const SERVICES: Table<Service> = Table::new("services");
@@ -19,6 +28,8 @@ pub(crate) const ROOTS: Table<String> = Table::new("roots");
 
 pub(crate) const SERVICE: Part = Part::new("service", service);
 pub(crate) const CALLERS: Part = Part::new("callers", callers);
+/// By the id of the workload.
+pub(crate) const TCP_INBOUND: Part = Part::new("tcp_inbound", tcp_inbound);
 pub(crate) const CERTIFICATE: Part = Part::new("certificate", certificate);
 /// It has one key, `all`.
 pub(crate) const TRUST: Part = Part::new("trust", trust);
@@ -45,8 +56,10 @@ pub(crate) struct Workload {
     pub(crate) inbound: Option<Inbound>,
     /// The port to which the application sends its requests, with the name of a service as the host.
     pub(crate) outbound_port: u16,
-    /// The services that it calls.
+    /// The HTTP services that it calls.
     pub(crate) calls: Vec<String>,
+    /// The TCP services that it calls, each with the port to which the application connects.
+    pub(crate) tcp_calls: Vec<(String, u16)>,
 }
 
 #[derive(PartialEq)]
@@ -54,6 +67,13 @@ pub(crate) struct Inbound {
     /// The sidecar listens here for other sidecars.
     pub(crate) address: SocketAddr,
     pub(crate) application: SocketAddr,
+    pub(crate) protocol: Protocol,
+}
+
+#[derive(PartialEq)]
+pub(crate) enum Protocol {
+    Http,
+    Tcp,
 }
 
 /// In PEM format, for the [`identity`] of a service.
@@ -85,14 +105,29 @@ pub(crate) fn sidecar(
     model.include(TRUST, "all");
 
     if let Some(inbound) = &workload.inbound {
-        model.include(CALLERS, &workload.service);
-        // The filter allows nothing by itself. The routes have the permissions.
-        let manager =
-            build::http_connection_manager("inbound").with_filter("rbac", &build::rbac::<&str>([]));
-        let tls = build::downstream_tls("certificate").with_client_ca("roots");
-        let chain = build::http_filter_chain(&manager).with_tls(&tls);
-        out.add(&build::listener("inbound", inbound.address, [chain]))?
-            .add(&build::static_cluster("application", [inbound.application]))?;
+        out.add(&build::static_cluster("application", [inbound.application]))?;
+        if inbound.protocol == Protocol::Tcp {
+            model.include(TCP_INBOUND, id);
+        } else {
+            model.include(CALLERS, &workload.service);
+            // The filter allows nothing by itself. The routes have the permissions.
+            let manager = build::http_connection_manager("inbound")
+                .with_filter("rbac", &build::rbac::<&str>([]));
+            let tls = build::downstream_tls("certificate").with_client_ca("roots");
+            let chain = build::http_filter_chain(&manager).with_tls(&tls);
+            out.add(&build::listener("inbound", inbound.address, [chain]))?;
+        }
+    }
+    for (name, port) in &workload.tcp_calls {
+        if model.contains(SERVICES, name) {
+            model.include(SERVICE, name);
+            let address = (Ipv4Addr::LOCALHOST, *port).into();
+            out.add(&build::tcp_listener(
+                format!("outbound/{name}"),
+                address,
+                name,
+            ))?;
+        }
     }
 
     let mut hosts = Vec::new();
@@ -141,11 +176,11 @@ fn service(name: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), 
 
 /// The permissions are in the routes, because Envoy applies new routes to open connections. A new listener would only get new ones.
 fn callers(service: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
-    let prefix = format!("{service}/");
-    let sources = model
-        .keys(PERMISSIONS, &prefix)
-        .map(|key| &key[prefix.len()..]);
-    let policy = build::rbac_policy(sources.map(|source| build::authenticated(identity(source))));
+    let policy = build::rbac_policy(
+        permitted(service, model)
+            .into_iter()
+            .map(build::authenticated),
+    );
     let host = build::virtual_host(
         "application",
         ["*"],
@@ -154,6 +189,62 @@ fn callers(service: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(
     .with_filter_config("rbac", &build::rbac_per_route([("callers", policy)]));
     out.add(&build::route_configuration("inbound", [host]))?;
     Ok(())
+}
+
+/// The permissions are in the handshake. Envoy's RBAC filter for TCP waits for the first byte of the caller, so a silent one would
+/// receive all that the application sends.
+fn tcp_inbound(id: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+    let workload = model
+        .get(WORKLOADS, id)
+        .ok_or("there is no such workload")?;
+    let inbound = workload
+        .inbound
+        .as_ref()
+        .ok_or("the workload has no port")?;
+    let tls = tls_for(permitted(&workload.service, model));
+    let chain = build::filter_chain([build::tcp_proxy("inbound", "application")]).with_tls(&tls);
+    out.add(&build::listener("inbound", inbound.address, [chain]))?;
+    Ok(())
+}
+
+/// The identities that may call a service.
+fn permitted(service: &str, model: &Reader) -> Vec<String> {
+    let prefix = format!("{service}/");
+    let keys = model.keys(PERMISSIONS, &prefix);
+    keys.map(|key| identity(&key[prefix.len()..])).collect()
+}
+
+/// Mutual TLS for a listener whose handshake fails unless the caller has one of these identities.
+fn tls_for(mut identities: Vec<String>) -> DownstreamTlsContext {
+    if identities.is_empty() {
+        // Without any name, Envoy would accept each certificate of the roots.
+        identities.push("spiffe://example.org/nobody".to_owned());
+    }
+    let exactly = |identity| SubjectAltNameMatcher {
+        san_type: SanType::Uri.into(),
+        matcher: Some(StringMatcher {
+            match_pattern: Some(MatchPattern::Exact(identity)),
+            ..StringMatcher::default()
+        }),
+        ..SubjectAltNameMatcher::default()
+    };
+    let names = CertificateValidationContext {
+        match_typed_subject_alt_names: identities.into_iter().map(exactly).collect(),
+        ..CertificateValidationContext::default()
+    };
+    let roots = SdsSecretConfig {
+        name: "roots".to_owned(),
+        sds_config: Some(build::ads()),
+    };
+    let both = CombinedCertificateValidationContext {
+        default_validation_context: Some(names),
+        validation_context_sds_secret_config: Some(roots),
+        ..CombinedCertificateValidationContext::default()
+    };
+    let mut tls = build::downstream_tls("certificate").with_client_ca("roots");
+    let common = tls.common_tls_context.get_or_insert_default();
+    common.validation_context_type = Some(ValidationContextType::CombinedValidationContext(both));
+    tls
 }
 
 fn certificate(service: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {

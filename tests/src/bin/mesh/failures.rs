@@ -87,6 +87,7 @@ impl Mesh {
                 inbound: None,
                 outbound_port: 0,
                 calls: NAMES.map(str::to_owned).into(),
+                tcp_calls: Vec::new(),
             };
             mesh.plane
                 .edit(|model| model.insert(WORKLOADS, id, workload))

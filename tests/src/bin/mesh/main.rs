@@ -6,6 +6,7 @@
 
 mod failures;
 mod security;
+mod tcp;
 #[path = "../../../../examples/src/bin/sidecar_mesh/translate.rs"]
 mod translate;
 
@@ -47,6 +48,9 @@ fn main() -> ExitCode {
     });
     runner.add("a revocation reaches an open connection", async || {
         security::revocation(&args.envoy).await
+    });
+    runner.add("a denied TCP caller gets no byte", async || {
+        tcp::silent_callers(&args.envoy).await
     });
     runner.add("a rotation of roots loses no request", async || {
         security::rotation(&args.envoy).await

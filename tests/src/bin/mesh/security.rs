@@ -12,8 +12,8 @@ use portolan_tests::{Backend, Bootstrap, Envoy, TestError, ensure, eventually, g
 use tokio::time::sleep;
 
 use crate::translate::{
-    CALLERS, CERTIFICATE, Inbound, PERMISSIONS, ROOTS, SERVICES, Service, TRUST, Transport,
-    WORKLOADS, Workload,
+    CALLERS, CERTIFICATE, Inbound, PERMISSIONS, Protocol, ROOTS, SERVICES, Service, TRUST,
+    Transport, WORKLOADS, Workload,
 };
 use crate::{TIMEOUT, issue, serve};
 
@@ -134,6 +134,7 @@ impl Mesh {
         let inbound = Inbound {
             address: (Ipv4Addr::LOCALHOST, 0).into(),
             application: application.address(),
+            protocol: Protocol::Http,
         };
         let callee = Workload {
             inbound: Some(inbound),
@@ -216,6 +217,7 @@ fn caller(service: &str) -> Workload {
         inbound: None,
         outbound_port: 0,
         calls: vec!["api".to_owned()],
+        tcp_calls: Vec::new(),
     }
 }
 

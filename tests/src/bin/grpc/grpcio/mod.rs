@@ -3,6 +3,7 @@
 mod builders;
 mod data_errors;
 mod failover;
+mod mutual_tls;
 
 use portolan_tests::{Recorded, Runner, TestControlPlane, TestError, eventually};
 
@@ -12,6 +13,7 @@ pub(crate) fn add(runner: &mut Runner, program: &Program) {
     failover::add(runner, program);
     data_errors::add(runner, program);
     builders::add(runner, program);
+    mutual_tls::add(runner, program);
 }
 
 /// Waits for a NACK whose message has this text.
