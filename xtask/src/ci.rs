@@ -9,7 +9,7 @@ use crate::{
     adapters, alerts, api, attack, book, codegen, conformance, day, dependencies, docs, features,
     first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, mistakes, msrv,
     package, page, quick, scripts, settings, sizes, spelling, status, test, traffic, validate_diff,
-    words, workflows,
+    version, words, workflows,
 };
 
 /// A check of the repository. To add one, create a module with a [`Run`] and add it to [`CI`] or [`NIGHTLY`].
@@ -29,6 +29,7 @@ pub(crate) const CI: &[Gate] = &[
     gate("layers", "crates depend on each other as designed", layers::run),
     gate("sizes", "files stay small", sizes::run),
     gate("words", "no machine paths, no registry hosts", words::run),
+    gate("version", "the manifests have the newest version of the changelog", version::run),
     gate("spelling", "typos finds no misspelled word", spelling::run),
     gate("links", "relative links in Markdown lead to a file and a heading", links::run),
     gate("book", "mdBook builds the manual, and its links work", book::run),

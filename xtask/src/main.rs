@@ -45,6 +45,7 @@ mod tools;
 mod traffic;
 mod unbuilt_tests;
 mod validate_diff;
+mod version;
 mod words;
 mod workflows;
 mod workspace;

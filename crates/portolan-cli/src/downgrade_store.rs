@@ -7,7 +7,7 @@ use portolan::steering::DiskStore;
 
 use crate::print::{complain, say};
 
-/// Converts a store to format 1, so that an earlier release can open it.
+/// Converts a store to format 1, so that 0.1.2 and earlier can open it.
 ///
 /// Stop the control plane first. The store keeps its snapshots, histories, rollbacks and quarantines. If the command fails or is
 /// interrupted, the store stays as it was.

@@ -18,6 +18,11 @@ const LINES: &[&str] = &[
     "serve dir --store a --store-secrets --rollout canary=true,25% --soak 1m --one-rollout --quarantine --quorum 2",
     "check - --exclude a --format text --deny-warnings",
     "check a --format json",
+    "check a --skip-check structure --skip-check structure=cipher_suites",
+    "serve dir --skip-check structure",
+    "export dir --to a --skip-check structure",
+    "explain dir http://a/ --skip-check structure",
+    "plan a b --skip-check structure",
     "check a --format github",
     "export dir --to a --group g --path-for-envoy /a --binary --warming-time 1s --grace-period 2s --allow-mass-deletion",
     "export dir --to a --type Cluster --descriptors a --external Secret=s --exclude a",
@@ -137,7 +142,8 @@ fn all_released_flags_and_values_are_accepted() {
     for line in remote.chain(LINES.iter().map(ToString::to_string)) {
         assert_eq!(help(&line).err(), None, "{line}");
     }
-    assert!(help("--version").unwrap().starts_with("portolan "));
+    let version = concat!("portolan ", env!("CARGO_PKG_VERSION"), "\n");
+    assert_eq!(help("--version").unwrap(), version);
     for line in [
         "serve dir --unknown",
         "serve dir --listen text --rest",

@@ -100,12 +100,14 @@ async fn the_released_metrics_have_their_names_kinds_and_labels() -> Result<(), 
             // A series of another type or service has the same labels.
             let (name, labels) = series.split_once('{').ok_or(line)?;
             let labels = labels.split(',').map(|label| match label.split_once('=') {
-                Some((name @ ("type" | "service" | "le"), _)) => name,
+                Some((name @ ("type" | "service" | "le" | "version"), _)) => name,
                 _ => label,
             });
             found.insert(format!("{name} {}", labels.collect::<Vec<_>>().join(" ")));
         }
     }
+    let version = env!("CARGO_PKG_VERSION");
+    assert!(rendered.contains(&format!("portolan_build_info{{version=\"{version}\"}} 1")));
     let released = include_str!("released_metrics.txt").lines();
     let (kept, missing): (Vec<_>, Vec<_>) = released.partition(|line| found.contains(*line));
     assert!(
