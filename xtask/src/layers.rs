@@ -47,6 +47,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "portolan-envoy-gate",
         &[
             "portolan-core",
+            "portolan-files",
             "portolan-resources",
             "portolan-translator",
             "portolan-types",

@@ -58,6 +58,8 @@ pub struct Admin {
 impl Admin {
     /// Creates a view of the nodes of a server.
     pub fn new(xds: &XdsServer) -> Self {
+        // The routes show the text of NACKs, also of a server that is no part of a `ControlPlane`.
+        xds.set_secret_search(portolan_files::secret_values);
         Self {
             operators: Operators::default(),
             token: None,

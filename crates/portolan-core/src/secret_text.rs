@@ -7,6 +7,8 @@ use std::ops::Range;
 use memchr::memchr_iter;
 use memchr::memmem::{find, rfind};
 
+use crate::internal::pkcs12;
+
 /// The replacement for a secret.
 pub const REDACTED: &str = "[redacted]";
 
@@ -16,14 +18,12 @@ const PEM_LABEL: &[u8] = b"PRIVATE KEY-----";
 /// The members of a JSON Web Key with a symmetric key or a part of a private key (RFC 7518, section 6).
 const PRIVATE_MEMBERS: [&[u8]; 7] = [b"k", b"d", b"p", b"q", b"dp", b"dq", b"qi"];
 
-/// Replaces private keys in PEM format, and the secret members of JSON Web Keys. Returns `None` if there are none.
+/// Replaces private keys in PEM format, PKCS #12 files, and the secret members of JSON Web Keys. Returns `None` if there are none.
 ///
 /// Certificates and public keys remain. Valid UTF-8 stays valid.
 #[must_use]
 pub fn without_secrets(text: &[u8]) -> Option<Vec<u8>> {
-    let without_pem = replaced(text, pem_keys(text));
-    let text = without_pem.as_deref().unwrap_or(text);
-    replaced(text, web_keys(text)).or(without_pem)
+    replaced(text, keys_in(text))
 }
 
 /// The text of another program, such as the message of a NACK, [without secrets](without_secrets) and as valid UTF-8.
@@ -32,18 +32,32 @@ pub fn text_without_secrets(text: &[u8]) -> String {
     String::from_utf8_lossy(without_secrets(text).as_deref().unwrap_or(text)).into_owned()
 }
 
-/// `secrets` are in ascending order, and do not overlap.
-fn replaced(text: &[u8], secrets: impl Iterator<Item = Range<usize>>) -> Option<Vec<u8>> {
-    let (mut result, mut copied) = (Vec::new(), 0);
-    for secret in secrets {
-        result.extend(&text[copied..secret.start]);
-        result.extend(REDACTED.as_bytes());
-        copied = secret.end;
+/// The places of the keys in a text, in any order. They can overlap.
+pub(crate) fn keys_in(text: &[u8]) -> Vec<Range<usize>> {
+    let mut keys = pkcs12::files(text);
+    keys.extend(pem_keys(text));
+    keys.extend(web_keys(text));
+    keys
+}
+
+/// Returns `None` if there are no secrets. Secrets that overlap get one replacement.
+pub(crate) fn replaced(text: &[u8], mut secrets: Vec<Range<usize>>) -> Option<Vec<u8>> {
+    secrets.retain(|secret| !secret.is_empty());
+    if secrets.is_empty() {
+        return None;
     }
-    (!result.is_empty()).then(|| {
-        result.extend(&text[copied..]);
-        result
-    })
+    secrets.sort_unstable_by_key(|secret| secret.start);
+    let mut result = Vec::new();
+    let mut done = 0;
+    for secret in secrets {
+        if secret.start >= done {
+            result.extend(&text[done..secret.start]);
+            result.extend(REDACTED.as_bytes());
+        }
+        done = done.max(secret.end);
+    }
+    result.extend(&text[done..]);
+    Some(result)
 }
 
 /// A text that was cut can lack the first or the last line of a key.

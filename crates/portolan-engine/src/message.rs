@@ -1,5 +1,6 @@
 //! Requests and responses without protobuf: the fields of the xDS messages that affect the protocol.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -92,6 +93,18 @@ pub struct ErrorDetail {
     pub code: i32,
     /// The client's error message.
     pub message: String,
+    /// The message as the client sent it, if `message` differs.
+    original: Option<Original>,
+}
+
+/// A text that can have secrets, so `Debug` omits it.
+#[derive(Clone, PartialEq, Eq)]
+struct Original(Box<[u8]>);
+
+impl fmt::Debug for Original {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
 }
 
 impl ErrorDetail {
@@ -100,6 +113,30 @@ impl ErrorDetail {
         Self {
             code,
             message: message.into(),
+            original: None,
+        }
+    }
+
+    /// Creates an error whose `message` is the client's `original` without secrets. The session reads the names of the rejected
+    /// resources from the original, and reports only the message.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn redacted(code: i32, message: String, original: &[u8]) -> Self {
+        let differs = message.as_bytes() != original;
+        Self {
+            code,
+            message,
+            original: differs.then(|| Original(original.into())),
+        }
+    }
+
+    /// The message as the client sent it. It can have secrets.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn original(&self) -> &[u8] {
+        match &self.original {
+            Some(Original(text)) => text,
+            None => self.message.as_bytes(),
         }
     }
 }

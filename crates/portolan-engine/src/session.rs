@@ -2,13 +2,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Publication, Snapshot, View};
+use portolan_core::{Publication, Selection, Snapshot, View};
 
 use crate::client::{Client, ExpectedReports, FEW_CLAIMS, Fit, ReplyReason, TypeState};
 use crate::response::Turns;
 use crate::transition::{Claim, Planner};
 use crate::{
-    ClientFeatures, Event, Holdings, ProtocolError, Request, Response, Scope, SessionConfig,
+    ClientFeatures, Event, Holdings, Nonce, ProtocolError, Request, Response, Scope, SessionConfig,
     UnackedResources, Variant,
 };
 
@@ -278,6 +278,15 @@ impl Session {
     pub fn note_clusters_elsewhere(&mut self) {
         self.planner.note_clusters_elsewhere();
         self.client.needs_turn = true;
+    }
+
+    /// The resources of the response with this nonce, unless the client has ACKed or NACKed it already.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn resources_in_flight(&self, type_url: &str, nonce: &str) -> Option<&Selection> {
+        let mut types = self.client.types.iter();
+        let state = types.find(|state| state.url().as_str() == type_url)?;
+        state.in_flight.resources(Nonce::parse(nonce)?)
     }
 
     /// Whether the session left resources unsent because the client named their versions from an earlier stream.

@@ -179,7 +179,7 @@ impl EnvoyGate {
 }
 
 impl Rejection {
-    /// Envoy's error message, without the dump that may precede it: at most 4 KiB.
+    /// Envoy's error message, without secrets and without the dump that may precede it: at most 4 KiB.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.message

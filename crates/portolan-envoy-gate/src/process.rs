@@ -8,7 +8,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use portolan_core::internal::quoted_secrets::without_quoted_secrets;
 use portolan_core::internal::text::cut_middle;
+use portolan_files::secret_values;
+use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
+use prost::Name as _;
 
 use super::EnvoyGateError;
 
@@ -76,13 +80,12 @@ pub(super) fn run(
     match status.code() {
         Some(0) => Ok(Run::Accepted),
         Some(1) if output.contains(CANNOT) || output.contains(BROKEN) => {
-            let reason = portolan_core::text_without_secrets(reason(&output).as_bytes());
-            Ok(Run::Rejected(reason))
+            Ok(Run::Rejected(shown(reason(&output), bootstrap)))
         }
         _ => Err(EnvoyGateError::Died {
             binary: binary.to_owned(),
             status,
-            output: cut_middle(output.trim(), MAX_REASON).into_owned(),
+            output: shown(whole_lines(&output), bootstrap),
         }),
     }
 }
@@ -116,8 +119,8 @@ const CANNOT: &str = "error initializing configuration '";
 const BROKEN: &str = ": Proto constraint validation failed";
 
 /// The error message in Envoy's output. For violations of the API's schema, a dump of the message precedes it.
-fn reason(output: &str) -> String {
-    let reason = match output.rfind(BROKEN) {
+fn reason(output: &str) -> &str {
+    match output.rfind(BROKEN) {
         Some(at) => &output[at + ": ".len()..],
         None => {
             let behind = output
@@ -127,8 +130,23 @@ fn reason(output: &str) -> String {
                 .split_once("': ")
                 .map_or(behind, |(_, reason)| reason)
         }
-    };
-    cut_middle(reason.trim(), MAX_REASON).into_owned()
+    }
+}
+
+/// Drops the first line if the start of the output is lost. That line can start inside of a secret, which no search would find.
+fn whole_lines(output: &str) -> &str {
+    if output.len() < MAX_OUTPUT {
+        return output;
+    }
+    output.split_once('\n').map_or("", |(_, lines)| lines)
+}
+
+/// Replaces the secrets of the bootstrap in a text of Envoy. It shortens the text afterwards, because that can split a secret.
+fn shown(text: &str, bootstrap: &[u8]) -> String {
+    let secrets = secret_values(&Bootstrap::type_url(), bootstrap);
+    let secrets: Vec<&[u8]> = secrets.iter().map(Vec::as_slice).collect();
+    let text = without_quoted_secrets(text.as_bytes(), &secrets, &[]);
+    cut_middle(text.trim(), MAX_REASON).into_owned()
 }
 
 #[cfg(test)]
@@ -138,6 +156,7 @@ mod tests {
     #[test]
     fn the_error_message_follows_the_file_name_and_the_dump() {
         let plain = "[critical][main] error initializing configuration 'b.pb': route: unknown cluster 'x'\n";
+        let reason = |output| reason(output).trim();
         assert_eq!(reason(plain), "route: unknown cluster 'x'");
         let dump = "error initializing configuration 'b.pb': node {\n  id: \"a: b\"\n}\n: Proto constraint validation failed (A.B: value must be set)\n";
         assert_eq!(
@@ -148,9 +167,16 @@ mod tests {
     }
 
     #[test]
+    fn an_output_without_its_start_loses_its_first_line() {
+        let output = format!("{}\nit broke\n", "end of a secret".repeat(MAX_OUTPUT));
+        assert_eq!(whole_lines(&output), "it broke\n");
+        assert_eq!(whole_lines("a\nb"), "a\nb");
+    }
+
+    #[test]
     fn a_long_reason_keeps_its_start_and_its_end() {
         let long = format!("Listener \"web\": {}: is required", "é".repeat(MAX_REASON));
-        let reason = reason(&long);
+        let reason = shown(&long, &[]);
         assert!(reason.len() <= MAX_REASON, "{}", reason.len());
         assert!(reason.starts_with("Listener \"web\": é") && reason.ends_with("é: is required"));
     }

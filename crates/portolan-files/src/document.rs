@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use portolan_core::internal::quoted_secrets::without_quoted_secrets;
 use portolan_core::internal::text::abbreviate;
 use portolan_core::well_known::{LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, ResourceError, ResourceTypes, TypeUrl};
@@ -16,7 +17,8 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use crate::egctl;
 use crate::encode::Encoder;
 use crate::place::Position;
-use crate::problem::MAX_PROBLEMS;
+use crate::problem::{MAX_PROBLEMS, Problems};
+use crate::redact::secret_values;
 use crate::schema::Schema;
 use crate::tree::{Entry, Node};
 
@@ -237,11 +239,29 @@ impl<'a> Finder<'a> {
             None => "an update".to_owned(),
         };
         let details = failure.get("details").and_then(Node::text);
-        let details = abbreviate(details.unwrap_or("no reason"), MAX_DETAILS);
+        let secrets = resource
+            .map(|entry| self.secrets_of(&entry.node))
+            .unwrap_or_default();
+        let secrets: Vec<&[u8]> = secrets.iter().map(Vec::as_slice).collect();
+        let details =
+            without_quoted_secrets(details.unwrap_or("no reason").as_bytes(), &secrets, &[]);
+        let details = abbreviate(&details, MAX_DETAILS);
         let reason =
             format!("the proxy has rejected {subject}, so that version is not read: {details}");
         self.encoder.problems.warning(failure.at, reason.clone());
         self.rejections.push((failure.at, reason));
+    }
+
+    /// The secrets of a rejected resource. Envoy quotes them in its error, and its dump hides only some of them.
+    fn secrets_of(&self, resource: &Node<'_>) -> Vec<Vec<u8>> {
+        let schema = self.encoder.schema;
+        let Some(message) = resource.type_name().and_then(|name| schema.find(name)) else {
+            return Vec::new();
+        };
+        // The resource is not read, so its problems do not count.
+        let mut ignored = Problems::of(&self.encoder.problems.file);
+        let body = Encoder::new(schema, &mut ignored).resource(&message, resource);
+        secret_values(message.full_name(), &body)
     }
 
     /// A section of a bootstrap that xDS cannot carry. A message in it is no resource, even if it has the type of one.

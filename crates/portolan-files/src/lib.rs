@@ -69,6 +69,8 @@ pub use printer::Printer;
 pub use problem::Problem;
 pub use readable::WriteError;
 pub use reader::{Content, ReadError, Reader};
+#[doc(hidden)]
+pub use redact::secret_values;
 pub use schema::{InvalidDescriptors, UnknownType};
 pub use subscription::{FileFormat, SubscriptionError, SubscriptionFiles, Written};
 pub use write::to_yaml;

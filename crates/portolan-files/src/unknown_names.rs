@@ -30,8 +30,33 @@ static SUCCESSORS: LazyLock<HashMap<String, String>> = LazyLock::new(|| {
     pool.all_messages().filter_map(names).collect()
 });
 
+/// The reason for a key that is no field of its message, and that can be a secret.
+pub(crate) fn secret_field(message: &MessageDescriptor, key: &str) -> String {
+    format!(
+        "{} has no such field{}",
+        message.full_name(),
+        field_hint(message, key)
+    )
+}
+
 /// The reason for a key that is no field of its message.
 pub(crate) fn field(message: &MessageDescriptor, key: &str) -> String {
+    format!(
+        "{} has no field {key:?}{}",
+        message.full_name(),
+        field_hint(message, key)
+    )
+}
+
+/// The end of the reason for an unknown field. It quotes only names of the schema.
+fn field_hint(message: &MessageDescriptor, key: &str) -> String {
+    if let Some((name, _value)) = key.split_once(':')
+        && message
+            .fields()
+            .any(|field| is_same_name(field.name(), name))
+    {
+        return format!("; put a space after \"{name}:\"");
+    }
     let edits = |name: &str| {
         if is_same_name(name, &key.replace('-', "_")) {
             Some(0)
@@ -54,10 +79,7 @@ pub(crate) fn field(message: &MessageDescriptor, key: &str) -> String {
     } else {
         String::new()
     };
-    format!(
-        "{} has no field {key:?}{version}{hint}",
-        message.full_name()
-    )
+    version + &hint
 }
 
 /// Tells mistakes from the types of other schemas, and remembers the results for one file.

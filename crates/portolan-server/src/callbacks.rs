@@ -140,7 +140,8 @@ impl<'a> RequestInfo<'a> {
         }
     }
 
-    /// The error of a NACK.
+    /// The error of a NACK, without secrets. If the nonce is stale or from another stream, the server does not know the rejected
+    /// resources, and replaces only the keys that it recognizes by their content.
     #[must_use]
     pub fn error(&self) -> Option<&'a ErrorDetail> {
         match self.request {

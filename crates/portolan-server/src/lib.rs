@@ -53,8 +53,8 @@
 //!
 //! # Using your own server
 //!
-//! A plain `Server::builder()` is supported. Set its HTTP/2 keepalive, and pass [`XdsServer::drain_after`] as its shutdown signal.
-//! [`XdsServer::ads`] has the program.
+//! A plain `Server::builder()` is supported. Set its HTTP/2 keepalive, listen with [`Incoming`](transport::Incoming), and pass
+//! [`XdsServer::drain_after`] as its shutdown signal. [`XdsServer::ads`] has the program.
 //!
 //! Most features for long streams are part of the services and work on every server: readiness, admission, limits,
 //! detection of clients that stop reading, the maximum age of streams, health and reflection. The others depend on the
@@ -67,7 +67,7 @@
 //! | HTTP/2 keepalive | yes | `http2_keepalive_interval` |
 //! | smaller stream windows, a limit for the calls of a connection | yes | [`XdsServer::transport`] instead of `Server::builder`, which affects your other services too |
 //! | closing connections when their streams reach the maximum age | yes | [`XdsServer::transport`], or `max_connection_age` without a grace period |
-//! | closing streams at shutdown | yes | [`XdsServer::drain_after`] as the signal of `serve_with_shutdown` |
+//! | closing streams at shutdown | yes | [`XdsServer::drain_after`] as the signal of `serve_with_incoming_shutdown` |
 //! | a time limit for the shutdown | yes | your own timeout, and then [`Connections::close`](transport::Connections::close) |
 //! | TLS with certificates that you can renew | `with_tls`, with a feature `tls-…` | `Incoming::with_tls` with `serve_with_incoming` |
 //! | other TLS | [`with_transport`](transport::Serve::with_transport) | tonic's `tls_config`, or your own TLS with [`with_peer`](XdsServerBuilder::with_peer) |

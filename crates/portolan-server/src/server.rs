@@ -44,30 +44,32 @@ impl XdsServer {
     /// The aggregated discovery service (ADS), which serves all types on one stream.
     ///
     /// Add it to a tonic server like any other service. Discovery streams stay open for as long as their clients run, so the server
-    /// needs two settings:
+    /// needs three settings:
     ///
     /// - **An HTTP/2 keepalive.** Without it, a frozen proxy counts as connected.
     /// - **[`drain_after`](Self::drain_after) as its shutdown signal.** Without it, tonic's graceful shutdown waits for the streams,
     ///   and never ends.
+    /// - **[`Incoming`] as its listener.** tonic's own one spins without a log line when the process has no file descriptor left, and a
+    ///   connection that sends nothing blocks the shutdown.
     ///
     /// ```no_run
     /// use std::time::Duration;
     ///
     /// use portolan_server::XdsServer;
-    /// use portolan_server::transport::shutdown_signal;
+    /// use portolan_server::transport::{Incoming, shutdown_signal};
     /// use tonic::transport::Server;
     ///
     /// # async fn example(xds: XdsServer) -> Result<(), Box<dyn std::error::Error>> {
     /// Server::builder()
     ///     .http2_keepalive_interval(Some(Duration::from_secs(30)))
     ///     .add_service(xds.ads())
-    ///     .serve_with_shutdown("[::1]:18000".parse()?, xds.drain_after(shutdown_signal()))
+    ///     .serve_with_incoming_shutdown(Incoming::bind("[::1]:18000")?, xds.drain_after(shutdown_signal()))
     ///     .await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
-    /// If xDS has a port of its own, [`serve`](Self::serve) does both, and also limits connections. The
+    /// If xDS has a port of its own, [`serve`](Self::serve) does all that, and also limits the time of a shutdown. The
     /// [crate's documentation](crate#using-your-own-server) compares the two ways.
     #[must_use]
     pub fn ads(&self) -> DiscoveryService<Ads> {
@@ -122,12 +124,12 @@ impl XdsServer {
     ///
     /// ```no_run
     /// use portolan_server::XdsServer;
-    /// use portolan_server::transport::shutdown_signal;
+    /// use portolan_server::transport::{Incoming, shutdown_signal};
     ///
     /// # async fn example(xds: XdsServer) -> Result<(), Box<dyn std::error::Error>> {
     /// xds.transport()
     ///     .add_routes(xds.routes())
-    ///     .serve_with_shutdown("[::1]:18000".parse()?, xds.drain_after(shutdown_signal()))
+    ///     .serve_with_incoming_shutdown(Incoming::bind("[::1]:18000")?, xds.drain_after(shutdown_signal()))
     ///     .await?;
     /// # Ok(())
     /// # }
@@ -179,6 +181,13 @@ impl XdsServer {
     #[must_use]
     pub fn references(&self) -> &dyn References {
         self.0.session.references()
+    }
+
+    /// Lets the server replace the values of sensitive fields in the text of NACKs. `search` returns them for a type URL and a body.
+    /// Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn set_secret_search(&self, search: fn(&str, &[u8]) -> Vec<Vec<u8>>) {
+        self.0.nack_secrets.set_search(search);
     }
 
     /// For how long the connections of a replaced listener are assumed to continue, see [`SafeTimes::with_drain_time`].
@@ -374,19 +383,19 @@ impl XdsServer {
     ///
     /// ```no_run
     /// use portolan_server::XdsServer;
-    /// use portolan_server::transport::shutdown_signal;
+    /// use portolan_server::transport::{Incoming, shutdown_signal};
     /// use tonic::transport::Server;
     ///
     /// # async fn example(xds: XdsServer) -> Result<(), Box<dyn std::error::Error>> {
     /// Server::builder()
     ///     .add_routes(xds.routes())
-    ///     .serve_with_shutdown("[::1]:18000".parse()?, xds.drain_after(shutdown_signal()))
+    ///     .serve_with_incoming_shutdown(Incoming::bind("[::1]:18000")?, xds.drain_after(shutdown_signal()))
     ///     .await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
-    /// A client that does not read can still delay the end of `serve_with_shutdown`. To avoid this, drop its future
+    /// A client that does not read can still delay the end of the server. To avoid this, drop its future
     /// some time after the signal.
     pub fn drain_after(
         &self,

@@ -17,7 +17,7 @@ use crate::limits::stream_count::{Place, StreamCount};
 use crate::log::ClientLog;
 use crate::observe::Observatory;
 use crate::shutdown::Drain;
-use crate::stream::{IgnoredFetches, OpenStreams, RecentStreams, UnackedAtDisconnect};
+use crate::stream::{IgnoredFetches, NackSecrets, OpenStreams, RecentStreams, UnackedAtDisconnect};
 use crate::transport::Lenders;
 
 /// The state that all streams of a server share.
@@ -28,6 +28,7 @@ pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) drain: Drain,
     pub(crate) ignored_fetches: IgnoredFetches,
+    pub(crate) nack_secrets: NackSecrets,
     pub(crate) unacked: UnackedAtDisconnect,
     pub(crate) recent_streams: RecentStreams,
     /// The start of the clock of all sessions, so that their time limits continue after a reconnect.
@@ -75,6 +76,7 @@ impl Shared {
             config,
             drain: Drain::new(),
             ignored_fetches: IgnoredFetches::default(),
+            nack_secrets: NackSecrets::default(),
             unacked: UnackedAtDisconnect::default(),
             recent_streams: RecentStreams::default(),
             epoch: tokio::time::Instant::now(),

@@ -347,6 +347,8 @@ where
             None => (None, writer, source),
         };
         let xds = server.serving(self.sources.around(source)).build();
+        #[cfg(feature = "files")]
+        xds.set_secret_search(portolan_files::secret_values);
         let publish_loop =
             change_loop((self.publish_loop)(writer, groups, Arc::clone(&references)))
                 .with_servers_references(references, is_users);

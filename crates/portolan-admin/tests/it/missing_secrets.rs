@@ -25,7 +25,7 @@ fn resources(used: &str, published: &[&str]) -> Vec<ResourceBuilder> {
     listener.filter_chains[0].transport_socket = Some(tls);
     let mut all = vec![listener.to_resource()];
     for name in published {
-        all.push(build::tls_certificate(*name, "chain", "key").to_resource());
+        all.push(build::tls_certificate(*name, "chain", "private").to_resource());
     }
     all
 }

@@ -91,3 +91,21 @@ async fn a_key_that_a_nack_quotes_is_not_shown() {
     let node = bed.json_when("/api/v1/nodes/n", has_nack).await.to_string();
     assert!(node.contains("[redacted]") && !node.contains(KEY), "{node}");
 }
+
+/// The server of the bed is no part of a `ControlPlane`. The NACK arrives after a later publication has replaced the secret.
+#[tokio::test(start_paused = true)]
+async fn the_status_has_a_nack_without_the_value_that_it_quotes() {
+    let bed = Bed::new();
+    let secret =
+        |key: &str| [build::tls_certificate("cert", "chain", key.to_owned()).to_resource()];
+    bed.publish("edge", secret(KEY));
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    client.subscribe(&SECRET, &["cert"]);
+    let first = client.next().await.unwrap();
+    bed.publish("edge", secret("another key"));
+    client.nack(&first, &format!("cannot load '{KEY}'"));
+    let quoted = "cannot load '[redacted]'";
+    let has_nack = |node: &serde_json::Value| node.to_string().contains(quoted);
+    let node = bed.json_when("/api/v1/nodes/n", has_nack).await;
+    assert!(!node.to_string().contains(KEY), "{node}");
+}

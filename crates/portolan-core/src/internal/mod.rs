@@ -5,7 +5,9 @@ mod hosts;
 mod locks;
 pub mod nack_text;
 mod panics;
+pub(crate) mod pkcs12;
 pub mod protobuf;
+pub mod quoted_secrets;
 mod reported_versions;
 pub mod text;
 
@@ -13,4 +15,5 @@ pub use configuration::{CONFIGURATION, DECIDING};
 pub use hosts::split_at_hosts;
 pub use locks::{lock, unpoisoned};
 pub use panics::{catch_panic, panic_message};
+pub use pkcs12::has_pkcs12;
 pub use reported_versions::ReportedVersions;

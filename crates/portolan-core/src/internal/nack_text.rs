@@ -11,6 +11,7 @@
 
 use std::collections::BTreeSet;
 
+use super::quoted_secrets::TRUNCATED;
 use super::text::cut;
 
 const ENVOY_CLUSTERS: &str = "Error adding/updating cluster(s) ";
@@ -39,7 +40,8 @@ impl<'a> NackText<'a> {
     pub fn read(message: &'a str) -> Self {
         let head = cut(message, MAX_READ);
         let mut text = Self {
-            is_cut: message.len() >= CUT_AT,
+            // A cut message is shorter once its secrets are replaced.
+            is_cut: message.len() >= CUT_AT || message.ends_with(TRUNCATED),
             ..Self::default()
         };
         if let Some(list) = head.strip_prefix(ENVOY_CLUSTERS) {
@@ -129,6 +131,12 @@ mod tests {
         let text = NackText::read(message);
         assert_eq!(text.names, ["s2"].into());
         assert!(text.is_complete() && !text.is_envoy_list());
+    }
+
+    #[test]
+    fn a_cut_message_is_incomplete_after_its_secrets_were_replaced() {
+        let text = NackText::read("Error adding/updating cluster(s) a: [redacted]...(truncated)");
+        assert!(text.lists("a") && !text.is_complete());
     }
 
     #[test]

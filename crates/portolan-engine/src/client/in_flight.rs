@@ -1,6 +1,6 @@
 use alloc::collections::VecDeque;
 
-use portolan_core::{Generation, Name, Version};
+use portolan_core::{Generation, Name, Selection, Version};
 
 use super::pacing::Pacing;
 use crate::Nonce;
@@ -33,6 +33,8 @@ pub(crate) struct ResponseId {
 pub(crate) struct SentResponse {
     pub(crate) id: ResponseId,
     pub(crate) names: ResponseNames,
+    /// The resources that a NACK can quote. A later publication may lack them.
+    resources: Option<Selection>,
     /// The response only extended TTLs, so its ACK proves nothing.
     is_heartbeat: bool,
     /// The client ACKed or NACKed the response. It is kept because an older one is unanswered, whose NACK then does not
@@ -45,6 +47,7 @@ impl SentResponse {
         Self {
             id,
             names,
+            resources: None,
             is_heartbeat: false,
             is_answered: false,
         }
@@ -54,6 +57,13 @@ impl SentResponse {
         Self {
             is_heartbeat: true,
             ..Self::new(id, ResponseNames::default())
+        }
+    }
+
+    pub(crate) fn with_resources(self, resources: Selection) -> Self {
+        Self {
+            resources: Some(resources),
+            ..self
         }
     }
 
@@ -186,6 +196,12 @@ impl InFlight {
     pub(crate) fn names(&self, nonce: Nonce) -> Option<&ResponseNames> {
         let at = self.position(nonce)?;
         Some(&self.responses[at].names)
+    }
+
+    /// The resources of a response without an ACK or NACK.
+    pub(crate) fn resources(&self, nonce: Nonce) -> Option<&Selection> {
+        let at = self.position(nonce)?;
+        self.responses[at].resources.as_ref()
     }
 
     /// Takes out the response that a delta client NACKed, without the names that a later response holds too.

@@ -34,7 +34,8 @@ impl Client {
             answered = match &error {
                 None => state.acked(nonce, variant),
                 Some(error) => {
-                    let text = NackText::read(&error.message);
+                    let original = String::from_utf8_lossy(error.original());
+                    let text = NackText::read(&original);
                     state.note_cause(nonce, &text, escape(&error.message, max_message));
                     state.note_answer_for_false_acks(nonce, Some(error));
                     let blame = if is_safe { Some(&text) } else { None };
@@ -298,5 +299,6 @@ impl TypeState {
 
 /// Whether a NACK concerns a resource that the response lacks, so that those in the response may all be valid.
 fn is_about_lacking_resource(error: &ErrorDetail) -> bool {
-    LACKING.iter().any(|text| error.message.contains(text))
+    let original = String::from_utf8_lossy(error.original());
+    LACKING.iter().any(|text| original.contains(text))
 }

@@ -167,6 +167,7 @@ impl TypeState {
         } else {
             SentResponse::new(id, core::mem::take(&mut payload.names))
         };
+        let response = response.with_resources(payload.resources.clone());
         let forgotten = self.in_flight.push(response)?.id;
         let suspects = &mut self.nacked.suspects;
         suspects.acked(|sent| sent == forgotten.nonce);

@@ -8,14 +8,16 @@ mod well_known;
 use std::borrow::Cow;
 use std::ops::Range;
 
+use portolan_core::REDACTED;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
-use self::scalar::{scalar, wire_type};
+use self::scalar::{Reason, scalar, wire_type};
 pub(crate) use self::well_known::typed_struct;
 use crate::local_references::LocalReferences;
 use crate::placeholders::Placeholders;
 use crate::problem::{Problems, Severity};
+use crate::redact::{has_sensitive_field, is_sensitive};
 use crate::schema::Schema;
 use crate::tree::{Entry, MERGE_KEY, Node, Value};
 use crate::unknown_names::{self, UnknownTypes};
@@ -33,6 +35,8 @@ pub(crate) struct Encoder<'a> {
     pub(crate) local: LocalReferences,
     pub(crate) placeholders: Placeholders,
     unknown: UnknownTypes,
+    /// The fields around the current value, outermost first.
+    enclosing: Vec<FieldDescriptor>,
 }
 
 impl<'a> Encoder<'a> {
@@ -45,6 +49,7 @@ impl<'a> Encoder<'a> {
             local: LocalReferences::default(),
             placeholders: Placeholders::default(),
             unknown: UnknownTypes::default(),
+            enclosing: Vec::new(),
         }
     }
 
@@ -122,7 +127,16 @@ impl<'a> Encoder<'a> {
         let field = message.get_field_by_name(&entry.key);
         let field = field.or_else(|| message.get_field_by_json_name(&entry.key));
         if field.is_none() {
-            let reason = || unknown_names::field(message, &entry.key);
+            // In YAML, `{key:abc}` is the name `key:abc` without a value.
+            let may_be_secret =
+                self.is_in_secret() || (entry.node.is_null() && has_sensitive_field(message));
+            let reason = || {
+                if may_be_secret {
+                    unknown_names::secret_field(message, &entry.key)
+                } else {
+                    unknown_names::field(message, &entry.key)
+                }
+            };
             let severity = self.severity_of_unknown();
             self.problems.add(severity, entry.at, reason);
         }
@@ -141,7 +155,14 @@ impl<'a> Encoder<'a> {
         let message = self.schema.find(name);
         if message.is_none() {
             let severity = self.severity_of_unknown();
-            match self.unknown.mistake(self.schema, name) {
+            let mut mistake = self.unknown.mistake(self.schema, name);
+            let mut name = name;
+            if self.is_in_secret() {
+                let (quoted, hidden) = (format!("{name:?}"), format!("{REDACTED:?}"));
+                mistake = mistake.map(|reason| reason.replace(&quoted, &hidden));
+                name = REDACTED;
+            }
+            match mistake {
                 Some(reason) => self.problems.add(severity, at, || reason),
                 None => self.problems.add(Severity::Warning, node.at, || {
                     format!("unknown type {name:?}, which is {effect}; --descriptors can add it")
@@ -149,6 +170,11 @@ impl<'a> Encoder<'a> {
             }
         }
         message
+    }
+
+    /// Whether the current value is in a sensitive field, so that a problem must not quote it. Only a problem pays for the lookups.
+    fn is_in_secret(&self) -> bool {
+        self.enclosing.iter().any(is_sensitive)
     }
 
     fn severity_of_unknown(&self) -> Severity {
@@ -162,11 +188,13 @@ impl<'a> Encoder<'a> {
     pub(crate) fn field(&mut self, field: &FieldDescriptor, node: &Node<'_>, out: &mut Vec<u8>) {
         let kind = field.kind();
         let label = field.name();
+        self.enclosing.push(field.clone());
         match &kind {
             Kind::Message(entry) if field.is_map() => self.map(field, entry, node, out),
             _ if field.is_list() => self.list(field, &kind, node, out),
             _ => self.single(field, &kind, label, node, out),
         }
+        self.enclosing.pop();
     }
 
     fn list(&mut self, field: &FieldDescriptor, kind: &Kind, node: &Node<'_>, out: &mut Vec<u8>) {
@@ -276,13 +304,18 @@ impl<'a> Encoder<'a> {
     pub(crate) fn expect_object(&mut self, label: &str, node: &Node<'_>) -> bool {
         if !node.is_object() {
             let reason = format!("must be an object, and is {}", node.kind());
-            self.report(label, node, Err(reason));
+            self.report(label, node, Err(reason.into()));
         }
         node.is_object()
     }
 
-    fn report(&mut self, label: &str, node: &Node<'_>, result: Result<(), String>) {
+    fn report(&mut self, label: &str, node: &Node<'_>, result: Result<(), Reason>) {
         if let Err(reason) = result {
+            let reason = if self.is_in_secret() {
+                reason.without_value
+            } else {
+                reason.with_value
+            };
             self.problems.error(node.at, format!("{label}: {reason}"));
         }
     }

@@ -24,6 +24,24 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
         .with_decode_allow_trailing_bits(true),
 );
 
+/// Why a value is invalid.
+pub(super) struct Reason {
+    pub(super) with_value: String,
+    /// For a value in a sensitive field.
+    pub(super) without_value: String,
+}
+
+/// The text does not quote the value.
+impl<T: Into<String>> From<T> for Reason {
+    fn from(text: T) -> Self {
+        let text = text.into();
+        Self {
+            with_value: text.clone(),
+            without_value: text,
+        }
+    }
+}
+
 pub(super) fn wire_type(kind: &Kind) -> WireType {
     match kind {
         Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => WireType::SixtyFourBit,
@@ -34,7 +52,7 @@ pub(super) fn wire_type(kind: &Kind) -> WireType {
 }
 
 /// Appends a scalar without its key. Null is the default value. The error is the reason.
-pub(super) fn scalar(kind: &Kind, node: &Node<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+pub(super) fn scalar(kind: &Kind, node: &Node<'_>, out: &mut Vec<u8>) -> Result<(), Reason> {
     if node.is_null() {
         out.extend(match wire_type(kind) {
             WireType::SixtyFourBit => &[0; 8][..],
@@ -83,31 +101,34 @@ fn with_length(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// The reason for a wrong value. It shows the value if it is short.
-pub(super) fn must_be(expected: &str, node: &Node<'_>) -> String {
+pub(super) fn must_be(expected: &str, node: &Node<'_>) -> Reason {
     let found = match node.value.untagged() {
         Value::Int(number) => number.to_string(),
         Value::Number(text) if text.len() <= MAX_SHOWN => (*text).to_owned(),
         Value::Text(text) if text.len() <= MAX_SHOWN => format!("{text:?}"),
         _ => node.kind().to_owned(),
     };
-    format!("must be {expected}, and is {found}")
+    Reason {
+        with_value: format!("must be {expected}, and is {found}"),
+        without_value: format!("must be {expected}, and is {}", node.kind()),
+    }
 }
 
-pub(super) fn string<'n>(node: &'n Node<'_>) -> Result<&'n str, String> {
+pub(super) fn string<'n>(node: &'n Node<'_>) -> Result<&'n str, Reason> {
     let found = node.kind();
     match &node.value {
         Value::Text(text) => Ok(text),
         Value::Tagged(tagged) => Ok(&tagged.0),
         // The same text is a string in YAML.
         Value::Number(text) if text.contains(['.', 'e', 'E']) => Ok(text),
-        Value::Bool(_) | Value::Int(_) | Value::Number(_) => Err(format!(
-            "must be a string, and is {found}; put it in quotes"
-        )),
-        _ => Err(format!("must be a string, and is {found}")),
+        Value::Bool(_) | Value::Int(_) | Value::Number(_) => {
+            Err(format!("must be a string, and is {found}; put it in quotes").into())
+        }
+        _ => Err(format!("must be a string, and is {found}").into()),
     }
 }
 
-fn boolean(node: &Node<'_>) -> Result<bool, String> {
+fn boolean(node: &Node<'_>) -> Result<bool, Reason> {
     let is_one_of = |text: &str, words: [&str; 5]| {
         let mut words = words.into_iter();
         words.any(|word| word.eq_ignore_ascii_case(text))
@@ -120,7 +141,7 @@ fn boolean(node: &Node<'_>) -> Result<bool, String> {
     }
 }
 
-fn real(node: &Node<'_>) -> Result<f64, String> {
+fn real(node: &Node<'_>) -> Result<f64, Reason> {
     let parse = |text: &str| {
         let text = text.trim_ascii();
         let number = text.parse().ok();
@@ -135,7 +156,7 @@ fn real(node: &Node<'_>) -> Result<f64, String> {
     number.ok_or_else(|| must_be("a number", node))
 }
 
-fn integer<T>(node: &Node<'_>, min: T, max: T) -> Result<T, String>
+fn integer<T>(node: &Node<'_>, min: T, max: T) -> Result<T, Reason>
 where
     T: TryFrom<i128> + std::fmt::Display,
 {
@@ -175,7 +196,7 @@ fn with_radix(text: &str) -> Option<i128> {
 }
 
 /// The number of an enum value. Names are valid in any case.
-fn choice(choices: &EnumDescriptor, node: &Node<'_>) -> Result<i32, String> {
+fn choice(choices: &EnumDescriptor, node: &Node<'_>) -> Result<i32, Reason> {
     let named = node.text().and_then(|text| {
         let mut values = choices.values();
         let in_other_case = || values.find(|value| value.name().eq_ignore_ascii_case(text));
@@ -194,6 +215,9 @@ fn choice(choices: &EnumDescriptor, node: &Node<'_>) -> Result<i32, String> {
             .collect();
         let more = if names.len() > MAX_NAMES { ", …" } else { "" };
         let names = names[..names.len().min(MAX_NAMES)].join(", ");
-        format!("unrecognized enum value {found}; use one of {names}{more}")
+        Reason {
+            with_value: format!("unrecognized enum value {found}; use one of {names}{more}"),
+            without_value: format!("unrecognized enum value; use one of {names}{more}"),
+        }
     })
 }

@@ -7,7 +7,7 @@ use prost::Message as _;
 use prost::encoding::string;
 use prost_reflect::MessageDescriptor;
 
-use super::scalar::{must_be, string as text_of};
+use super::scalar::{Reason, must_be, string as text_of};
 use super::{Encoder, delimit};
 use crate::problem::Severity;
 use crate::tree::{Node, Value};
@@ -48,7 +48,7 @@ impl Encoder<'_> {
             None => return self.fields(message, label, node, out),
             Some("ListValue") => match self.json(node).kind {
                 Some(Json::ListValue(list)) => Ok(list.encode_to_vec()),
-                _ => Err(format!("must be a list, and is {}", node.kind())),
+                _ => Err(format!("must be a list, and is {}", node.kind()).into()),
             },
             Some("Duration") => duration(node),
             Some("Timestamp") => timestamp(node),
@@ -68,7 +68,7 @@ impl Encoder<'_> {
         }
         let Some(type_url) = node.get("@type") else {
             let reason = "must be an object with `@type`".to_owned();
-            return self.report(label, node, Err(reason));
+            return self.report(label, node, Err(reason.into()));
         };
         let type_url = type_url.text().unwrap_or_default().to_owned();
         let Some(message) = self.type_of(node, "not checked") else {
@@ -84,6 +84,11 @@ impl Encoder<'_> {
             for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
                 match &*entry.key {
                     "value" => self.message(&message, label, &entry.node, out),
+                    _ if self.is_in_secret() => {
+                        let name = message.full_name();
+                        let reason = format!("{label}: {name} has only the key \"value\" here");
+                        self.problems.error(entry.at, reason);
+                    }
                     key => self.problems.add(Severity::Error, entry.at, || {
                         let name = message.full_name();
                         format!("{label}: {name} has only the key \"value\" here, not {key:?}")
@@ -144,7 +149,7 @@ pub(crate) fn typed_struct(type_url: &str, fields: &Struct) -> Any {
     }
 }
 
-fn duration(node: &Node<'_>) -> Result<Vec<u8>, String> {
+fn duration(node: &Node<'_>) -> Result<Vec<u8>, Reason> {
     let duration = node.text().and_then(|text| text.parse::<Duration>().ok());
     match duration.filter(|duration| duration.seconds.unsigned_abs() <= MAX_SECONDS) {
         Some(duration) => Ok(duration.encode_to_vec()),
@@ -152,7 +157,7 @@ fn duration(node: &Node<'_>) -> Result<Vec<u8>, String> {
     }
 }
 
-fn timestamp(node: &Node<'_>) -> Result<Vec<u8>, String> {
+fn timestamp(node: &Node<'_>) -> Result<Vec<u8>, Reason> {
     // The parser asserts that its input is ASCII.
     let text = node.text().filter(|text| text.is_ascii());
     match text.and_then(|text| text.parse::<Timestamp>().ok()) {

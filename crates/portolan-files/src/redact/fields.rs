@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-use prost_reflect::FieldDescriptor;
+use prost_reflect::{FieldDescriptor, MessageDescriptor};
 
 use crate::schema::Schema;
 
@@ -48,6 +48,11 @@ static SENSITIVE: LazyLock<HashSet<String>> = LazyLock::new(|| {
 /// Whether the values of a field are secrets, at any depth.
 pub(crate) fn is_sensitive(field: &FieldDescriptor) -> bool {
     SENSITIVE.contains(field.full_name())
+}
+
+/// Whether a message has a sensitive field of its own.
+pub(crate) fn has_sensitive_field(message: &MessageDescriptor) -> bool {
+    message.fields().any(|field| is_sensitive(&field))
 }
 
 /// The class of a value according to the schema.

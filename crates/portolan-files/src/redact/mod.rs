@@ -8,6 +8,8 @@ mod untyped;
 
 use std::collections::HashMap;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use portolan_core::REDACTED;
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_types::Any;
@@ -17,11 +19,14 @@ use prost::Message as _;
 use prost_reflect::{DynamicMessage, MapKey, ReflectMessage as _, Value};
 
 use self::any::{MAX_DEPTH, message_type};
-use self::content::{has_key, is_web_key, may_have_key, without_keys};
+use self::content::{has_key, is_binary_key, is_web_key, may_have_key, without_keys};
 use self::fields::Sensitivity;
-pub(crate) use self::fields::is_sensitive;
+pub(crate) use self::fields::{has_sensitive_field, is_sensitive};
 use self::plain::is_plain;
 use crate::encode::typed_struct;
+
+/// A shorter line of a secret, such as `},`, reveals nothing.
+const MIN_LINE: usize = 8;
 
 /// A message without its secrets.
 pub(crate) struct Redacted {
@@ -41,18 +46,50 @@ pub(crate) fn redacted(type_url: &str, body: &[u8]) -> Redacted {
 
 /// Whether [`redacted`] finds a secret.
 pub(crate) fn has_secret(type_url: &str, body: &[u8]) -> bool {
+    may_have_secret(type_url, body) && redacted(type_url, body).had_secret
+}
+
+/// The secrets of a message, in the forms in which a client can quote them in an error.
+#[must_use]
+pub fn secret_values(type_url: &str, body: &[u8]) -> Vec<Vec<u8>> {
+    if !may_have_secret(type_url, body) {
+        return Vec::new();
+    }
+    let mut redactor = Redactor {
+        values: Some(Vec::new()),
+        ..Redactor::default()
+    };
+    redactor.any(type_url, body, Sensitivity::Public);
+    let mut values = redactor.values.unwrap_or_default();
+
+    // A parser of a secret, such as a file of passwords, quotes only the invalid line.
+    let mut lines = Vec::new();
+    for text in values.iter().filter_map(|value| str::from_utf8(value).ok()) {
+        let long = text
+            .lines()
+            .map(str::trim)
+            .filter(|line| line.len() >= MIN_LINE);
+        lines.extend(long.map(Vec::from));
+    }
+    values.extend(lines);
+    values.sort_unstable();
+    values.dedup();
+    values
+}
+
+fn may_have_secret(type_url: &str, body: &[u8]) -> bool {
     // Endpoints change most often. Their schema has no sensitive field, so most of them need not be decoded.
     let is_endpoints = [ENDPOINT, LOCALITY_ENDPOINT]
         .iter()
         .any(|url| url.as_str() == type_url);
-    (!is_endpoints || may_have_key(body))
-        && !is_plain(type_url, body)
-        && redacted(type_url, body).had_secret
+    (!is_endpoints || may_have_key(body)) && !is_plain(type_url, body)
 }
 
 #[derive(Default)]
 struct Redactor {
     found: bool,
+    /// The secrets themselves, if the caller needs them.
+    values: Option<Vec<Vec<u8>>>,
     /// The number of `Any`s around the current message.
     depth: usize,
 }
@@ -85,7 +122,18 @@ impl Redactor {
 
     /// Notes bytes that the schema does not describe. The result never has them.
     fn leave_out(&mut self, bytes: &[u8], sensitivity: Sensitivity) {
-        self.found |= (sensitivity == Sensitivity::Secret && !bytes.is_empty()) || has_key(bytes);
+        if (sensitivity == Sensitivity::Secret && !bytes.is_empty()) || has_key(bytes) {
+            self.note_secret(bytes);
+        }
+    }
+
+    fn note_secret(&mut self, secret: &[u8]) {
+        self.found = true;
+        if let Some(values) = &mut self.values {
+            values.push(secret.to_vec());
+            // JSON has bytes in Base64.
+            values.push(STANDARD.encode(secret).into());
+        }
     }
 
     /// A message that is written as JSON. The schema marks its fields only in the other form.
@@ -100,10 +148,17 @@ impl Redactor {
             return unreadable(type_url, message.encoded_len());
         };
         let ty = message_type(type_url);
-        match ty.clone().map(|ty| DynamicMessage::deserialize(ty, &json)) {
+        let mut written = Vec::new();
+        untyped::find_secrets(&json, ty.as_ref(), sensitivity, &mut written);
+        let has_secret = !written.is_empty();
+        // A client quotes the JSON, in which a value can have another form than in the typed message.
+        if let Some(values) = &mut self.values {
+            values.extend(written.into_iter().map(String::into_bytes));
+        }
+        match ty.map(|ty| DynamicMessage::deserialize(ty, &json)) {
             Some(Ok(typed)) => self.any(type_url, &typed.encode_to_vec(), sensitivity),
             _ => {
-                self.found |= untyped::has_secret(&json, ty.as_ref(), sensitivity);
+                self.found |= has_secret;
                 unreadable(type_url, message.encoded_len())
             }
         }
@@ -179,8 +234,12 @@ impl Redactor {
     /// The replacement for a text or for bytes, if they need one.
     fn text(&mut self, text: &[u8], sensitivity: Sensitivity) -> Option<Vec<u8>> {
         let without_keys = without_keys(text);
+        let is_marked = sensitivity == Sensitivity::Secret && !text.is_empty();
+        if is_marked || is_binary_key(text) {
+            self.note_secret(text);
+        }
+        // Only a part of this text is a key, which the search by content finds in a quotation too.
         self.found |= without_keys.is_some();
-        self.found |= sensitivity == Sensitivity::Secret && !text.is_empty();
         match sensitivity {
             Sensitivity::Public => without_keys,
             Sensitivity::Secret | Sensitivity::Location => Some(REDACTED.into()),

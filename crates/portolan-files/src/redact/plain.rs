@@ -2,6 +2,7 @@
 //! of them would cost more than translating them.
 
 use memchr::memmem::find;
+use portolan_core::internal::has_pkcs12;
 use portolan_core::internal::protobuf::{Value, fields};
 use prost_reflect::{Kind, MessageDescriptor};
 
@@ -13,7 +14,9 @@ use super::is_sensitive;
 pub(super) fn is_plain(type_url: &str, body: &[u8]) -> bool {
     // Each key in the form of text has one of these words.
     let words: [&[u8]; 2] = [b"PRIVATE KEY", b"kty"];
-    words.iter().all(|word| find(body, word).is_none()) && is_plain_any(type_url, body, 0)
+    words.iter().all(|word| find(body, word).is_none())
+        && !has_pkcs12(body)
+        && is_plain_any(type_url, body, 0)
 }
 
 fn is_plain_any(type_url: &str, body: &[u8], depth: usize) -> bool {

@@ -1,52 +1,80 @@
 //! Finds secrets in the JSON of a `TypedStruct` that does not match the schema, for example because it is for a newer Envoy.
 
 use prost_reflect::MessageDescriptor;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::any::message_type;
 use super::content::{has_key, is_web_key};
 use super::fields::Sensitivity;
 
-/// Whether a value has a secret. `message` is its type, as far as the schema has one.
-pub(super) fn has_secret(
+/// Adds the secrets of a value to `found`, as the JSON has them. `message` is its type, as far as the schema has one.
+pub(super) fn find_secrets(
+    value: &Value,
+    message: Option<&MessageDescriptor>,
+    sensitivity: Sensitivity,
+    found: &mut Vec<String>,
+) {
+    let is_marked = sensitivity == Sensitivity::Secret;
+    match value {
+        Value::Object(members) => find_in_object(members, message, sensitivity, found),
+        Value::Array(items) => {
+            for item in items {
+                find_secrets(item, message, sensitivity, found);
+            }
+        }
+        Value::String(text) if (is_marked && !text.is_empty()) || has_key(text.as_bytes()) => {
+            found.push(text.clone());
+        }
+        // A key of digits without quotes is a number.
+        Value::Number(number) if is_marked => {
+            found.extend(number.as_f64().map(|number| number.to_string()));
+        }
+        _ => {}
+    }
+}
+
+fn find_in_object(
+    members: &Map<String, Value>,
+    message: Option<&MessageDescriptor>,
+    mut sensitivity: Sensitivity,
+    found: &mut Vec<String>,
+) {
+    if is_web_key(|name| members.contains_key(name)) {
+        sensitivity = Sensitivity::Secret;
+    }
+    let type_in = |member: &str| message_type(members.get(member)?.as_str()?);
+    let message = type_in("@type").or_else(|| message.cloned());
+    for (name, value) in members {
+        if has_key(name.as_bytes()) || is_misplaced_secret(value, message.as_ref(), sensitivity) {
+            found.push(name.clone());
+        }
+        let Some(message) = &message else {
+            find_secrets(value, None, sensitivity, found);
+            continue;
+        };
+        let field = message.get_field_by_name(name);
+        let field = field.or_else(|| message.get_field_by_json_name(name));
+        if message.is_map_entry() {
+            let kind = message.map_entry_value_field().kind();
+            find_secrets(value, kind.as_message(), sensitivity, found);
+        } else if message.name() == "TypedStruct" && name == "value" {
+            let inner = type_in("type_url").or_else(|| type_in("typeUrl"));
+            find_secrets(value, inner.as_ref(), sensitivity, found);
+        } else if let Some(field) = field {
+            let kind = field.kind();
+            find_secrets(value, kind.as_message(), sensitivity.of(&field), found);
+        } else if name != "@type" {
+            find_secrets(value, None, sensitivity, found);
+        }
+    }
+}
+
+/// Whether the name of a member with this value can be a secret. In YAML, `{key:abc}` is the name `key:abc` without a value.
+fn is_misplaced_secret(
     value: &Value,
     message: Option<&MessageDescriptor>,
     sensitivity: Sensitivity,
 ) -> bool {
-    let members = match value {
-        Value::Object(members) => members,
-        Value::Array(items) => {
-            return items
-                .iter()
-                .any(|item| has_secret(item, message, sensitivity));
-        }
-        Value::String(text) => {
-            let is_marked = sensitivity == Sensitivity::Secret && !text.is_empty();
-            return is_marked || has_key(text.as_bytes());
-        }
-        _ => return false,
-    };
-    let type_in = |member: &str| message_type(members.get(member)?.as_str()?);
-    let message = type_in("@type").or_else(|| message.cloned());
-    let member_has_secret = |(name, value): (&String, &Value)| {
-        let Some(message) = &message else {
-            return has_secret(value, None, sensitivity);
-        };
-        if message.is_map_entry() {
-            let kind = message.map_entry_value_field().kind();
-            return has_secret(value, kind.as_message(), sensitivity);
-        }
-        if message.name() == "TypedStruct" && name == "value" {
-            let inner = type_in("type_url").or_else(|| type_in("typeUrl"));
-            return has_secret(value, inner.as_ref(), sensitivity);
-        }
-        let field = message.get_field_by_name(name);
-        match field.or_else(|| message.get_field_by_json_name(name)) {
-            Some(field) => has_secret(value, field.kind().as_message(), sensitivity.of(&field)),
-            None => name != "@type" && has_secret(value, None, sensitivity),
-        }
-    };
-    is_web_key(|name| members.contains_key(name))
-        || members.keys().any(|name| has_key(name.as_bytes()))
-        || members.iter().any(member_has_secret)
+    value.is_null()
+        && (sensitivity == Sensitivity::Secret || message.is_some_and(super::has_sensitive_field))
 }

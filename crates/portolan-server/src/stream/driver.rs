@@ -23,6 +23,7 @@ use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
 use super::events::notify;
+use super::nack_secrets::NackSecrets;
 use super::opening::{Opened, admit};
 use super::signal::Flag;
 use super::state::{Call, LINGER, OpenStream, reached};
@@ -402,7 +403,8 @@ impl<'a> Driver<'a> {
         }
         match request {
             Some(Some(request)) => {
-                let inbound = request.decode(&self.stream.server.large_work).await?;
+                let mut inbound = request.decode(&self.stream.server.large_work).await?;
+                self.redact_nack(&mut inbound).await;
                 self.admit(&inbound).await?;
                 self.inbound = Some(inbound);
             }
@@ -452,6 +454,26 @@ impl<'a> Driver<'a> {
         }
         let deadlines = [session, end, start, resend, poll, self.stream.stalls_at()];
         deadlines.into_iter().flatten().min()
+    }
+
+    /// Replaces the secrets of the NACKed resources. The session ignores the text of a NACK whose response is not in flight.
+    async fn redact_nack(&mut self, inbound: &mut Inbound) {
+        let request = RequestInfo::of(&self.scope, inbound);
+        if request.error().is_none() {
+            return;
+        }
+        let sent = self
+            .session
+            .resources_in_flight(request.type_url, request.nonce());
+        let (Some(sent), Some(error)) = (sent.cloned(), inbound.error_mut()) else {
+            return;
+        };
+        let server = &self.stream.server;
+        let peer = self.stream.info.peer().address();
+        let max_text = server.session.limits().nack_text();
+        let redact = || server.nack_secrets.redact(error, &sent, max_text);
+        let size = NackSecrets::work(&sent);
+        server.large_work.run(peer, Stage::Open, size, redact).await;
     }
 
     /// Checks a further request, if the server checks each one. No response is sent in the meantime.

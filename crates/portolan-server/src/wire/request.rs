@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use portolan_core::internal::protobuf::{self, Malformed, Value};
+use portolan_core::text_without_secrets;
 use portolan_engine::{DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
 
 use super::RequestError;
@@ -49,6 +50,15 @@ impl Inbound {
                 8 * names + request.initial_versions.len()
             }
             _ => 0,
+        }
+    }
+
+    /// The error of a NACK.
+    pub(crate) fn error_mut(&mut self) -> Option<&mut ErrorDetail> {
+        match &mut self.request {
+            Request::Sotw(request) => request.error.as_mut(),
+            Request::Delta(request) => request.error.as_mut(),
+            _ => None,
         }
     }
 
@@ -168,15 +178,17 @@ fn shared_fields(message: &Bytes) -> impl Iterator<Item = Result<(u32, Option<By
 }
 
 /// `google.rpc.Status`. Invalid UTF-8 at the end of the message is ignored, because Envoy truncates it at a fixed
-/// number of bytes. Otherwise, a NACK would close the stream. Envoy quotes invalid messages with their keys, and this text
-/// reaches the log and the fleet page.
+/// number of bytes. Otherwise, a NACK would close the stream. Envoy quotes invalid messages with their keys, so they are
+/// replaced here for each request. The stream replaces further secrets if it knows the NACKed response.
 fn read_status(message: &[u8], error: &mut ErrorDetail) -> Result<(), RequestError> {
     let of = MessageName("google.rpc.Status");
     for field in protobuf::fields(message) {
         match field.map_err(|e| of.malformed(e))? {
             // Negative codes are encoded with 64 bits. The lower half is the code.
             (1, Value::Varint(code)) => error.code = code as u32 as i32,
-            (2, Value::Bytes(text)) => error.message = portolan_core::text_without_secrets(text),
+            (2, Value::Bytes(text)) => {
+                *error = ErrorDetail::redacted(error.code, text_without_secrets(text), text);
+            }
             _ => {}
         }
     }

@@ -18,9 +18,6 @@ use super::type_set::Types;
 /// The field `validation_context` of Envoy's `Secret`. Its other kinds are certificates, ticket keys and generic secrets.
 const VALIDATION_CONTEXT: u32 = 4;
 
-/// The object identifier `pkcs7-data` in DER. Each PKCS #12 file with a password has it in the clear, at its start.
-const PKCS12_MARK: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
-
 /// Holds each new or changed resource with a private key, if the function of the group has failed.
 pub(super) fn hold_private_keys(
     parts: &GroupParts,
@@ -55,8 +52,7 @@ fn has_private_key(resource: &Resource) -> bool {
         return resource.is_resource() && contexts.next().is_none();
     }
     // A listener, a cluster or a route configuration can have a key inline.
-    let mut windows = body.windows(PKCS12_MARK.len());
-    without_secrets(&body).is_some() || windows.any(|window| window == PKCS12_MARK)
+    without_secrets(&body).is_some()
 }
 
 #[cfg(test)]

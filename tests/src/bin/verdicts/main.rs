@@ -12,6 +12,7 @@ mod case;
 mod configuration;
 mod extensions;
 mod report;
+mod secrets;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -59,6 +60,11 @@ fn main() -> Result<ExitCode, TestError> {
         let gate = Arc::clone(&gate);
         runner.add_blocking(case.name.clone(), move || compare(&gate, &case));
     }
+    let same_gate = Arc::clone(&gate);
+    runner.add(
+        "no API key leaves through an error of Envoy",
+        async move || secrets::run(&args.envoy, &same_gate).await,
+    );
     let name = "a missing extension is reported only if Envoy rejects the configuration";
     runner.add(name, async move || {
         extensions::run(&args.envoy, &gate, &configurations).await
