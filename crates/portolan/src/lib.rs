@@ -46,7 +46,7 @@
 //!     Server::builder()
 //!         .http2_keepalive_interval(Some(Duration::from_secs(30)))
 //!         .add_service(xds.ads()) // and your own services
-//!         .serve_with_shutdown("127.0.0.1:18000".parse()?, shutdown)
+//!         .serve_with_incoming_shutdown(Incoming::bind("127.0.0.1:18000")?, shutdown)
 //!         .await?;
 //!     Ok(())
 //! }

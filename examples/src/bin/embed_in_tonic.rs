@@ -40,7 +40,7 @@ async fn main() -> Result<(), BoxError> {
         .http2_keepalive_interval(Some(Duration::from_secs(30)))
         .add_service(xds.ads())
         .add_service(xds.health()) // and your own services
-        .serve_with_shutdown("127.0.0.1:18000".parse()?, shutdown)
+        .serve_with_incoming_shutdown(Incoming::bind("127.0.0.1:18000")?, shutdown)
         .await?;
     Ok(())
 }
