@@ -45,3 +45,15 @@ fn repeated_references_to_a_cluster_are_stored_once() {
     let table = build::route_configuration("r", [build::virtual_host("all", ["*"], routes)]);
     assert!(kept(&well_known::ROUTE, &body(&table)) <= 240);
 }
+
+#[test]
+fn a_route_configuration_from_shared_hosts_allocates_only_its_body_and_its_name() {
+    let host = build::virtual_host("api", ["api"], [build::prefix_route("/", "api")]);
+    let hosts = vec![build::SharedVirtualHost::new(&host); 100];
+    let mut base = build::route_configuration("outbound", [host]);
+    base.ignore_port_in_host_matching = true;
+    let info = allocation_counter::measure(|| {
+        drop(build::route_configuration_from(&base, &hosts));
+    });
+    assert!(info.count_total <= 2, "{info:?}");
+}

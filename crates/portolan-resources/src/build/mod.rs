@@ -2,7 +2,7 @@
 //!
 //! Each function returns an ordinary message of Envoy's API, so you can set its other fields. The traits in this module,
 //! such as [`ClusterExt`], add setters to these messages; [`setters`] imports all of them. Resources refer to each other
-//! through ADS, unless you pass another `ConfigSource`.
+//! through ADS, unless you pass another `ConfigSource`. Only [`route_configuration_from`] returns an encoded resource.
 //!
 //! Access rules hold by default: listeners normalize paths, and rules by address trust no header. For a proxy behind a load
 //! balancer, see [`TrustedHopsExt`]. For one that faces the internet, see [`EdgeExt`].
@@ -69,6 +69,7 @@ mod route;
 mod route_action;
 mod route_match;
 mod secret;
+mod shared_host;
 mod tcp_proxy;
 mod text;
 mod tls;
@@ -120,6 +121,7 @@ pub use route::{
 pub use route_action::{RouteActionExt, direct_response, host_redirect};
 pub use route_match::RouteMatchExt;
 pub use secret::{tls_certificate, trusted_ca, watched_tls_certificate};
+pub use shared_host::{SharedVirtualHost, route_configuration_from};
 pub use tcp_proxy::{tcp_proxy, weighted_tcp_proxy};
 pub use tls::{
     DownstreamTlsExt, UpstreamTlsExt, downstream_tls, grpc_upstream_tls, upstream_tls,

@@ -1,0 +1,171 @@
+use std::fmt;
+use std::sync::Arc;
+
+use portolan_core::internal::protobuf::fields;
+use portolan_core::{Resource, ResourceBuilder, well_known};
+use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
+use prost::Message;
+
+/// The field number of `RouteConfiguration.virtual_hosts`.
+const VIRTUAL_HOSTS: u32 = 2;
+/// The encoded key of that field: its number, and the wire type of a message.
+const VIRTUAL_HOSTS_KEY: u8 = (VIRTUAL_HOSTS as u8) << 3 | 2;
+
+/// A virtual host that is encoded once for many route configurations, see [`route_configuration_from`]. Clones share the bytes.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SharedVirtualHost {
+    /// The host as a field of a route configuration, with its key and its length.
+    field: Arc<[u8]>,
+}
+
+impl SharedVirtualHost {
+    /// Encodes the virtual host.
+    #[must_use]
+    pub fn new(host: &VirtualHost) -> Self {
+        let len = host.encoded_len();
+        let mut field = Vec::with_capacity(1 + prost::length_delimiter_len(len) + len);
+        field.push(VIRTUAL_HOSTS_KEY);
+        host.encode_length_delimited(&mut field)
+            .expect("a vector grows as needed");
+        Self {
+            field: field.into(),
+        }
+    }
+}
+
+/// A virtual host can contain credentials, so only its length is written.
+impl fmt::Debug for SharedVirtualHost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SharedVirtualHost")
+            .field("len", &self.field.len())
+            .finish()
+    }
+}
+
+/// Encodes the route configuration `base`, with `shared_hosts` after its own virtual hosts.
+///
+/// Use it if many groups have different selections of the same hosts, as the sidecars of a mesh do. It copies the bytes of each
+/// host instead of building and encoding a message. The result has the same bytes and version as a [`RouteConfiguration`] with all
+/// these hosts, so clients cannot notice a change from one form to the other.
+///
+/// The function runs the iterator twice, first to compute the size. Add the result with
+/// [`SnapshotBuilder::insert`](portolan_core::SnapshotBuilder::insert), which fails if `base` has no name.
+///
+/// ```
+/// use portolan_core::Snapshot;
+/// use portolan_resources::build::{self, SharedVirtualHost};
+///
+/// let [api, cart, search] = ["api", "cart", "search"]
+///     .map(|name| SharedVirtualHost::new(&build::virtual_host(name, [name], [build::prefix_route("/", name)])));
+///
+/// let base = build::route_configuration("outbound", []);
+/// let mut web = Snapshot::builder();
+/// web.insert(build::route_configuration_from(&base, [&api, &cart]))?;
+/// let mut indexer = Snapshot::builder();
+/// indexer.insert(build::route_configuration_from(&base, [&api, &search]))?;
+/// # Ok::<(), portolan_core::ResourceError>(())
+/// ```
+pub fn route_configuration_from<'a>(
+    base: &RouteConfiguration,
+    shared_hosts: impl IntoIterator<Item = &'a SharedVirtualHost, IntoIter: Clone>,
+) -> ResourceBuilder {
+    let shared_hosts = shared_hosts.into_iter();
+    let shared_len: usize = shared_hosts.clone().map(|host| host.field.len()).sum();
+    let mut body = Vec::with_capacity(base.encoded_len() + shared_len);
+    base.encode(&mut body).expect("a vector grows as needed");
+    let hosts_end = end_of_hosts(&body);
+    let later_fields_len = body.len() - hosts_end;
+    for host in shared_hosts {
+        body.extend_from_slice(&host.field);
+    }
+    // Any order of fields is valid, but the version is a hash of the bytes. So the later fields move behind the shared hosts.
+    body[hosts_end..].rotate_left(later_fields_len);
+    Resource::builder(well_known::ROUTE, &base.name, body)
+}
+
+/// The offset behind the name and the virtual hosts of an encoded route configuration. prost writes fields in the order of their numbers.
+fn end_of_hosts(routes: &[u8]) -> usize {
+    let mut end = 0;
+    for (number, _, encoded) in fields(routes).encoded().map_while(Result::ok) {
+        if number > VIRTUAL_HOSTS {
+            break;
+        }
+        end += encoded.len();
+    }
+    end
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::ResourceError;
+    use portolan_types::Any;
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{TypedResource, build};
+
+    /// Some hosts are empty, and the length of others needs two or three bytes.
+    fn host() -> impl Strategy<Value = VirtualHost> {
+        let routes = prop_oneof![4 => 0..12_usize, 1 => Just(1200)];
+        let filled = (
+            "[a-z]{0,9}",
+            routes,
+            btree_map("[a-z]{0,3}", "[a-z]{1,3}", 0..4),
+        );
+        let filled = filled.prop_map(|(name, routes, configs)| {
+            let routes = std::iter::repeat_n(build::prefix_route("/prefix", &name), routes);
+            let mut host = build::virtual_host(&name, [&name], routes);
+            for (filter, cluster) in configs {
+                let config = Any::pack(&build::eds_cluster(cluster));
+                host.typed_per_filter_config.insert(filter, config);
+            }
+            host
+        });
+        prop_oneof![1 => Just(VirtualHost::default()), 9 => filled]
+    }
+
+    prop_compose! {
+        fn base()(
+            name in "[a-z]{1,200}",
+            hosts in vec(host(), 0..3),
+            internal_only_headers in vec("[a-z]{0,9}", 0..3),
+            validate_clusters in any::<Option<bool>>(),
+            vhost_header in "[a-z]{0,2}",
+            filters in vec("[a-z]{0,3}", 0..4),
+        ) -> RouteConfiguration {
+            let config = Any::pack(&build::eds_cluster("any"));
+            RouteConfiguration {
+                internal_only_headers,
+                validate_clusters,
+                vhost_header,
+                typed_per_filter_config: filters.into_iter().map(|name| (name, config.clone())).collect(),
+                ..build::route_configuration(name, hosts)
+            }
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn shared_hosts_give_the_bytes_of_the_whole_message(base in base(), hosts in vec(host(), 0..5)) {
+            let shared: Vec<_> = hosts.iter().map(SharedVirtualHost::new).collect();
+            let joined = route_configuration_from(&base, &shared).build().unwrap();
+
+            let mut whole = base;
+            whole.virtual_hosts.extend(hosts);
+            let whole = whole.to_resource().build().unwrap();
+            prop_assert_eq!(joined.body(), whole.body());
+            prop_assert_eq!(joined.type_url(), whole.type_url());
+            prop_assert_eq!(joined.name(), whole.name());
+            prop_assert_eq!(joined.version(), whole.version());
+        }
+    }
+
+    #[test]
+    fn a_base_without_a_name_fails() {
+        let routes = route_configuration_from(&RouteConfiguration::default(), []);
+        assert!(matches!(routes.build(), Err(ResourceError::Unnamed { .. })));
+    }
+}
