@@ -4,10 +4,12 @@
 //! and they neither store nor decode resources.
 
 mod ads;
+mod cpu_time;
 mod fleet;
 mod floor;
 mod http2;
 pub mod mesh;
+pub mod mesh_server;
 mod proxy;
 mod resources;
 mod response;
@@ -16,6 +18,7 @@ mod sidecars;
 mod sparse;
 mod tls;
 
+pub use cpu_time::CpuTime;
 pub use fleet::{Fleet, Progress};
 pub use floor::{FloorResponses, floor_response, run_floor};
 pub use http2::{server_frames, server_preface};

@@ -1,9 +1,13 @@
 //! The mesh of the program `sidecars`, which `benches/peers/go/sidecars` repeats.
 
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use portolan::core::ResourceBuilder;
+use portolan::prelude::build::SharedVirtualHost;
 use portolan::prelude::*;
 use portolan::types::envoy::config::cluster::v3::Cluster;
+use portolan::types::envoy::config::listener::v3::Listener;
 use portolan::types::envoy::config::route::v3::VirtualHost;
 
 use crate::{cluster, resource_name};
@@ -16,8 +20,8 @@ pub const COMMON: usize = 0;
 pub const EDITED: usize = 1;
 /// See [`EDITED`].
 pub const SUBSCRIBERS: usize = 1000;
-/// The service that all sidecars get later.
-pub const ADDED: usize = SERVICES;
+/// The number of services that can be added later. All sidecars get them.
+pub const MAX_ADDED: usize = 20;
 /// The name of each sidecar's route configuration.
 pub const ROUTES: &str = "routes";
 /// The port of the endpoints in revision 0. Each revision adds one.
@@ -25,9 +29,13 @@ pub const PORT: usize = 8080;
 /// The timeout of the routes in revision 0, in seconds. Each revision adds one.
 pub const TIMEOUT: usize = 15;
 
-/// The 100 services of a group, and [`ADDED`] if it exists. A group has the number of its first sidecar. No two groups have the same
-/// services, so that they share no set of resources.
-pub fn services_of(group: usize, has_added: bool) -> impl Iterator<Item = usize> {
+/// The name of each service. A real model has them as strings too, so no server formats them for each group.
+pub static NAMES: LazyLock<Vec<String>> =
+    LazyLock::new(|| (0..SERVICES + MAX_ADDED).map(resource_name).collect());
+
+/// The 100 services of a group, and the added ones of a mesh with this number of `services`. A group has the number of its first
+/// sidecar. No two groups have the same services, so that they share no set of resources.
+pub fn services_of(group: usize, services: usize) -> impl Iterator<Item = usize> + Clone {
     // This is a prime number, so no stride repeats a service.
     const OTHERS: usize = SERVICES - 3;
     let stride = 1 + group / OTHERS;
@@ -35,7 +43,15 @@ pub fn services_of(group: usize, has_added: bool) -> impl Iterator<Item = usize>
     [COMMON, EDITED + usize::from(group >= SUBSCRIBERS)]
         .into_iter()
         .chain(others)
-        .chain(has_added.then_some(ADDED))
+        .chain(SERVICES..services)
+}
+
+/// The number of the service with this name.
+#[must_use]
+pub fn service_named(name: &[u8]) -> Option<usize> {
+    // The numbers in the names have a fixed width, so the names are sorted.
+    let found = NAMES.binary_search_by(|known| known.as_bytes().cmp(name));
+    found.ok()
 }
 
 /// The cluster of a service. It has no health check, so that a real Envoy opens no connections.
@@ -53,4 +69,23 @@ pub fn virtual_host(index: usize, revision: usize) -> VirtualHost {
     let (name, timeout) = (resource_name(index), (TIMEOUT + revision) as u64);
     let route = build::prefix_route("/", &name).with_timeout(Duration::from_secs(timeout));
     build::virtual_host(&name, [&name], [route])
+}
+
+/// The virtual hosts of all services, by their numbers.
+#[must_use]
+pub fn shared_hosts(services: usize, revision: usize) -> Arc<[SharedVirtualHost]> {
+    let hosts = (0..services).map(|index| virtual_host(index, revision));
+    hosts.map(|host| SharedVirtualHost::new(&host)).collect()
+}
+
+/// The route configuration of a group, with its selection of [all hosts](shared_hosts).
+pub fn routes_of(group: usize, hosts: &[SharedVirtualHost]) -> ResourceBuilder {
+    let own_hosts = services_of(group, hosts.len()).map(|index| &hosts[index]);
+    build::route_configuration_from(&build::route_configuration(ROUTES, []), own_hosts)
+}
+
+/// The listener of all sidecars.
+#[must_use]
+pub fn listener() -> Listener {
+    build::http_listener("outbound", ([127, 0, 0, 1], 0).into(), ROUTES)
 }

@@ -12,10 +12,10 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::sync::Mutex;
 
-use crate::Error;
+use crate::{CpuTime, Error};
 
 /// The unit of the times in `/proc`.
-const TICK: Duration = Duration::from_millis(10);
+pub(crate) const TICK: Duration = Duration::from_millis(10);
 
 /// The process of a control plane, until it is dropped: `load-server`, or its twin in `benches/peers/go/load`.
 ///
@@ -89,6 +89,14 @@ impl Server {
         self.address
     }
 
+    /// The id of the process.
+    ///
+    /// # Errors
+    /// The server has ended.
+    pub fn id(&self) -> Result<u32, Error> {
+        Ok(self.process.id().ok_or("the server has ended")?)
+    }
+
     /// The standard input, for commands without an answer.
     #[must_use]
     pub fn input(&self) -> Arc<File> {
@@ -134,7 +142,7 @@ impl Server {
     /// # Errors
     /// The server has ended.
     pub fn thread_times(&self) -> Result<BTreeMap<OsString, Duration>, Error> {
-        let id = self.process.id().ok_or("the server has ended")?;
+        let id = self.id()?;
         let time = |thread: fs::DirEntry| {
             let stat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
             let nanos = stat.split(' ').next()?.parse().ok()?;
@@ -144,6 +152,17 @@ impl Server {
             .flatten()
             .filter_map(time)
             .collect())
+    }
+
+    /// Reads the clocks from which [`CpuTime::since`] computes an exact time.
+    ///
+    /// # Errors
+    /// The server has ended.
+    pub fn cpu_time(&self) -> Result<CpuTime, Error> {
+        Ok(CpuTime {
+            process: self.cpu()?,
+            threads: self.thread_times()?,
+        })
     }
 
     /// The largest resident memory so far, in MiB.
@@ -169,7 +188,7 @@ impl Server {
     }
 
     fn read(&self, file: &str) -> Result<String, Error> {
-        let id = self.process.id().ok_or("the server has ended")?;
+        let id = self.id()?;
         Ok(fs::read_to_string(format!("/proc/{id}/{file}"))?)
     }
 }

@@ -24,7 +24,7 @@ use tokio::time::sleep;
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::ads::AdsStreams;
-use crate::mesh::{self, ADDED, COMMON, EDITED};
+use crate::mesh::{self, COMMON, EDITED, SERVICES};
 use crate::{Certificates, Error, Response, resource_name};
 
 /// In the order of Envoy's first requests.
@@ -36,12 +36,14 @@ const ENDPOINTS: usize = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum MeshChange {
-    /// The number of a service, and the revision of its endpoints. Only [`COMMON`], [`EDITED`] and [`ADDED`] are counted.
+    /// The number of a service, and the revision of its endpoints. Only [`COMMON`], [`EDITED`] and added services are counted.
     Endpoints(usize, usize),
     /// The revision of the routes.
     Routes(usize),
-    /// The virtual host of [`ADDED`].
-    AddedHost,
+    /// The virtual host of the added service with this number.
+    AddedHost(usize),
+    /// The listener never changes, so its second copy is part of the re-send after a restart.
+    ResentListener,
 }
 
 /// The responses to all sidecars so far.
@@ -95,7 +97,7 @@ impl Sidecars {
         let sidecar = |number| Sidecar {
             number,
             group: number - number % group_size,
-            has_added: false,
+            services: SERVICES,
             shared: Arc::clone(&shared),
             resources: Default::default(),
             changes: Vec::new(),
@@ -123,8 +125,8 @@ impl Sidecars {
 struct Sidecar {
     number: usize,
     group: usize,
-    /// Whether the sidecar has the cluster of [`ADDED`].
-    has_added: bool,
+    /// The number of services in the mesh, according to the sidecar's clusters.
+    services: usize,
     shared: Arc<Shared>,
     /// For each of the [`TYPES`].
     resources: [Versions; 4],
@@ -146,7 +148,8 @@ struct Versions {
 enum Request {
     First,
     Ack,
-    SubscribeToAdded,
+    /// Subscribes to the endpoints of the added services, from the one with this number.
+    SubscribeFrom(usize),
 }
 
 impl Sidecar {
@@ -176,12 +179,12 @@ impl Sidecar {
             let mut response = ads.next().await?;
             let at = TYPES.iter().position(|it| it.as_str() == response.type_url);
             let at = at.ok_or("unknown type")?;
-            let had_added = self.has_added;
+            let first_new = self.services;
             let changes = self.apply(at, &mut response)?;
-            if self.has_added && !had_added {
+            if self.services > first_new {
                 ads.send(
                     0,
-                    &self.request(ENDPOINTS, Request::SubscribeToAdded),
+                    &self.request(ENDPOINTS, Request::SubscribeFrom(first_new)),
                     &Bytes::new(),
                 )?;
             }
@@ -202,10 +205,11 @@ impl Sidecar {
     /// Stores the versions of a response, and returns its changes.
     fn apply(&mut self, at: usize, response: &mut Response) -> Result<Vec<MeshChange>, Error> {
         let (versions, mut changes) = (&mut self.resources[at], Vec::new());
+        if TYPES[at] == LISTENER && versions.of_type.is_some() && !response.bodies.is_empty() {
+            changes.push(MeshChange::ResentListener);
+        }
         versions.of_type = Some(response.version.clone());
         versions.nonce.clone_from(&response.nonce);
-        let added = resource_name(ADDED);
-        let counted = [COMMON, EDITED, ADDED].map(|service| (service, resource_name(service)));
         for body in response.bodies.drain(..).map(Bytes::from) {
             let any = match self.shared.variant {
                 Variant::Sotw => Any::decode(body)?,
@@ -219,15 +223,21 @@ impl Sidecar {
                 let hosts = Named::decode(any.value)?.entries;
                 let last = hosts.last().ok_or("no virtual host")?;
                 let host = VirtualHost::decode(last.clone())?;
-                changes.extend((host.name == added).then_some(MeshChange::AddedHost));
+                let service = mesh::service_named(host.name.as_bytes()).ok_or("unknown host")?;
+                if service >= SERVICES {
+                    changes.push(MeshChange::AddedHost(service));
+                }
                 changes.push(MeshChange::Routes(revision_of_routes(host)?));
             } else if TYPES[at] == CLUSTER {
-                self.has_added |= OnlyName::decode(any.value)?.name == added;
+                let name = OnlyName::decode(any.value)?.name;
+                let service = mesh::service_named(&name).ok_or("unknown cluster")?;
+                self.services = self.services.max(service + 1);
             } else if TYPES[at] == ENDPOINT {
                 let name = Named::decode(any.value.clone())?.name;
-                if let Some((service, _)) = counted.iter().find(|(_, it)| *it.as_bytes() == name) {
+                let service = mesh::service_named(&name).ok_or("unknown endpoints")?;
+                if matches!(service, COMMON | EDITED | SERVICES..) {
                     changes.push(MeshChange::Endpoints(
-                        *service,
+                        service,
                         revision_of_endpoints(any.value)?,
                     ));
                 }
@@ -246,13 +256,16 @@ impl Sidecar {
             ..Node::default()
         });
         let is_sotw = self.shared.variant == Variant::Sotw;
-        let names = match is_first || is_sotw {
-            true if *url == ENDPOINT => mesh::services_of(self.group, self.has_added)
-                .map(resource_name)
-                .collect(),
-            true if *url == ROUTE => vec![mesh::ROUTES.to_owned()],
-            false if kind == Request::SubscribeToAdded => vec![resource_name(ADDED)],
-            _ => Vec::new(),
+        let lists_all_names = is_first || is_sotw;
+        let names = if lists_all_names && *url == ENDPOINT {
+            let services = mesh::services_of(self.group, self.services);
+            services.map(resource_name).collect()
+        } else if lists_all_names && *url == ROUTE {
+            vec![mesh::ROUTES.to_owned()]
+        } else if let Request::SubscribeFrom(first_new) = kind {
+            (first_new..self.services).map(resource_name).collect()
+        } else {
+            Vec::new()
         };
         if is_sotw {
             let request = DiscoveryRequest {

@@ -2,28 +2,70 @@
 
 #![cfg(target_os = "linux")]
 
-fn rows(arguments: &[&str]) -> usize {
+fn tables(arguments: &[&str]) -> String {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_sidecars"))
-        .args(["--sidecars=5", "--edits=1"])
+        .args(["--sidecars=5", "--edits=1", "--route-changes=1"])
         .args(arguments)
         .output()
         .expect("the program was built");
     assert!(output.status.success(), "{output:?}");
-    let tables = String::from_utf8_lossy(&output.stdout);
-    tables.lines().filter(|row| row.ends_with(" MiB |")).count()
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// The cells of each row of a table, without the name of the row.
+fn rows<'a>(tables: &'a str, title: &str) -> Vec<Vec<&'a str>> {
+    let head = format!("| {title} |");
+    let table = tables.lines().skip_while(|line| !line.starts_with(&head));
+    let mut rows = Vec::new();
+    for line in table.skip(2).take_while(|line| !line.is_empty()) {
+        let cells = line.split_terminator('|').skip(2);
+        rows.push(cells.map(str::trim).collect());
+    }
+    rows
+}
+
+fn assert_each_phase_has_a_figure(tables: &str, title: &str) {
+    let rows = rows(tables, title);
+    assert_eq!(rows.len(), 1, "{tables}");
+    assert_eq!(rows[0].len(), 5, "{tables}");
+    assert!(
+        !rows[0].contains(&"") && !rows[0].contains(&"0"),
+        "{tables}"
+    );
 }
 
 #[test]
 fn delta_sidecars_ack_each_change_of_a_server_with_all_features() {
-    assert_eq!(rows(&["--only=all"]), 1);
+    let tables = tables(&["--only=all", "--quick", "--new-services=1", "--extras"]);
+    assert_each_phase_has_a_figure(&tables, "CPU time");
+    assert_each_phase_has_a_figure(&tables, "time to the last ACK");
 }
 
 #[test]
-fn delta_sidecars_ack_each_change_of_a_cache_without_a_translator() {
-    assert_eq!(rows(&["--only=cache", "--skip-versions"]), 1);
+fn the_counting_server_reports_the_allocations_of_each_phase() {
+    let tables = tables(&["--only=cache", "--starts=0", "--skip-versions"]);
+    assert_each_phase_has_a_figure(&tables, "allocations for each sidecar");
 }
 
 #[test]
-fn sotw_sidecars_ack_each_change_of_a_bare_server() {
-    assert_eq!(rows(&["--only=bare", "--sotw"]), 1);
+fn sotw_sidecars_ack_each_change_of_a_server_with_its_defaults() {
+    let tables = tables(&["--only=defaults", "--quick", "--sotw"]);
+    assert_each_phase_has_a_figure(&tables, "CPU time");
+}
+
+#[test]
+fn rows_alternate_and_a_row_can_name_its_server() {
+    let server = env!("CARGO_BIN_EXE_sidecar-server");
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_sidecars"))
+        .arg(format!("--only=defaults-unshared,cache@{server}"))
+        .args(["--sidecars=2", "--starts=2", "--verbose"])
+        .args(["--edits=0", "--route-changes=0", "--new-services=0"])
+        .args(["--skip-versions", "--skip-restart", "--skip-allocations"])
+        .output()
+        .expect("the program was built");
+    assert!(output.status.success(), "{output:?}");
+    let log = String::from_utf8_lossy(&output.stderr);
+    let starts = log.lines().filter(|line| line.contains("first start"));
+    let names_its_server: Vec<_> = starts.map(|line| line.contains(server)).collect();
+    assert_eq!(names_its_server, [false, true, false, true], "{log}");
 }

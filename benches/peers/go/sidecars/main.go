@@ -33,7 +33,7 @@ func main() {
 			for first := 0; first < n[0]; first += n[1] {
 				m.groups = append(m.groups, group{first, fmt.Sprint("g", first)})
 			}
-			m.hasAdded, m.endpointRevision, m.routeRevision = n[2] > added, n[3], n[4]
+			m.serviceCount, m.endpointRevision, m.routeRevision = n[2], n[3], n[4]
 			m.load()
 		case "endpoints":
 			m.endpointRevision = n[0]
@@ -54,12 +54,12 @@ func main() {
 type mesh struct {
 	cache  *peer.Snapshots
 	groups []group
-	// The clusters of all services, including the one that is added later.
+	// The clusters of all services, including those that are added later.
 	clusters *peer.Set
 	// Sidecars subscribe to endpoints by name, so all groups share one set.
 	endpoints                       *peer.Set
 	endpointRevision, routeRevision int
-	hasAdded                        bool
+	serviceCount                    int
 }
 
 type group struct {
@@ -70,16 +70,16 @@ type group struct {
 
 func (m *mesh) load() {
 	var clusters, assignments []types.Resource
-	for i := range added + 1 {
+	for i := range services + maxAdded {
 		clusters = append(clusters, makeService(i))
 		if i <= edited {
 			assignments = append(assignments, peer.Assignment(i, m.endpointRevision))
-		} else if i < added || m.hasAdded {
+		} else if i < m.serviceCount {
 			assignments = append(assignments, peer.Assignment(i, 0))
 		}
 	}
 	m.clusters, m.endpoints = peer.NewSet(resource.ClusterType, clusters...), peer.NewSet(resource.EndpointType, assignments...)
-	listeners, hosts := peer.NewSet(resource.ListenerType, makeListener()), makeHosts(m.routeRevision)
+	listeners, hosts := peer.NewSet(resource.ListenerType, makeListener()), makeHosts(m.routeRevision, m.serviceCount)
 	each(m.groups, func(g group) {
 		m.publishClusters(g)
 		m.publishEndpoints(g)
@@ -95,14 +95,15 @@ func (m *mesh) changeEndpoints() {
 }
 
 func (m *mesh) changeRoutes() {
-	hosts := makeHosts(m.routeRevision)
+	hosts := makeHosts(m.routeRevision, m.serviceCount)
 	each(m.groups, func(g group) { m.publishRoutes(g, hosts) })
 }
 
 func (m *mesh) addService() {
-	m.hasAdded = true
+	added := m.serviceCount
+	m.serviceCount++
 	m.endpoints = m.endpoints.With(peer.NewSet(resource.EndpointType, peer.Assignment(added, 0)))
-	hosts := makeHosts(m.routeRevision)
+	hosts := makeHosts(m.routeRevision, m.serviceCount)
 	each(m.groups, func(g group) {
 		// The endpoints keep their SotW version, so they must exist before a sidecar subscribes to them.
 		m.publishEndpoints(g)
@@ -112,8 +113,8 @@ func (m *mesh) addService() {
 }
 
 func (m *mesh) publishClusters(g group) {
-	own := make([]string, 0, 101)
-	for _, i := range servicesOf(g.number, m.hasAdded) {
+	own := make([]string, 0, 100+m.serviceCount-services)
+	for _, i := range servicesOf(g.number, m.serviceCount) {
 		own = append(own, names[i])
 	}
 	m.cache.Publish(g.name, strconv.Itoa(len(own)), m.clusters.Select(own))
@@ -124,7 +125,7 @@ func (m *mesh) publishEndpoints(g group) {
 }
 
 func (m *mesh) publishRoutes(g group, hosts []host) {
-	own := servicesOf(g.number, m.hasAdded)
+	own := servicesOf(g.number, m.serviceCount)
 	m.cache.Publish(g.name, fmt.Sprint(m.routeRevision, ".", len(own)), makeRoutes(own, hosts))
 }
 

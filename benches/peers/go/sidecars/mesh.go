@@ -21,28 +21,29 @@ import (
 
 const (
 	services    = 2000
-	added       = services
+	maxAdded    = 20
 	edited      = 1
 	subscribers = 1000
 	others      = services - 3
 )
 
 var names = func() (all []string) {
-	for i := range added + 1 {
+	for i := range services + maxAdded {
 		all = append(all, peer.Name(i))
 	}
 	return all
 }()
 
-func servicesOf(group int, hasAdded bool) []int {
-	own := append(make([]int, 0, 101), 0, edited)
+// servicesOf returns the services of a group in a mesh with count services.
+func servicesOf(group, count int) []int {
+	own := append(make([]int, 0, 100+count-services), 0, edited)
 	if group >= subscribers {
 		own[1]++
 	}
 	for step := range 98 {
 		own = append(own, 3+(group*37+step*(1+group/others))%others)
 	}
-	if hasAdded {
+	for added := services; added < count; added++ {
 		own = append(own, added)
 	}
 	return own
@@ -62,9 +63,9 @@ type host struct {
 	field []byte
 }
 
-func makeHosts(revision int) []host {
-	hosts := make([]host, len(names))
-	for i, service := range names {
+func makeHosts(revision, count int) []host {
+	hosts := make([]host, count)
+	for i, service := range names[:count] {
 		message := &route.VirtualHost{}
 		message.ProtoReflect().SetUnknown(marshal(&route.VirtualHost{
 			Name: service, Domains: []string{service},

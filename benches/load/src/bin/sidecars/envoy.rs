@@ -12,11 +12,12 @@ pub(crate) async fn start(
     program: &Path,
     server: SocketAddr,
     is_sotw: bool,
-    tls: Option<&Path>,
+    tls: &Path,
 ) -> Result<Envoy, Error> {
     let (port, api) = (server.port(), if is_sotw { "GRPC" } else { "DELTA_GRPC" });
-    let mut yaml = format!(
-        r"
+    let directory = tls.display();
+    let yaml = format!(
+        r#"
 node: {{ id: sidecar-0, cluster: g0 }}
 admin: {{ address: {{ socket_address: {{ address: 127.0.0.1, port_value: 0 }} }} }}
 dynamic_resources:
@@ -30,11 +31,6 @@ static_resources:
     load_assignment:
       cluster_name: xds
       endpoints: [lb_endpoints: [endpoint: {{ address: {{ socket_address: {{ address: 127.0.0.1, port_value: {port} }} }} }}]]
-"
-    );
-    if let Some(directory) = tls.map(Path::display) {
-        yaml += &format!(
-            r#"
     transport_socket:
       name: tls
       typed_config:
@@ -46,8 +42,7 @@ static_resources:
             private_key: {{ filename: "{directory}/client.key" }}
           validation_context: {{ trusted_ca: {{ filename: "{directory}/ca.pem" }} }}
 "#
-        );
-    }
+    );
     Envoy::start_yaml(program, &yaml).await
 }
 
@@ -63,8 +58,8 @@ pub(crate) async fn confirm(
         format!(r#""port_value":{}"#, mesh::PORT + endpoints),
         format!(r#""timeout":"{}s""#, mesh::TIMEOUT + routes),
     ];
-    if services > mesh::ADDED {
-        let name = resource_name(mesh::ADDED);
+    if services > mesh::SERVICES {
+        let name = resource_name(services - 1);
         expected.push(format!(r#""cluster_name":"{name}""#));
         expected.push(format!(r#""domains":["{name}"]"#));
     }

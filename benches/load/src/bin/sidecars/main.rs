@@ -8,10 +8,13 @@
 //! | `load N G S E R` | creates the mesh for N sidecars in groups of G, with S services, revision E of the common and the edited service, and revision R of the routes |
 //! | `endpoints E` | changes the endpoints of the edited service |
 //! | `routes R` | changes the routes of all groups; with a further word `urgent`, without debounce and rollout |
-//! | `add` | adds a service to all groups |
+//! | `add` | adds a further service to all groups |
 //! | `http` | answers with the address of the fleet page and the metrics; only Portolan |
+//! | `allocations` | answers with the number of allocations so far; only `sidecar-server-counting` |
 
 mod envoy;
+mod figures;
+mod meter;
 mod operator;
 mod run;
 mod setup;
@@ -19,10 +22,12 @@ mod tables;
 
 use std::path::PathBuf;
 
-use clap::{Parser, ValueEnum};
-use portolan_load::Error;
+use clap::{Parser, ValueEnum, value_parser};
+use portolan_load::{Error, mesh};
 
-use crate::setup::Setup;
+use crate::figures::Row;
+use crate::meter::Measure;
+use crate::setup::{Selection, Setup};
 
 /// The files that a process needs beside its connections.
 const OTHER_FILES: usize = 200;
@@ -30,61 +35,110 @@ const OTHER_FILES: usize = 200;
 /// Measures a control plane with connected sidecars.
 #[derive(Debug, Parser)]
 struct Args {
-    /// The program from `benches/peers/go/sidecars`. Without it, the setups `go` and `go-groups` are skipped.
+    /// The program from `benches/peers/go/sidecars`. Without it, the rows `go` and `go-groups` are skipped.
     #[arg(long, value_name = "PATH")]
     peer: Option<PathBuf>,
     /// Makes the first sidecar a real Envoy.
     #[arg(long, value_name = "PATH")]
     envoy: Option<PathBuf>,
-    /// Another build of `sidecar-server`.
-    #[arg(long, value_name = "PATH")]
-    server: Option<PathBuf>,
-    /// A `sidecar-server` that was built with another release of the library. Without it, the setup `baseline` is skipped.
-    #[arg(long, value_name = "PATH")]
-    baseline: Option<PathBuf>,
-    #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(2..))]
+    #[arg(long, default_value_t = 2000, value_parser = value_parser!(u32).range(2..))]
     sidecars: u32,
-    /// The setups to measure. Default: all.
-    #[arg(long, value_delimiter = ',')]
-    only: Vec<Setup>,
-    /// The number of endpoint edits in the quiet fleet.
-    #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u16).range(1..))]
+    /// The rows, such as `go,cache,defaults`. `all@PATH` is the row `all` with another build of `sidecar-server`. Default: each row.
+    #[arg(long, value_delimiter = ',', value_name = "ROWS")]
+    only: Vec<Selection>,
+    /// How often each server starts and restarts. The rows take turns. With 0, the program only counts allocations.
+    #[arg(long, default_value_t = 3)]
+    starts: u16,
+    /// The endpoint edits after each start.
+    #[arg(long, default_value_t = 3)]
     edits: u16,
-    /// Leaves out the versions 5 to 20 of the routes, which take long in a large mesh.
+    /// The changes of all routes after each start.
+    #[arg(long, default_value_t = 2)]
+    route_changes: u16,
+    /// The new services after each start. The server of release 0.1.3 can only add one.
+    #[arg(long, default_value_t = 2, value_parser = value_parser!(u16).range(..=mesh::MAX_ADDED as i64))]
+    new_services: u16,
+    /// Starts each server once, and counts no allocations.
+    #[arg(long, conflicts_with = "starts")]
+    quick: bool,
+    /// Leaves out the further start in which `sidecar-server-counting` counts allocations.
+    #[arg(long)]
+    skip_allocations: bool,
+    /// Measures the changes without filling the history first, which takes long in a large mesh.
     #[arg(long)]
     skip_versions: bool,
+    /// Leaves out the restart, whose re-send takes most of the time.
+    #[arg(long)]
+    skip_restart: bool,
+    /// Also measures an idle second, and endpoint edits during a change of all routes.
+    #[arg(long)]
+    extras: bool,
     /// The sidecars use SotW instead of delta.
     #[arg(long)]
     sotw: bool,
-    /// Logs the start of each phase, for example to attach a profiler.
+    /// Logs each measurement, with the options that select it for `perf report`. Run this program under `perf record -g -k mono`.
     #[arg(long)]
     verbose: bool,
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Error> {
-    let args = Args::parse();
+    let mut args = Args::parse();
+    if args.quick {
+        args.starts = 1;
+        args.skip_allocations = true;
+    }
     check_open_files(args.sidecars as usize + OTHER_FILES)?;
+    let mut rows = select_rows(&args)?;
+    let measured = measure(&mut rows, &args).await;
+    // The figures before an error are still of use.
+    tables::print(&rows, &args);
+    measured
+}
+
+fn select_rows(args: &Args) -> Result<Vec<Row>, Error> {
+    let mut selections = args.only.clone();
+    if selections.is_empty() {
+        let setups = Setup::value_variants().iter();
+        selections.extend(setups.map(|&setup| Selection::from(setup)));
+    }
+    let own_server = std::env::current_exe()?.with_file_name("sidecar-server");
     let mut rows = Vec::new();
-    for &setup in Setup::value_variants() {
-        let program = match (setup, &args.server) {
-            (Setup::Go | Setup::GoGroups, _) => args.peer.clone(),
-            (Setup::Baseline, _) => args.baseline.clone(),
-            (_, Some(server)) => Some(server.clone()),
-            _ => Some(std::env::current_exe()?.with_file_name("sidecar-server")),
-        };
-        let is_selected = args.only.is_empty() || args.only.contains(&setup);
-        if let Some(program) = program.filter(|_| is_selected) {
-            match run::measure(setup, &program, &args).await {
-                Ok(figures) => rows.push((setup, figures)),
-                Err(error) => {
-                    tables::print(&rows);
-                    return Err(format!("{}: {error}", setup.name()).into());
-                }
-            }
+    for Selection { setup, program } in selections {
+        let name = setup.name();
+        if let Some(program) = program {
+            let name = format!("{name}: {}", program.display());
+            rows.push(Row::new(name, setup, program));
+        } else if !setup.is_go() {
+            rows.push(Row::new(name.to_owned(), setup, own_server.clone()));
+        } else if let Some(peer) = &args.peer {
+            rows.push(Row::new(name.to_owned(), setup, peer.clone()));
         }
     }
-    tables::print(&rows);
+    Ok(rows)
+}
+
+async fn measure(rows: &mut [Row], args: &Args) -> Result<(), Error> {
+    // The speed of a machine drifts, so the rows take turns.
+    for _ in 0..args.starts {
+        for row in &mut *rows {
+            let run = run::measure(row, Measure::CpuTime, args).await;
+            let run = run.map_err(|error| format!("{}: {error}", row.name))?;
+            row.timed.push(run);
+        }
+    }
+    for row in rows {
+        if args.skip_allocations || row.setup.is_go() {
+            continue;
+        }
+        let program = row.program(Measure::Allocations);
+        if !program.exists() {
+            eprintln!("allocations are skipped: there is no {}", program.display());
+            continue;
+        }
+        let run = run::measure(row, Measure::Allocations, args).await;
+        row.counted = Some(run.map_err(|error| format!("{}: {error}", row.name))?);
+    }
     Ok(())
 }
 

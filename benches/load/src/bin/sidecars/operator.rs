@@ -1,35 +1,63 @@
-//! The requests of Prometheus and of an open fleet page.
+//! The requests of Prometheus, of an open fleet page, and of a pipeline that waits for a rollout.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use portolan_harness::{Reply, ensure, send};
 use portolan_load::{Error, Server};
+use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::setup::Setup;
 
-/// Its tasks only end with an error.
-pub(crate) struct Operator(JoinSet<Result<(), Error>>);
+pub(crate) struct Operator {
+    /// They only end with an error.
+    tasks: JoinSet<Result<(), Error>>,
+    /// The address of the HTTP API, if the server has rollouts.
+    api: Option<SocketAddr>,
+}
 
 impl Operator {
     pub(crate) async fn start(setup: Setup, server: &Server) -> Result<Self, Error> {
         let mut tasks = JoinSet::new();
-        if setup >= Setup::Metrics {
-            let address = server.query("http").await?.parse()?;
-            tasks.spawn(poll(address, "/metrics", Duration::from_secs(5)));
-            if setup >= Setup::All {
-                tasks.spawn(poll(address, "/api/v1/steering", Duration::from_secs(2)));
-                tasks.spawn(follow_fleet(address));
-            }
+        if setup < Setup::Rollouts {
+            return Ok(Self { tasks, api: None });
         }
-        Ok(Self(tasks))
+        let address = server.query("http").await?.parse()?;
+        if setup >= Setup::Metrics {
+            tasks.spawn(poll(address, "/metrics", Duration::from_secs(5)));
+        }
+        if setup >= Setup::All {
+            tasks.spawn(poll(address, "/api/v1/steering", Duration::from_secs(2)));
+            tasks.spawn(follow_fleet(address));
+        }
+        Ok(Self {
+            tasks,
+            api: Some(address),
+        })
+    }
+
+    /// Waits until a group serves its model without a rollout. All groups share their rollout, and the list of all of them would
+    /// cost the server more than some phases.
+    pub(crate) async fn until_concluded(&self, group: &str) -> Result<(), Error> {
+        let Some(address) = self.api else {
+            return Ok(());
+        };
+        let path = format!("/api/v1/steering/{group}");
+        loop {
+            let status: Value = serde_json::from_str(&get(address, &path, &[]).await?.body)?;
+            ensure(status["model"].is_string(), format!("{path}: no model"))?;
+            if status["model"] == status["served"] && status["rollout"].is_null() {
+                return Ok(());
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
     }
 
     /// Returns the error of a request, if one has failed.
     pub(crate) fn stop(mut self) -> Result<(), Error> {
-        self.0.try_join_next().unwrap_or(Ok(Ok(())))?
+        self.tasks.try_join_next().unwrap_or(Ok(Ok(())))?
     }
 }
 

@@ -1,4 +1,4 @@
-//! The phases of one setup.
+//! The phases of one row, from a start to the end of its restart.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -6,132 +6,76 @@ use std::time::{Duration, Instant};
 
 use portolan::server::Variant;
 use portolan_harness::Envoy;
-use portolan_load::mesh::{ADDED, COMMON, EDITED, SERVICES, SUBSCRIBERS};
+use portolan_load::mesh::{COMMON, EDITED, SERVICES, SUBSCRIBERS};
 use portolan_load::{Certificates, Error, MeshChange, Server, Sidecars};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
+use crate::figures::{Cost, Phase, Row, Run, Size};
+use crate::meter::{Measure, Reading, until_at_rest};
 use crate::operator::Operator;
-use crate::setup::Setup;
 use crate::{Args, envoy};
 
 /// Only reached if a server fails.
 const TIMEOUT: Duration = Duration::from_secs(600);
-/// The time between the last ACK of an edit and the next edit.
+/// During a change of all routes, the time between the last ACK of an edit and the next edit.
 const PAUSE: Duration = Duration::from_millis(300);
-/// No re-send is pending after this time without a response. Each of Portolan's streams tries to re-send at least every 10 s.
-const SILENCE: Duration = Duration::from_secs(11);
-/// More than the 16 versions that steering keeps.
-const VERSIONS: usize = 20;
 
-/// The time until the last ACK, and the server's CPU time and bytes including its work afterwards.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Cost {
-    pub(crate) time: Duration,
-    pub(crate) cpu: Duration,
-    pub(crate) bytes: usize,
-}
+pub(crate) async fn measure(row: &Row, measure: Measure, args: &Args) -> Result<Run, Error> {
+    let certificates = Certificates::new()?;
+    let state = TempDir::new()?;
+    let program = row.program(measure);
+    let arguments = row.setup.arguments(certificates.directory(), state.path());
+    let mut run = Run::default();
 
-/// The resident memory of the server and the size of its store, in MiB.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Size {
-    pub(crate) memory: u64,
-    pub(crate) store: u64,
-}
-
-#[derive(Debug)]
-pub(crate) struct Figures {
-    pub(crate) start: Cost,
-    /// The CPU time per second without changes.
-    pub(crate) idle: Duration,
-    /// The median time, and the mean CPU time and bytes.
-    pub(crate) edit: Cost,
-    pub(crate) routes: Cost,
-    /// The sorted times of the edits during a second change of all routes.
-    pub(crate) busy_edits: Vec<Duration>,
-    pub(crate) new_service: Cost,
-    /// Includes the re-send.
-    pub(crate) restart: Cost,
-    /// The time of the restart until all sidecars have ACKed the changed endpoints.
-    pub(crate) reconnect: Duration,
-    pub(crate) after_3_versions: Size,
-    pub(crate) after_20_versions: Option<Size>,
-    /// The peaks of the memory before and after the restart, in MiB.
-    pub(crate) peaks: [u64; 2],
-}
-
-pub(crate) async fn measure(setup: Setup, program: &Path, args: &Args) -> Result<Figures, Error> {
-    let (certificates, state) = (Certificates::new()?, TempDir::new()?);
-    let arguments = setup.arguments(certificates.directory(), state.path());
-    let server = Server::start_with(program, 0, &arguments).await?;
-    let (address, tls) = (server.address(), setup.has_tls().then_some(&certificates));
-    let mut envoy = None;
-    if let Some(program) = &args.envoy {
-        let directory = tls.map(Certificates::directory);
-        envoy = Some(envoy::start(program, address, args.sotw, directory).await?);
-    }
-    let variant = match args.sotw {
-        true => Variant::Sotw,
-        false => Variant::Delta,
-    };
-    let numbers = usize::from(envoy.is_some())..args.sidecars as usize;
-    let mesh = Mesh {
-        args,
-        setup,
-        all: numbers.len(),
-        subscribers: numbers.end.min(SUBSCRIBERS) - numbers.start,
-        sidecars: Sidecars::start(address, numbers, setup.group_size(), variant, tls),
-        envoy,
-        endpoints: Cell::new(0),
-        routes: Cell::new(0),
-        services: Cell::new(SERVICES),
-    };
-
+    let before = Reading::before_start(0)?;
+    let server = Server::start_with(&program, 0, &arguments).await?;
+    let mesh = Mesh::connect(row, measure, args, &server, &certificates).await?;
     let began = Instant::now();
-    let operator = mesh.load("start", &server).await?;
-    let start = mesh
-        .cost(&server, began.elapsed(), Duration::ZERO, 0)
-        .await?;
-    let idle = mesh.idle(&server).await?;
-    let edit = mesh.edit_quiet_fleet(&server).await?;
-    let routes = mesh
-        .phase("routes", &server, mesh.change_routes(&server, ""))
-        .await?;
-    let busy_edits = mesh.edit_during_change(&server).await?;
-    let after_3_versions = size(&server, state.path())?;
-    let new_service = mesh
-        .phase("service", &server, mesh.add_service(&server))
-        .await?;
-    let mut after_20_versions = None;
-    if !args.skip_versions {
-        mesh.publish_further_versions(&server).await?;
-        after_20_versions = Some(size(&server, state.path())?);
-    }
-    let peak = server.peak_memory()?;
-    operator.stop()?;
-    server.kill().await?;
+    let operator = mesh.load(&server).await?;
+    let time = began.elapsed();
+    mesh.settle(&server, &operator).await?;
+    run.costs
+        .push(mesh.cost(Phase::Start, &server, &before, time).await?);
+    run.after_start = size(&server, state.path())?;
 
+    if !args.skip_versions {
+        mesh.fill_history(&server).await?;
+        mesh.settle(&server, &operator).await?;
+    }
+    mesh.measure_changes(&server, &operator, &mut run).await?;
+    if args.extras && measure == Measure::CpuTime {
+        run.busy_edits = mesh.edit_during_change(&server).await?;
+        mesh.settle(&server, &operator).await?;
+        mesh.confirm_envoy().await?;
+        run.idle = Some(mesh.idle(&server).await?);
+    }
+    run.after_changes = size(&server, state.path())?;
+    operator.stop()?;
+    if args.skip_restart {
+        return Ok(run);
+    }
+
+    // Each phase has ended at rest, so the kill interrupts no rollout and no write.
+    let port = server.address().port();
+    server.kill().await?;
     // The endpoints of all sidecars change meanwhile, so a sidecar is served when it has ACKed them.
     mesh.endpoints.update(|revision| revision + 1);
-    let (killed, bytes) = (Instant::now(), mesh.sidecars.received().bytes);
-    let server = Server::start_with(program, address.port(), &arguments).await?;
-    let operator = mesh.load("restart", &server).await?;
-    let reconnect = killed.elapsed();
-    let restart = mesh.finish_restart(&server, killed, bytes).await?;
+    let killed = Instant::now();
+    let before = Reading::before_start(mesh.sidecars.received().bytes)?;
+    let server = Server::start_with(&program, port, &arguments).await?;
+    let operator = mesh.load(&server).await?;
+    run.reconnect = Some(killed.elapsed());
+    if !row.setup.is_go() {
+        mesh.acked(MeshChange::ResentListener, mesh.all).await?;
+    }
+    mesh.settle(&server, &operator).await?;
+    let time = mesh.sidecars.received().last_ack - killed;
+    run.costs
+        .push(mesh.cost(Phase::Restart, &server, &before, time).await?);
+    run.after_restart = Some(size(&server, state.path())?);
     operator.stop()?;
-    Ok(Figures {
-        start,
-        idle,
-        edit,
-        routes,
-        busy_edits,
-        new_service,
-        restart,
-        reconnect,
-        after_3_versions,
-        after_20_versions,
-        peaks: [peak, server.peak_memory()?],
-    })
+    Ok(run)
 }
 
 fn size(server: &Server, state: &Path) -> Result<Size, Error> {
@@ -141,13 +85,15 @@ fn size(server: &Server, state: &Path) -> Result<Size, Error> {
     }
     Ok(Size {
         memory: server.memory()?,
+        peak_memory: server.peak_memory()?,
         store: store >> 20,
     })
 }
 
 struct Mesh<'a> {
     args: &'a Args,
-    setup: Setup,
+    row: &'a Row,
+    measure: Measure,
     sidecars: Sidecars,
     envoy: Option<Envoy>,
     /// The numbers of all simulated sidecars, and of those with the edited service.
@@ -160,104 +106,97 @@ struct Mesh<'a> {
     services: Cell<usize>,
 }
 
-impl Mesh<'_> {
-    /// Gives a new server its model.
-    async fn load(&self, phase: &str, server: &Server) -> Result<Operator, Error> {
-        self.log(phase);
-        let (endpoints, routes) = (self.endpoints.get(), self.routes.get());
-        let (sidecars, size, services) = (
-            self.args.sidecars,
-            self.setup.group_size(),
-            self.services.get(),
-        );
+impl<'a> Mesh<'a> {
+    /// Starts the sidecars.
+    async fn connect(
+        row: &'a Row,
+        measure: Measure,
+        args: &'a Args,
+        server: &Server,
+        certificates: &Certificates,
+    ) -> Result<Self, Error> {
+        let address = server.address();
+        let mut envoy = None;
+        if let Some(program) = &args.envoy {
+            let directory = certificates.directory();
+            envoy = Some(envoy::start(program, address, args.sotw, directory).await?);
+        }
+        let variant = if args.sotw {
+            Variant::Sotw
+        } else {
+            Variant::Delta
+        };
+        let numbers = usize::from(envoy.is_some())..args.sidecars as usize;
+        let group_size = row.setup.group_size();
+        Ok(Self {
+            args,
+            row,
+            measure,
+            all: numbers.len(),
+            subscribers: numbers.end.min(SUBSCRIBERS) - numbers.start,
+            sidecars: Sidecars::start(address, numbers, group_size, variant, Some(certificates)),
+            envoy,
+            endpoints: Cell::new(0),
+            routes: Cell::new(0),
+            services: Cell::new(SERVICES),
+        })
+    }
+
+    /// Gives a new server its model, and waits until all sidecars have ACKed it.
+    async fn load(&self, server: &Server) -> Result<Operator, Error> {
+        let sidecars = self.args.sidecars;
+        let size = self.row.setup.group_size();
+        let services = self.services.get();
+        let endpoints = self.endpoints.get();
+        let routes = self.routes.get();
+        let operator = Operator::start(self.row.setup, server).await?;
         let command = format!("load {sidecars} {size} {services} {endpoints} {routes}");
-        let served = self.change(
-            server,
-            &command,
-            MeshChange::Endpoints(COMMON, endpoints),
-            self.all,
-        );
-        let operator = Operator::start(self.setup, server).await?;
-        served.await?;
+        let change = MeshChange::Endpoints(COMMON, endpoints);
+        self.change(server, &command, change, self.all).await?;
         self.acked(MeshChange::Routes(routes), self.all).await?;
         Ok(operator)
     }
 
-    /// Waits for the end of the re-send. The cost includes the server's pause before the re-send, but not the silence after it.
-    async fn finish_restart(
+    /// The changes are urgent, so that they wait for no rollout.
+    async fn fill_history(&self, server: &Server) -> Result<(), Error> {
+        for _ in 0..self.row.setup.history() {
+            self.change_routes(server, " urgent").await?;
+        }
+        Ok(())
+    }
+
+    async fn measure_changes(
         &self,
         server: &Server,
-        killed: Instant,
-        bytes: usize,
-    ) -> Result<Cost, Error> {
-        self.log("re-send");
-        let (mut received, mut cpu) = (self.sidecars.received(), until_quiet(server).await?);
-        while self.sidecars.received() != received || received.last_ack.elapsed() < SILENCE {
-            if self.sidecars.received() == received {
-                sleep(Duration::from_millis(100)).await;
-            } else {
-                received = self.sidecars.received();
-                cpu = until_quiet(server).await?;
-            }
+        operator: &Operator,
+        run: &mut Run,
+    ) -> Result<(), Error> {
+        for _ in 0..self.args.edits {
+            let edit = self.phase(Phase::Edit, server, operator, self.edit(server));
+            run.costs.push(edit.await?);
         }
-        self.confirm_envoy().await?;
-        Ok(Cost {
-            time: received.last_ack - killed,
-            cpu,
-            bytes: received.bytes - bytes,
-        })
+        for _ in 0..self.args.route_changes {
+            let change = self.change_routes(server, "");
+            let routes = self.phase(Phase::Routes, server, operator, change);
+            run.costs.push(routes.await?);
+        }
+        for _ in 0..self.args.new_services {
+            let change = self.add_service(server);
+            let service = self.phase(Phase::NewService, server, operator, change);
+            run.costs.push(service.await?);
+        }
+        Ok(())
     }
 
     async fn idle(&self, server: &Server) -> Result<Duration, Error> {
-        self.log("idle");
         // A small fleet is only a test of this program.
         let seconds = if self.all < 100 { 1 } else { 5 };
-        let before = server.cpu()?;
+        let before = server.cpu_time()?;
         sleep(Duration::from_secs(seconds.into())).await;
-        Ok(server.cpu()?.saturating_sub(before) / seconds)
-    }
-
-    async fn edit_quiet_fleet(&self, server: &Server) -> Result<Cost, Error> {
-        let edits = async {
-            let mut times = Vec::new();
-            for _ in 0..self.args.edits {
-                times.push(self.edit(server).await?);
-                sleep(PAUSE).await;
-            }
-            times.sort_unstable();
-            Ok(times[times.len() / 2])
-        };
-        let all = self.phase("edits", server, edits).await?;
-        Ok(Cost {
-            time: all.time,
-            cpu: all.cpu / u32::from(self.args.edits),
-            bytes: all.bytes / usize::from(self.args.edits),
-        })
-    }
-
-    async fn add_service(&self, server: &Server) -> Result<Duration, Error> {
-        self.services.set(ADDED + 1);
-        let began = Instant::now();
-        self.change(server, "add", MeshChange::AddedHost, self.all)
-            .await?;
-        self.acked(MeshChange::Endpoints(ADDED, 0), self.all)
-            .await?;
-        Ok(began.elapsed())
-    }
-
-    /// The changes are urgent, so that they wait for no rollout.
-    async fn publish_further_versions(&self, server: &Server) -> Result<(), Error> {
-        self.log("versions");
-        // The first start, two changes of the routes and the new service have made a version each.
-        for _ in 4..VERSIONS {
-            self.change_routes(server, " urgent").await?;
-        }
-        until_quiet(server).await?;
-        self.confirm_envoy().await
+        Ok(server.cpu_time()?.since(&before) / seconds)
     }
 
     async fn edit_during_change(&self, server: &Server) -> Result<Vec<Duration>, Error> {
-        self.log("both");
         let is_done = Cell::new(false);
         let change = async {
             self.change_routes(server, "").await?;
@@ -273,20 +212,15 @@ impl Mesh<'_> {
             }
             Ok(times)
         };
-        let ((), mut times) = tokio::try_join!(change, edits)?;
-        until_quiet(server).await?;
-        self.confirm_envoy().await?;
-        times.sort_unstable();
+        let ((), times) = tokio::try_join!(change, edits)?;
         Ok(times)
     }
 
     async fn edit(&self, server: &Server) -> Result<Duration, Error> {
         self.endpoints.update(|revision| revision + 1);
         let revision = self.endpoints.get();
-        let (command, change) = (
-            format!("endpoints {revision}"),
-            MeshChange::Endpoints(EDITED, revision),
-        );
+        let command = format!("endpoints {revision}");
+        let change = MeshChange::Endpoints(EDITED, revision);
         self.change(server, &command, change, self.subscribers)
             .await
     }
@@ -294,11 +228,20 @@ impl Mesh<'_> {
     async fn change_routes(&self, server: &Server, suffix: &str) -> Result<Duration, Error> {
         self.routes.update(|revision| revision + 1);
         let revision = self.routes.get();
-        let (command, change) = (
-            format!("routes {revision}{suffix}"),
-            MeshChange::Routes(revision),
-        );
-        self.change(server, &command, change, self.all).await
+        let command = format!("routes {revision}{suffix}");
+        self.change(server, &command, MeshChange::Routes(revision), self.all)
+            .await
+    }
+
+    async fn add_service(&self, server: &Server) -> Result<Duration, Error> {
+        let added = self.services.get();
+        self.services.set(added + 1);
+        let began = Instant::now();
+        self.change(server, "add", MeshChange::AddedHost(added), self.all)
+            .await?;
+        self.acked(MeshChange::Endpoints(added, 0), self.all)
+            .await?;
+        Ok(began.elapsed())
     }
 
     /// Returns the time from a command to the last ACK of its change.
@@ -319,63 +262,73 @@ impl Mesh<'_> {
         Ok(acked.map_err(|_| format!("not all sidecars have ACKed {change:?}"))?)
     }
 
-    /// Runs `work`, which returns the time to the last ACK.
+    /// Measures `work`, which returns the time to the last ACK.
     async fn phase(
         &self,
-        name: &str,
+        phase: Phase,
         server: &Server,
+        operator: &Operator,
         work: impl Future<Output = Result<Duration, Error>>,
     ) -> Result<Cost, Error> {
-        self.log(name);
-        let (cpu, bytes) = (server.cpu()?, self.sidecars.received().bytes);
-        self.cost(server, work.await?, cpu, bytes).await
+        let before = self.read(server).await?;
+        let time = work.await?;
+        self.settle(server, operator).await?;
+        self.cost(phase, server, &before, time).await
     }
 
-    /// Ends a phase. `cpu` and `bytes` are the totals at its start.
+    /// After the last ACK, waits until the rollout has concluded and the server is at rest.
+    async fn settle(&self, server: &Server, operator: &Operator) -> Result<(), Error> {
+        let last_sidecar = self.args.sidecars as usize - 1;
+        let last_group = last_sidecar - last_sidecar % self.row.setup.group_size();
+        let group = format!("g{last_group}");
+        let concluded = timeout(TIMEOUT, operator.until_concluded(&group)).await;
+        concluded.map_err(|_| "the rollout has not concluded")??;
+        until_at_rest(server, self.row.setup.rest()).await
+    }
+
+    /// Ends a phase that began with the reading `before`.
     async fn cost(
         &self,
+        phase: Phase,
         server: &Server,
+        before: &Reading,
         time: Duration,
-        cpu: Duration,
-        bytes: usize,
     ) -> Result<Cost, Error> {
-        let cpu = until_quiet(server).await?.saturating_sub(cpu);
-        let bytes = self.sidecars.received().bytes - bytes;
+        let after = self.read(server).await?;
+        let cost = Cost {
+            phase,
+            time,
+            cpu: after.cpu.since(&before.cpu),
+            bytes: after.bytes - before.bytes,
+            allocations: after.allocations - before.allocations,
+        };
+        if self.args.verbose {
+            let figure = match self.measure {
+                Measure::CpuTime => format!("{:.1?} of CPU time", cost.cpu),
+                Measure::Allocations => format!("{} allocations", cost.allocations),
+            };
+            eprintln!(
+                "{}: {}: {figure}; --pid {} --time {:.2},{:.2}",
+                self.row.name,
+                phase.name(),
+                server.id()?,
+                before.uptime,
+                after.uptime
+            );
+        }
         self.confirm_envoy().await?;
-        Ok(Cost { time, cpu, bytes })
+        Ok(cost)
+    }
+
+    async fn read(&self, server: &Server) -> Result<Reading, Error> {
+        Reading::of(server, self.measure, self.sidecars.received().bytes).await
     }
 
     async fn confirm_envoy(&self) -> Result<(), Error> {
-        match &self.envoy {
-            Some(envoy) => {
-                envoy::confirm(
-                    envoy,
-                    self.endpoints.get(),
-                    self.routes.get(),
-                    self.services.get(),
-                )
-                .await
-            }
-            None => Ok(()),
-        }
+        let Some(envoy) = &self.envoy else {
+            return Ok(());
+        };
+        let services = self.services.get();
+        envoy::confirm(envoy, self.endpoints.get(), self.routes.get(), services).await
     }
-
-    fn log(&self, phase: &str) {
-        if self.args.verbose {
-            eprintln!("{}: {phase}", self.setup.name());
-        }
-    }
-}
-
-/// Waits until the server uses less than a quarter of a core, for at most 10 s. Returns its CPU time.
-async fn until_quiet(server: &Server) -> Result<Duration, Error> {
-    let (interval, mut cpu) = (Duration::from_millis(500), server.cpu()?);
-    for _ in 0..20 {
-        sleep(interval).await;
-        let before = std::mem::replace(&mut cpu, server.cpu()?);
-        if cpu.saturating_sub(before) < interval / 4 {
-            break;
-        }
-    }
-    Ok(cpu)
 }

@@ -1,19 +1,22 @@
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::Duration;
 
 use clap::ValueEnum;
 
-/// A server and its features. From `bare` to `all`, each setup adds one feature to the previous one.
+/// A server and its features. All require mutual TLS. From `defaults` to `all`, each setup adds one feature to the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Setup {
-    /// go-control-plane with mutual TLS.
+    /// go-control-plane.
     Go,
     /// The same with 20 sidecars in each group.
     GoGroups,
-    /// The features of `go`: only a `SnapshotCache` and the server, with mutual TLS.
+    /// The features of `go`: only a `SnapshotCache` and the server.
     Cache,
-    /// Portolan with its defaults.
-    Bare,
-    Tls,
+    /// As `defaults`, but the translator builds all virtual hosts for each group.
+    DefaultsUnshared,
+    /// A `ControlPlane` with its defaults.
+    Defaults,
     Checks,
     Store,
     Rollouts,
@@ -21,29 +24,33 @@ pub(crate) enum Setup {
     Metrics,
     /// Adds an open fleet page, and so has all features.
     All,
+    /// All features, with the translator of `defaults-unshared`.
+    AllUnshared,
     /// All features, with 20 sidecars in each group.
     Groups,
-    /// All features, with the program of `--baseline`.
-    Baseline,
 }
 
 impl Setup {
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Go => "go-control-plane, mutual TLS",
+            Self::Go => "go-control-plane",
             Self::GoGroups => "go-control-plane, 20 sidecars in each group",
-            Self::Cache => "Portolan, only cache and server, mutual TLS",
-            Self::Bare => "Portolan, defaults",
-            Self::Tls => "+ mutual TLS",
+            Self::Cache => "Portolan, only cache and server",
+            Self::DefaultsUnshared => "Portolan, defaults, unshared hosts",
+            Self::Defaults => "Portolan, defaults",
             Self::Checks => "+ all checks",
             Self::Store => "+ store",
             Self::Rollouts => "+ rollouts",
             Self::Quarantine => "+ quarantine",
             Self::Metrics => "+ metrics",
             Self::All => "+ fleet page (all features)",
+            Self::AllUnshared => "all features, unshared hosts",
             Self::Groups => "all features, 20 sidecars in each group",
-            Self::Baseline => "all features, baseline",
         }
+    }
+
+    pub(crate) const fn is_go(self) -> bool {
+        matches!(self, Self::Go | Self::GoGroups)
     }
 
     /// The number of sidecars in each group.
@@ -54,29 +61,72 @@ impl Setup {
         }
     }
 
-    pub(crate) fn has_tls(self) -> bool {
-        self != Self::Bare
+    /// The changes that fill the history: steering keeps 16 configurations, and a `ControlPlane` 8 publications. The servers without
+    /// a history get as many as the latter, so that their heaps have the same age.
+    pub(crate) fn history(self) -> usize {
+        if self >= Self::Store { 16 } else { 8 }
+    }
+
+    /// The server is at rest if it hardly works for this time. Steering has timers, and waits for its disk.
+    pub(crate) fn rest(self) -> Duration {
+        Duration::from_millis(if self >= Self::Store { 1000 } else { 250 })
     }
 
     /// The arguments of the server, with the directories for its certificates and its store.
     pub(crate) fn arguments(self, certificates: &Path, state: &Path) -> Vec<String> {
-        let tls = format!("--tls={}", certificates.display());
-        match self {
-            Self::Go | Self::GoGroups => return vec![tls],
-            Self::Cache => return vec![tls, "--cache-only".to_owned()],
-            _ => {}
-        }
         let store = format!("--store={}", state.join("state.db").display());
+        let is_unshared = matches!(self, Self::DefaultsUnshared | Self::AllUnshared);
         let flags = [
-            (Self::Tls, tls.as_str()),
-            (Self::Checks, "--checks"),
-            (Self::Store, &store),
-            (Self::Rollouts, "--rollouts"),
-            (Self::Quarantine, "--quarantine"),
-            (Self::Metrics, "--metrics"),
-            (Self::All, "--page"),
+            ("--cache-only", self == Self::Cache),
+            ("--unshared", is_unshared),
+            ("--checks", self >= Self::Checks),
+            (&store, self >= Self::Store),
+            ("--rollouts", self >= Self::Rollouts),
+            // The API of the page reports the end of a rollout. The page itself is only open in `all`.
+            ("--page", self >= Self::Rollouts),
+            ("--quarantine", self >= Self::Quarantine),
+            ("--metrics", self >= Self::Metrics),
         ];
-        let own = flags.into_iter().filter(|(first, _)| *first <= self);
-        own.map(|(_, flag)| flag.to_owned()).collect()
+        let mut arguments = vec![format!("--tls={}", certificates.display())];
+        for (flag, is_set) in flags {
+            if is_set {
+                arguments.push(flag.to_owned());
+            }
+        }
+        arguments
+    }
+}
+
+/// A value of `--only`: `SETUP` or `SETUP@PROGRAM`.
+#[derive(Clone, Debug)]
+pub(crate) struct Selection {
+    pub(crate) setup: Setup,
+    pub(crate) program: Option<PathBuf>,
+}
+
+impl From<Setup> for Selection {
+    fn from(setup: Setup) -> Self {
+        Self {
+            setup,
+            program: None,
+        }
+    }
+}
+
+impl FromStr for Selection {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, program) = match text.split_once('@') {
+            Some((name, program)) => (name, Some(program.into())),
+            None => (text, None),
+        };
+        let Ok(setup) = Setup::from_str(name, false) else {
+            let setups = Setup::value_variants().iter();
+            let values = setups.filter_map(Setup::to_possible_value);
+            let names: Vec<_> = values.map(|value| value.get_name().to_owned()).collect();
+            return Err(format!("the rows are {}", names.join(", ")));
+        };
+        Ok(Self { setup, program })
     }
 }

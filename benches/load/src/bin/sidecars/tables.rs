@@ -1,65 +1,119 @@
 use std::time::Duration;
 
-use crate::run::{Cost, Figures};
-use crate::setup::Setup;
+use portolan_load::mesh::SUBSCRIBERS;
 
-const PHASES: &str = "first start | restart | endpoint edit | change of all routes | new service";
+use crate::Args;
+use crate::figures::{Phase, Row, Run, median};
 
-/// The difference between two rows is the cost of a feature.
-pub(crate) fn print(rows: &[(Setup, Figures)]) {
-    let head = format!(
-        "time to the last ACK | {PHASES} | restart without the re-send | edits meanwhile: median | slowest"
-    );
-    table(&head, rows, |it| {
-        let busy = [it.busy_edits.len() / 2, it.busy_edits.len() - 1].map(|at| it.busy_edits[at]);
-        let times = phases(it).map(|cost| cost.time).into_iter();
-        times.chain([it.reconnect]).chain(busy).map(cell).collect()
+/// Prints the medians. The difference between two rows is the cost of a feature.
+pub(crate) fn print(rows: &[Row], args: &Args) {
+    let sidecars_in = |phase| match phase {
+        Phase::Edit => f64::from(args.sidecars).min(SUBSCRIBERS as f64),
+        _ => f64::from(args.sidecars),
+    };
+    phase_table("CPU time, divided by Go's", rows, |row, phase| {
+        let group_size = row.setup.group_size();
+        let is_peer = |other: &&Row| other.setup.is_go() && other.setup.group_size() == group_size;
+        let peer = rows.iter().find(is_peer)?;
+        Some(format!("{:.2}", row.cpu(phase)? / peer.cpu(phase)?))
     });
-    table(&format!("CPU time | {PHASES} | idle second"), rows, |it| {
-        let times = phases(it).map(|cost| cost.cpu).into_iter();
-        times.chain([it.idle]).map(cell).collect()
+    phase_table("CPU time", rows, |row, phase| row.cpu(phase).map(time));
+    let title = "CPU time for each sidecar in µs, and its range";
+    phase_table(title, rows, |row, phase| {
+        let micros = |seconds: f64| (seconds * 1e6 / sidecars_in(phase)).round();
+        let middle = micros(row.cpu(phase)?);
+        let least = micros(row.costs(phase).map(|cost| cost.cpu).min()?.as_secs_f64());
+        let most = micros(row.costs(phase).map(|cost| cost.cpu).max()?.as_secs_f64());
+        Some(format!("{middle} ({least}–{most})"))
     });
-    table(&format!("bytes sent | {PHASES}"), rows, |it| {
-        phases(it).map(|cost| bytes(cost.bytes)).into()
+    phase_table("allocations for each sidecar", rows, |row, phase| {
+        let costs = row.counted.as_ref()?.costs_of(phase);
+        let allocations = median(costs.map(|cost| cost.allocations as f64))?;
+        Some(format!("{:.0}", allocations / sidecars_in(phase)))
     });
-    let head = "memory | 3 versions | 20 versions | store: 3 versions | 20 versions | peak memory | after the restart";
-    table(head, rows, |it| {
-        let (early, late) = (Some(it.after_3_versions), it.after_20_versions);
-        let memory = [early, late].map(|size| size.map(|size| size.memory));
-        let store = [early, late].map(|size| size.map(|size| size.store));
-        let sizes = memory.into_iter().chain(store).chain(it.peaks.map(Some));
-        sizes
-            .map(|size| size.map_or_else(String::new, |size| format!("{size} MiB")))
-            .collect()
+    phase_table("time to the last ACK", rows, |row, phase| {
+        median_time(row.costs(phase).map(|cost| cost.time))
+    });
+    phase_table("bytes sent", rows, |row, phase| {
+        median(row.costs(phase).map(|cost| cost.bytes as f64)).map(bytes)
+    });
+    print_further_times(rows);
+    print_sizes(rows);
+}
+
+fn print_further_times(rows: &[Row]) {
+    let head = "further times | restart without the re-send | edits meanwhile: median | slowest | CPU time of an idle second";
+    table(head, rows, |row| {
+        let busy_edits = row.timed.iter().flat_map(|run| &run.busy_edits).copied();
+        vec![
+            median_time(row.timed.iter().filter_map(|run| run.reconnect)),
+            median_time(busy_edits.clone()),
+            busy_edits.max().map(|slowest| time(slowest.as_secs_f64())),
+            median_time(row.timed.iter().filter_map(|run| run.idle)),
+        ]
     });
 }
 
-/// In the order of [`PHASES`].
-const fn phases(it: &Figures) -> [Cost; 5] {
-    [it.start, it.restart, it.edit, it.routes, it.new_service]
+fn print_sizes(rows: &[Row]) {
+    let head = "MiB | memory: after the start | after the changes | peak | peak of the restart | store: after the start | after the changes";
+    let columns: [fn(&Run) -> Option<u64>; 6] = [
+        |run| Some(run.after_start.memory),
+        |run| Some(run.after_changes.memory),
+        |run| Some(run.after_changes.peak_memory),
+        |run| Some(run.after_restart?.peak_memory),
+        |run| Some(run.after_start.store),
+        |run| Some(run.after_changes.store),
+    ];
+    table(head, rows, |row| {
+        let mut cells = Vec::new();
+        for column in columns {
+            let sizes = row.timed.iter().filter_map(column).map(|size| size as f64);
+            cells.push(median(sizes).map(|size| format!("{size:.0}")));
+        }
+        cells
+    });
 }
 
-fn table(head: &str, rows: &[(Setup, Figures)], cells: impl Fn(&Figures) -> Vec<String>) {
-    println!(
-        "| {head} |\n|---|{}",
-        "--:|".repeat(head.matches('|').count())
-    );
-    for (setup, figures) in rows {
-        println!("| {} | {} |", setup.name(), cells(figures).join(" | "));
+/// Prints a table with a column for each phase.
+fn phase_table(title: &str, rows: &[Row], cell: impl Fn(&Row, Phase) -> Option<String>) {
+    let head = format!("{title} | {}", Phase::ALL.map(Phase::name).join(" | "));
+    table(&head, rows, |row| {
+        Phase::ALL.map(|phase| cell(row, phase)).into()
+    });
+}
+
+/// Leaves out each row without a figure, and the table if no row remains.
+fn table(head: &str, rows: &[Row], cells_of: impl Fn(&Row) -> Vec<Option<String>>) {
+    let mut lines = String::new();
+    for row in rows {
+        let cells = cells_of(row);
+        if cells.iter().any(Option::is_some) {
+            let cells: Vec<_> = cells.into_iter().map(Option::unwrap_or_default).collect();
+            lines += &format!("| {} | {} |\n", row.name, cells.join(" | "));
+        }
     }
-    println!();
-}
-
-fn bytes(bytes: usize) -> String {
-    match bytes {
-        ..1_000_000 => format!("{:.1} kB", bytes as f64 / 1e3),
-        _ => format!("{:.1} MB", bytes as f64 / 1e6),
+    if !lines.is_empty() {
+        let alignments = "--:|".repeat(head.matches('|').count());
+        println!("| {head} |\n|---|{alignments}\n{lines}");
     }
 }
 
-fn cell(time: Duration) -> String {
-    match time.as_millis() {
-        milliseconds @ ..1000 => format!("{milliseconds} ms"),
-        _ => format!("{:.1} s", time.as_secs_f64()),
+fn bytes(bytes: f64) -> String {
+    if bytes < 1e6 {
+        format!("{:.1} kB", bytes / 1e3)
+    } else {
+        format!("{:.1} MB", bytes / 1e6)
+    }
+}
+
+fn median_time(times: impl Iterator<Item = Duration>) -> Option<String> {
+    median(times.map(|time| time.as_secs_f64())).map(time)
+}
+
+fn time(seconds: f64) -> String {
+    if seconds < 1.0 {
+        format!("{:.0} ms", seconds * 1e3)
+    } else {
+        format!("{seconds:.2} s")
     }
 }

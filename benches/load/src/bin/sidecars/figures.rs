@@ -1,0 +1,130 @@
+//! The measurements of a row, and their medians.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::meter::Measure;
+use crate::setup::Setup;
+
+/// A server with its measurements so far.
+#[derive(Debug)]
+pub(crate) struct Row {
+    pub(crate) name: String,
+    pub(crate) setup: Setup,
+    program: PathBuf,
+    pub(crate) timed: Vec<Run>,
+    /// The run that counts allocations. Its times are of no use.
+    pub(crate) counted: Option<Run>,
+}
+
+/// The measurements from one start to the end of its restart.
+#[derive(Debug, Default)]
+pub(crate) struct Run {
+    pub(crate) costs: Vec<Cost>,
+    /// The time of the restart until all sidecars have ACKed the changed endpoints.
+    pub(crate) reconnect: Option<Duration>,
+    /// The CPU time per second without changes.
+    pub(crate) idle: Option<Duration>,
+    /// The times of the edits during a change of all routes.
+    pub(crate) busy_edits: Vec<Duration>,
+    pub(crate) after_start: Size,
+    pub(crate) after_changes: Size,
+    pub(crate) after_restart: Option<Size>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Start,
+    /// Includes the re-send.
+    Restart,
+    Edit,
+    Routes,
+    NewService,
+}
+
+/// One measurement of a phase. All figures but `time` include the server's work after the last ACK.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cost {
+    pub(crate) phase: Phase,
+    /// The time until the last ACK.
+    pub(crate) time: Duration,
+    pub(crate) cpu: Duration,
+    pub(crate) bytes: usize,
+    /// 0 unless the run counts them.
+    pub(crate) allocations: usize,
+}
+
+/// In MiB.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Size {
+    /// The resident memory of the server.
+    pub(crate) memory: u64,
+    pub(crate) peak_memory: u64,
+    pub(crate) store: u64,
+}
+
+impl Row {
+    pub(crate) fn new(name: String, setup: Setup, program: PathBuf) -> Self {
+        Self {
+            name,
+            setup,
+            program,
+            timed: Vec::new(),
+            counted: None,
+        }
+    }
+
+    pub(crate) fn program(&self, measure: Measure) -> PathBuf {
+        let mut program = self.program.clone();
+        if measure == Measure::Allocations {
+            program.as_mut_os_string().push("-counting");
+        }
+        program
+    }
+
+    /// The measurements of a phase in all timed runs.
+    pub(crate) fn costs(&self, phase: Phase) -> impl Iterator<Item = &Cost> {
+        self.timed.iter().flat_map(move |run| run.costs_of(phase))
+    }
+
+    /// The median CPU time of a phase, in seconds.
+    pub(crate) fn cpu(&self, phase: Phase) -> Option<f64> {
+        median(self.costs(phase).map(|cost| cost.cpu.as_secs_f64()))
+    }
+}
+
+impl Run {
+    pub(crate) fn costs_of(&self, phase: Phase) -> impl Iterator<Item = &Cost> {
+        self.costs.iter().filter(move |cost| cost.phase == phase)
+    }
+}
+
+impl Phase {
+    /// In the order of the columns.
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Start,
+        Self::Restart,
+        Self::Edit,
+        Self::Routes,
+        Self::NewService,
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Start => "first start",
+            Self::Restart => "restart",
+            Self::Edit => "endpoint edit",
+            Self::Routes => "change of all routes",
+            Self::NewService => "new service",
+        }
+    }
+}
+
+/// `None` without values.
+pub(crate) fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    let last = values.len().checked_sub(1)?;
+    // Both are the same value if the count is odd.
+    Some(values[last / 2].midpoint(values[last.div_ceil(2)]))
+}
