@@ -139,7 +139,7 @@ pub struct StageTimes {
     pub translate: Duration,
     /// The time in the gates.
     pub gates: Duration,
-    /// The time in the cache.
+    /// From the end of the gates until the cache has the snapshot.
     pub publish: Duration,
 }
 

@@ -20,7 +20,6 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let progress = ended.progress;
         let stage = progress.stage();
         let deadline = self.parts.config.deadline;
-        let began = self.now();
         let without_verdict = |outcome| (PublishReport::new(job.revision, outcome), None);
         let mut assembly = None;
         let mut lacks_verdict = false;
@@ -48,17 +47,18 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             wait: ended.started.saturating_sub(job.since),
             translate,
             gates: ended.took - translate,
-            publish: self.now().saturating_sub(began),
+            publish: self.now().saturating_sub(ended.started + ended.took),
         };
         let ending = ending_of(&report, is_partial);
         self.notify_cache(&job.group, &report.outcome);
         self.report(&job.group, &Arc::new(report));
         if lacks_verdict {
-            self.schedule.plan_retry(&job.group, self.now());
+            self.jobs().schedule.plan_retry(&job.group, self.now());
         } else {
-            self.schedule.cancel_retry(&job.group);
+            self.jobs().schedule.cancel_retry(&job.group);
         }
-        if let Some(forgotten) = self.schedule.finish(&job, ending, publication) {
+        let forgotten = self.jobs().schedule.finish(&job, ending, publication);
+        if let Some(forgotten) = forgotten {
             self.forget(&forgotten);
         }
     }

@@ -1,34 +1,71 @@
+//! The state that the loop shares with its workers: a state machine without a clock or a thread.
+//!
+//! ```text
+//!             begin             continue_after            take_ended
+//!   schedule ───────▶ running ─────────────────▶ ended ─────────────▶ the loop concludes the job
+//!                        │                         ▲
+//!                        └──────▶ overdue ─────────┘ late
+//!                   take_overdue
+//! ```
+//!
+//! A worker takes its next job straight from the [`Schedule`], at the moment when it starts the job. No second queue lies between
+//! them, so the order of the schedule holds, each job has the newest model, and a deadline includes no time in a queue.
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::GroupKey;
-use portolan_core::internal::{catch_panic, panic_message};
-use tokio::task::{Id, JoinError, JoinSet};
 
 use crate::config::Config;
-use crate::schedule::{Assignment, Job};
-use crate::stages::{Stages, StagesResult, TranslationProgress};
+use crate::schedule::{Assignment, Job, Schedule};
+use crate::stages::{StagesResult, TranslationProgress};
 
-/// The running translations, each on a thread of the blocking pool.
+/// While at least this many groups are queued, the loop takes results in batches of this size. Waking it for each result would cost
+/// as much CPU time as a small translation.
+const BATCH: usize = 16;
+/// The longest time for which a result waits for the rest of its batch.
+const BATCH_WAIT: Duration = Duration::from_millis(5);
+/// With this many results, workers stop until the loop has taken them. Each result holds a snapshot, and delays later ones.
+const MAX_ENDED: usize = 2 * BATCH;
+
+/// The queued, running and ended translations. Each running or overdue job has a worker.
 ///
 /// A thread cannot be stopped. A job ends when it passes its deadline, but its thread counts until it returns.
-#[derive(Debug)]
-pub(super) struct Jobs<G> {
-    threads: JoinSet<StagesResult>,
+pub(super) struct Jobs<M, G, D> {
+    pub(super) schedule: Schedule<G, D>,
+    /// The model of the schedule's newest revision. No job begins without one.
+    model: Option<Arc<M>>,
     running: Vec<Running<G>>,
     /// Jobs that have passed their deadline and still run.
     overdue: Vec<Running<G>>,
+    /// The results that the loop has not taken.
+    ended: Vec<Ended<G>>,
+    /// Set while the loop waits for a whole batch: the time at which it takes an incomplete one.
+    batch_due: Option<Duration>,
+    last_id: JobId,
     deadline: Duration,
     max_running: usize,
     max_threads: usize,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct JobId(u64);
+
 #[derive(Clone, Debug)]
 struct Running<G> {
-    id: Id,
+    id: JobId,
     job: Job<G>,
     started: Duration,
     progress: Arc<TranslationProgress>,
+}
+
+/// The input of a job, which its worker owns.
+pub(super) struct Input<M, G, D> {
+    pub(super) id: JobId,
+    pub(super) model: Arc<M>,
+    pub(super) group: G,
+    pub(super) assignment: Assignment<D>,
+    pub(super) progress: Arc<TranslationProgress>,
 }
 
 /// The result of a job.
@@ -53,88 +90,132 @@ pub(super) enum End {
     NoThread,
 }
 
-/// The result of a thread.
-pub(super) type Returned = Result<(Id, StagesResult), JoinError>;
-
-impl<G: GroupKey> Jobs<G> {
+impl<M, G: GroupKey, D> Jobs<M, G, D> {
     pub(super) fn new(config: &Config) -> Self {
         Self {
-            threads: JoinSet::new(),
+            schedule: Schedule::new(config.linger, config.max_details),
+            model: None,
             running: Vec::new(),
             overdue: Vec::new(),
+            ended: Vec::new(),
+            batch_due: None,
+            last_id: JobId(0),
             deadline: config.deadline,
             max_running: config.concurrency,
             max_threads: config.threads(),
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.running.is_empty()
+    /// Lets no job begin until [`resume`](Self::resume). Returns the model, so that the caller can drop it without the lock.
+    pub(super) fn pause(&mut self) -> Option<Arc<M>> {
+        self.model.take()
     }
 
-    /// The groups whose threads have not returned.
-    pub(super) fn groups(&self) -> impl Iterator<Item = &G> {
-        let all = self.running.iter().chain(&self.overdue);
-        all.map(|running| &running.job.group)
+    /// Lets jobs begin. `model` must have the newest revision of the schedule.
+    pub(super) fn resume(&mut self, model: &Arc<M>) {
+        self.model.get_or_insert_with(|| Arc::clone(model));
     }
 
-    /// Whether one more job can start.
-    pub(super) fn has_capacity(&self) -> bool {
-        self.running.len() < self.max_running && self.threads.len() < self.max_threads
+    /// Whether no job is queued, running or waiting for the loop. Overdue jobs do not count.
+    pub(super) fn is_idle(&self) -> bool {
+        self.schedule.is_idle() && self.running.is_empty() && self.ended.is_empty()
     }
 
-    /// Whether no job can start, and no job is running whose end would change that.
-    pub(super) fn is_stuck(&self) -> bool {
-        self.running.is_empty() && !self.has_capacity()
+    /// The groups of the jobs that have begun, and whose results the loop has not taken.
+    pub(super) fn groups(&self) -> Vec<G> {
+        let with_worker = self.running.iter().chain(&self.overdue);
+        let with_worker = with_worker.map(|running| &running.job);
+        let jobs = with_worker.chain(self.ended.iter().map(|ended| &ended.job));
+        jobs.map(|job| job.group.clone()).collect()
     }
 
-    /// Starts a job. Returns the finished job as an error if the system has no thread for it.
-    pub(super) fn begin<M, D>(
+    /// Begins the next job of the schedule, if the limits allow a further one. The caller must run it.
+    pub(super) fn begin(&mut self, now: Duration) -> Option<Input<M, G, D>> {
+        let threads = self.running.len() + self.overdue.len();
+        let has_thread = self.running.len() < self.max_running && threads < self.max_threads;
+        if !has_thread || self.ended.len() >= MAX_ENDED {
+            return None;
+        }
+        let model = self.model.as_ref()?;
+        let (job, assignment) = self.schedule.next(now)?;
+        self.last_id.0 += 1;
+        let input = Input {
+            id: self.last_id,
+            model: Arc::clone(model),
+            group: job.group.clone(),
+            assignment,
+            progress: Arc::default(),
+        };
+        self.running.push(Running {
+            id: input.id,
+            job,
+            started: now,
+            progress: Arc::clone(&input.progress),
+        });
+        Some(input)
+    }
+
+    /// Stores the result of a job, and begins the next job of its worker. Without one, the worker must end.
+    pub(super) fn continue_after(
         &mut self,
         now: Duration,
-        job: Job<G>,
-        assignment: Assignment<D>,
-        stages: &Arc<Stages<M, G, D>>,
-        model: &Arc<M>,
-    ) -> Result<(), Ended<G>>
-    where
-        M: Send + Sync + 'static,
-        D: Send + Sync + 'static,
-    {
-        let stages = Arc::clone(stages);
-        let model = Arc::clone(model);
-        let group = job.group.clone();
-        let progress = Arc::new(TranslationProgress::default());
-        let watched = Arc::clone(&progress);
-        let run = move || stages.run(&model, &group, &assignment, &watched);
-        match catch_panic(|| self.threads.spawn_blocking(run)) {
-            Ok(thread) => {
-                self.running.push(Running {
-                    id: thread.id(),
-                    job,
-                    started: now,
-                    progress,
-                });
-                Ok(())
-            }
-            Err(_) => Err(Ended::without_thread(job, now)),
+        id: JobId,
+        end: End,
+    ) -> Option<Input<M, G, D>> {
+        if let Some(running) = remove(&mut self.running, id) {
+            self.ended.push(running.ended(now, end));
+            // The next job takes the place of this one, and has a later deadline. So the timer of the loop covers it.
+            return self.begin(now);
         }
+        // The loop may have no timer now, so it starts the next job itself.
+        if let Some(overdue) = remove(&mut self.overdue, id) {
+            let mut ended = overdue.ended(now, end);
+            ended.late = true;
+            self.ended.push(ended);
+        }
+        None
     }
 
-    /// The time at which [`take_overdue`](Self::take_overdue) returns a job.
-    pub(super) fn poll_timeout(&self) -> Option<Duration> {
-        let started = self.running.iter().map(|running| running.started).min()?;
-        Some(started.saturating_add(self.deadline))
+    /// Ends a job for which the system has no thread.
+    pub(super) fn cancel(&mut self, now: Duration, id: JobId) -> Option<Ended<G>> {
+        let running = remove(&mut self.running, id)?;
+        Some(running.ended(now, End::NoThread))
     }
 
-    /// The time since which the group of the oldest running job has waited.
-    pub(super) fn waiting_since(&self) -> Option<Duration> {
-        self.running.iter().map(|running| running.job.since).min()
+    /// Ends the next job of the schedule without a translation, if all threads hang in overdue jobs.
+    pub(super) fn skip_if_stuck(&mut self, now: Duration) -> Option<Ended<G>> {
+        if self.overdue.len() < self.max_threads {
+            return None;
+        }
+        let (job, _) = self.schedule.next(now)?;
+        Some(Ended {
+            late: false,
+            job,
+            started: now,
+            took: Duration::ZERO,
+            progress: Arc::default(),
+            end: End::NoThread,
+        })
+    }
+
+    /// Whether the loop should take the results now.
+    pub(super) fn has_results_for_loop(&self) -> bool {
+        let needed = if self.batch_due.is_some() { BATCH } else { 1 };
+        self.ended.len() >= needed
+    }
+
+    /// Returns the results, oldest first.
+    pub(super) fn take_ended(&mut self, now: Duration) -> Vec<Ended<G>> {
+        // Without results, the translations are slow or have not begun. Waiting for a batch would then only wake the loop in vain.
+        let expects_batch = !self.ended.is_empty() && self.schedule.queued() >= BATCH;
+        self.batch_due = expects_batch.then_some(now + BATCH_WAIT);
+        std::mem::take(&mut self.ended)
     }
 
     /// Ends a job that has passed its deadline.
     pub(super) fn take_overdue(&mut self, now: Duration) -> Option<Ended<G>> {
-        let is_overdue = |r: &Running<G>| r.started.saturating_add(self.deadline) <= now;
+        let is_overdue =
+            |running: &Running<G>| running.started.saturating_add(self.deadline) <= now;
         let at = self.running.iter().position(is_overdue)?;
         let overdue = self.running.swap_remove(at);
         let ended = overdue.clone().ended(now, End::TimedOut);
@@ -142,32 +223,20 @@ impl<G: GroupKey> Jobs<G> {
         Some(ended)
     }
 
-    /// Returns the result of a finished thread, if there is one.
-    pub(super) fn try_returned(&mut self) -> Option<Returned> {
-        self.threads.try_join_next_with_id()
+    /// The next time at which the loop has work without a wake-up: a deadline, an incomplete batch, or a timer of the schedule.
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
+        let started = self.running.iter().map(|running| running.started).min();
+        let deadline = started.map(|started| started.saturating_add(self.deadline));
+        let timeouts = [deadline, self.batch_due, self.schedule.poll_timeout()];
+        timeouts.into_iter().flatten().min()
     }
 
-    /// Waits for a thread to finish; forever if there is none.
-    pub(super) async fn returned(&mut self) -> Returned {
-        match self.threads.join_next_with_id().await {
-            Some(returned) => returned,
-            None => std::future::pending().await,
-        }
-    }
-
-    /// Ends the job of a finished thread.
-    pub(super) fn take_returned(&mut self, now: Duration, returned: Returned) -> Option<Ended<G>> {
-        let (id, end) = match returned {
-            Ok((id, verdict)) => (id, End::StagesResult(Box::new(verdict))),
-            Err(error) => (error.id(), end_of(error)),
-        };
-        let place = |jobs: &[Running<G>]| jobs.iter().position(|running| running.id == id);
-        if let Some(at) = place(&self.running) {
-            return Some(self.running.swap_remove(at).ended(now, end));
-        }
-        let at = place(&self.overdue)?;
-        let late = self.overdue.swap_remove(at).ended(now, end);
-        Some(Ended { late: true, ..late })
+    /// The earliest time since which a group waits for its publication.
+    pub(super) fn waiting_since(&self) -> Option<Duration> {
+        let running = self.running.iter().map(|running| running.job.since);
+        let ended = self.ended.iter().map(|ended| ended.job.since);
+        let queued = self.schedule.waiting_since();
+        running.chain(ended).chain(queued).min()
     }
 }
 
@@ -184,23 +253,89 @@ impl<G> Running<G> {
     }
 }
 
-impl<G> Ended<G> {
-    pub(super) fn without_thread(job: Job<G>, now: Duration) -> Self {
-        Self {
-            late: false,
-            job,
-            started: now,
-            took: Duration::ZERO,
-            progress: Arc::default(),
-            end: End::NoThread,
-        }
-    }
+fn remove<G>(jobs: &mut Vec<Running<G>>, id: JobId) -> Option<Running<G>> {
+    let at = jobs.iter().position(|running| running.id == id)?;
+    Some(jobs.swap_remove(at))
 }
 
-fn end_of(error: JoinError) -> End {
-    match error.try_into_panic() {
-        Ok(payload) => End::Panicked(panic_message(&*payload)),
-        // The runtime is shutting down and did not start the thread.
-        Err(_) => End::NoThread,
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pending_changes::PendingChanges;
+    use crate::{Change, Revision};
+
+    const NOW: Duration = Duration::ZERO;
+
+    fn with_queued_groups(groups: usize) -> Jobs<(), usize, ()> {
+        let mut jobs = Jobs::new(&Config::default());
+        let revision = Revision::NONE.next();
+        let mut changes = PendingChanges::new();
+        changes.add(Change::config(), revision, 0);
+        jobs.schedule.update(revision, changes);
+        for group in 0..groups {
+            jobs.schedule.add_group(group, None, NOW);
+        }
+        jobs.resume(&Arc::new(()));
+        jobs
+    }
+
+    /// Ends a job, and returns the next one of its worker.
+    fn finish(jobs: &mut Jobs<(), usize, ()>, id: JobId) -> Option<JobId> {
+        let next = jobs.continue_after(NOW, id, End::Panicked(String::new()));
+        next.map(|input| input.id)
+    }
+
+    #[test]
+    fn a_worker_continues_until_the_results_reach_their_limit() {
+        let mut jobs = with_queued_groups(100);
+        let first = jobs.begin(NOW).map(|input| input.id);
+        let count = std::iter::successors(first, |&id| finish(&mut jobs, id)).count();
+        assert_eq!(count, MAX_ENDED);
+        assert!(jobs.begin(NOW).is_none());
+        assert_eq!(jobs.take_ended(NOW).len(), MAX_ENDED);
+        assert!(jobs.begin(NOW).is_some());
+    }
+
+    #[test]
+    fn the_loop_gets_the_first_result_of_a_large_change_at_once_and_then_batches() {
+        let mut jobs = with_queued_groups(100);
+        let mut id = jobs.begin(NOW).unwrap().id;
+        for expected in [1, BATCH, BATCH] {
+            while !jobs.has_results_for_loop() {
+                id = finish(&mut jobs, id).unwrap();
+            }
+            assert_eq!(jobs.take_ended(NOW).len(), expected);
+            assert_eq!(jobs.poll_timeout(), Some(BATCH_WAIT));
+        }
+        // The running job is slow, so the loop stops polling.
+        assert!(jobs.take_ended(BATCH_WAIT).is_empty());
+        assert_eq!(jobs.poll_timeout(), Some(jobs.deadline));
+        finish(&mut jobs, id);
+        assert!(jobs.has_results_for_loop());
+    }
+
+    #[test]
+    fn the_loop_gets_each_result_of_a_small_change_at_once() {
+        let mut jobs = with_queued_groups(BATCH);
+        let mut next = jobs.begin(NOW).map(|input| input.id);
+        while let Some(id) = next {
+            next = finish(&mut jobs, id);
+            assert!(jobs.has_results_for_loop());
+            assert_eq!(jobs.take_ended(NOW).len(), 1);
+        }
+        assert!(jobs.is_idle());
+    }
+
+    #[test]
+    fn a_pause_ends_the_workers_and_their_groups_stay_listed_until_the_loop_takes_the_results() {
+        let mut jobs = with_queued_groups(3);
+        let first = jobs.begin(NOW).unwrap().id;
+        let second = finish(&mut jobs, first).unwrap();
+        jobs.pause();
+        assert_eq!(jobs.groups(), [1, 0]);
+        assert_eq!(finish(&mut jobs, second), None);
+        assert_eq!(jobs.groups(), [0, 1]);
+        jobs.take_ended(NOW);
+        assert!(jobs.groups().is_empty());
     }
 }

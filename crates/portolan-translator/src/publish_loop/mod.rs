@@ -1,7 +1,7 @@
 //! The loop: reads updates, lets the state machines decide, and starts and finishes translations.
 //!
 //! ```text
-//! Publisher ─▶ inbox ─────────▶ debounce ─▶ schedule ─────▶ jobs ────────────────▶ conclude ─▶ cache
+//! Publisher ─▶ inbox ─────────▶ debounce ─▶ schedule ─────▶ workers ─────────────▶ conclude ─▶ cache
 //!              newest model     when        which group     translator and gates
 //! ```
 //!
@@ -17,10 +17,11 @@ mod conclude;
 mod jobs;
 mod log;
 mod parts;
+mod workers;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use portolan_core::{GroupKey, SnapshotWriter};
@@ -31,12 +32,12 @@ use tokio::time::{Instant, sleep_until};
 pub use self::builder::PublishLoopBuilder;
 use self::jobs::{Ended, Jobs};
 use self::log::ReportLog;
+use self::workers::Workers;
 use crate::config::Config;
 use crate::debounce::{Debounce, Lane};
 use crate::flushes::Flushes;
 use crate::group_watch::GroupChange;
 use crate::publisher::{Inbox, LastReports};
-use crate::schedule::Schedule;
 use crate::stages::Stages;
 use crate::status::Board;
 use crate::{PublishObserver, Revision, Translator, WatchedGroups};
@@ -109,8 +110,7 @@ struct Running<M, G: GroupKey, D> {
     /// gate denied its result.
     untracked: BTreeSet<G>,
     debounce: Debounce,
-    schedule: Schedule<G, D>,
-    jobs: Jobs<G>,
+    workers: Workers<M, G, D>,
     flushes: Flushes<G>,
     log: ReportLog,
     /// The next update of the status; `None` while all groups have the model.
@@ -122,15 +122,15 @@ struct Running<M, G: GroupKey, D> {
 impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
     fn new(parts: PublishLoop<M, G, D>) -> Self {
         let config = &parts.config;
+        let epoch = Instant::now();
         Self {
-            epoch: Instant::now(),
+            epoch,
             model: None,
             flushes_seen: 0,
             tracked: Revision::NONE,
             untracked: BTreeSet::new(),
             debounce: Debounce::new(config.debounce.clone()),
-            schedule: Schedule::new(config.linger, config.max_details),
-            jobs: Jobs::new(config),
+            workers: Workers::new(config, Arc::clone(&parts.stages), epoch),
             flushes: Flushes::new(),
             log: ReportLog::default(),
             refresh_at: None,
@@ -156,11 +156,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                 self.release();
             }
             self.start_jobs();
-            let attempted = |group: &G| self.schedule.attempted(group);
-            if let Some(number) = self.flushes.settle(attempted) {
-                self.parts.settled.send_replace(number);
-            }
-            if self.draining && self.jobs.is_empty() && self.schedule.is_idle() {
+            self.settle_flushes();
+            if self.draining && self.jobs().is_idle() {
                 self.refresh_status();
                 return;
             }
@@ -172,15 +169,14 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     async fn wait(&mut self) {
         let timeouts = [
             self.debounce.poll_timeout(),
-            self.schedule.poll_timeout(),
-            self.jobs.poll_timeout(),
+            self.jobs().poll_timeout(),
             self.refresh_at,
         ];
         let next = timeouts.into_iter().flatten().min();
         let next = next.and_then(|at| self.epoch.checked_add(at));
         let open = !self.draining;
         tokio::select! {
-            returned = self.jobs.returned() => self.finish_job(returned),
+            () = self.workers.results() => {}
             changed = self.parts.inbox_reader.changed(), if open => {
                 if changed.is_err() {
                     self.drain();
@@ -195,17 +191,21 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     fn drain(&mut self) {
         self.take_groups();
         if let Some(since) = self.debounce.run_now(self.now()) {
-            self.schedule.release(since);
+            self.jobs().schedule.release(since);
         }
         self.draining = true;
     }
 
     fn finish_jobs(&mut self) {
-        while let Some(returned) = self.jobs.try_returned() {
-            self.finish_job(returned);
+        let results = self.jobs().take_ended(self.now());
+        for ended in results {
+            self.finish_job(ended);
         }
-        while let Some(ended) = self.jobs.take_overdue(self.now()) {
-            self.conclude(ended);
+        loop {
+            let Some(overdue) = self.jobs().take_overdue(self.now()) else {
+                break;
+            };
+            self.conclude(overdue);
         }
     }
 
@@ -219,6 +219,12 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let mut pending_changes = inbox.take_changes();
         let replaced = std::mem::replace(&mut self.model, inbox.model.clone());
         drop(inbox);
+        if revision != self.jobs().schedule.newest() {
+            // The tracking and the schedule move to the new revision in several steps. A job that began between them would get the
+            // old model, and the tracking would miss its group. `start_jobs` ends the pause.
+            let old_model = self.jobs().pause();
+            drop(old_model);
+        }
         if replaced.is_none() && self.model.is_some() {
             self.call_cache(|cache| cache.model_arrived());
         }
@@ -232,9 +238,9 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             }
         }
         let is_urgent = pending_changes.is_urgent();
-        self.schedule.update(revision, pending_changes);
+        self.jobs().schedule.update(revision, pending_changes);
         if is_urgent && let Some(since) = self.debounce.run_now(now) {
-            self.schedule.release(since);
+            self.jobs().schedule.release(since);
         }
         flushes
     }
@@ -243,85 +249,80 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     fn take_flushes(&mut self, flushes: u64) {
         if flushes > self.flushes_seen {
             self.flushes_seen = flushes;
-            self.flushes.called(flushes, self.schedule.behind());
+            let behind = self.jobs().schedule.behind();
+            self.flushes.called(flushes, behind);
+        }
+    }
+
+    fn settle_flushes(&mut self) {
+        let jobs = self.workers.jobs();
+        let settled = self.flushes.settle(|group| jobs.schedule.attempted(group));
+        drop(jobs);
+        if let Some(number) = settled {
+            self.parts.settled.send_replace(number);
         }
     }
 
     fn take_groups(&mut self) {
         let now = self.now();
         for change in self.parts.groups.take_changes() {
-            match change {
-                GroupChange::Added(group, peer) => self.schedule.add_group(group, peer, now),
-                GroupChange::Abandoned(group) => {
-                    if let Some(forgotten) = self.schedule.abandon_group(&group) {
-                        self.forget(&forgotten);
-                    }
+            let mut jobs = self.jobs();
+            let forgotten = match change {
+                GroupChange::Added(group, peer) => {
+                    jobs.schedule.add_group(group, peer, now);
+                    None
                 }
-                GroupChange::Removed(group) => {
-                    if let Some(forgotten) = self.schedule.remove_group(&group, now) {
-                        self.forget(&forgotten);
-                    }
-                }
+                GroupChange::Abandoned(group) => jobs.schedule.abandon_group(&group),
+                GroupChange::Removed(group) => jobs.schedule.remove_group(&group, now),
+            };
+            drop(jobs);
+            if let Some(forgotten) = forgotten {
+                self.forget(&forgotten);
             }
         }
     }
 
     fn expire_groups(&mut self) {
-        for forgotten in self.schedule.expire(self.now()) {
+        let expired = self.jobs().schedule.expire(self.now());
+        for forgotten in expired {
             self.forget(&forgotten);
         }
     }
 
-    fn retry_groups(&mut self) {
+    fn retry_groups(&self) {
         if self.draining {
             // The retries of a slow gate could overlap, and the loop would never end.
-            self.schedule.cancel_all_retries();
+            self.jobs().schedule.cancel_all_retries();
         } else {
-            self.schedule.queue_retries(self.now());
+            self.jobs().schedule.queue_retries(self.now());
         }
     }
 
     fn release(&mut self) {
         if let Some(since) = self.debounce.poll_run(self.now()) {
-            self.schedule.release(since);
+            self.jobs().schedule.release(since);
         }
     }
 
     fn start_jobs(&mut self) {
-        let Some(model) = self.model.clone() else {
+        let Some(model) = &self.model else {
             return;
         };
-        while self.jobs.has_capacity()
-            && let Some((job, assignment)) = self.schedule.next(self.now())
-        {
-            let now = self.now();
-            let stages = &self.parts.stages;
-            if let Err(ended) = self.jobs.begin(now, job, assignment, stages, &model) {
-                self.conclude(ended);
-            }
-        }
-        // All threads hang in overdue jobs. The queued groups are reported as not tried, so that `flush` returns and the
-        // fleet page shows the cause.
-        while self.jobs.is_stuck()
-            && let Some((job, _)) = self.schedule.next(self.now())
-        {
-            self.conclude(Ended::without_thread(job, self.now()));
+        for without_thread in self.workers.start(model) {
+            self.conclude(without_thread);
         }
     }
 
-    fn finish_job(&mut self, returned: jobs::Returned) {
-        let Some(ended) = self.jobs.take_returned(self.now(), returned) else {
-            return;
-        };
+    fn finish_job(&mut self, ended: Ended<G>) {
         let late = ended.late;
         // An overdue job was already reported as timed out. Its result is still published if nothing newer is on its way, so a
         // slow translator only delays its group.
-        if !late || self.schedule.takes_late(&ended.job) {
+        if !late || self.jobs().schedule.takes_late(&ended.job) {
             self.conclude(ended);
         }
         // A thread is free again. Without a new model, nothing else would queue the groups that had none.
         if late {
-            self.schedule.retry_not_tried();
+            self.jobs().schedule.retry_not_tried();
         }
     }
 
@@ -344,15 +345,19 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     /// Returns whether any group lacks a change, so that the status also changes with the time.
     fn refresh_status(&self) -> bool {
         let board = &self.parts.board;
-        let has_problems = board.mark_unused(|group| self.schedule.is_unused(group));
-        let waiting = [self.schedule.waiting_since(), self.jobs.waiting_since()];
-        let waiting = waiting.into_iter().flatten().min();
+        let has_problems = board.mark_unused(|group| self.jobs().schedule.is_unused(group));
+        let waiting = self.jobs().waiting_since();
         #[cfg(feature = "metrics")]
         crate::status::metrics::record_groups(
             &board.problems_of_groups(),
             waiting.map_or(Duration::ZERO, |since| self.now().saturating_sub(since)),
         );
         has_problems || waiting.is_some()
+    }
+
+    /// Locks the jobs and their schedule. The guard must end before a call of the cache or an observer.
+    fn jobs(&self) -> MutexGuard<'_, Jobs<M, G, D>> {
+        self.workers.jobs()
     }
 
     fn now(&self) -> Duration {

@@ -18,7 +18,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         }
         let (groups, lane) = tracking.advance(model, revision);
         // A running job may read a changed key from its older model at any moment.
-        let unknown = self.jobs.groups().chain(&self.untracked).cloned();
+        let begun = self.jobs().groups();
+        let unknown = begun.into_iter().chain(self.untracked.iter().cloned());
         changes.limit_to(groups.into_iter().chain(unknown), lane, revision);
     }
 

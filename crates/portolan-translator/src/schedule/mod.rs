@@ -306,6 +306,16 @@ impl<G: GroupKey, D> Schedule<G, D> {
         self.queue.is_empty()
     }
 
+    /// The number of queued groups.
+    pub(crate) fn queued(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// The revision of the model that the next job gets.
+    pub(crate) fn newest(&self) -> Revision {
+        self.newest
+    }
+
     /// The groups that were not translated since the last change that affects them, and the revision of this change.
     pub(crate) fn behind(&self) -> VecDeque<(G, Revision)> {
         let wanted = self.groups.iter().filter_map(|(name, group)| {

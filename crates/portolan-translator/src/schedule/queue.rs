@@ -77,6 +77,10 @@ impl<G> Queue<G> {
         self.groups.remove(&ticket)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.groups.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }

@@ -16,3 +16,4 @@ mod reports;
 mod retries;
 mod timing;
 mod waiting;
+mod workers;
