@@ -1,7 +1,10 @@
 //! The model of the mesh, and its translator. `docs/guide/service-mesh.md` explains it.
 
+use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
+use portolan::prelude::build::SharedVirtualHost;
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Table};
 use portolan::translator::{MassDeletionGuard, NoSuchGroup};
@@ -33,6 +36,13 @@ pub(crate) const TCP_INBOUND: Part = Part::new("tcp_inbound", tcp_inbound);
 pub(crate) const CERTIFICATE: Part = Part::new("certificate", certificate);
 /// It has one key, `all`.
 pub(crate) const TRUST: Part = Part::new("trust", trust);
+/// By the id of a workload.
+const BACKENDS: Part = Part::new("backends", backends);
+/// It has one key, `all`.
+const HOSTS: Part<Hosts> = Part::new("hosts", hosts);
+
+/// The virtual host of each service. Each caller gets a clone of a part's value, so the map is in an `Arc`.
+type Hosts = Arc<HashMap<String, SharedVirtualHost>>;
 
 #[derive(PartialEq)]
 pub(crate) struct Service {
@@ -92,7 +102,7 @@ pub(crate) fn guard() -> MassDeletionGuard {
     MassDeletionGuard::default().with_never_empty([well_known::LISTENER])
 }
 
-/// Runs again if the workload changes, or if one of its services is added or removed, but not if a service changes.
+/// Runs again if the workload changes, or if a service is added or removed, but not if a service changes.
 #[expect(clippy::ptr_arg, reason = "the key of a group is a `String`")]
 pub(crate) fn sidecar(
     id: &String,
@@ -130,21 +140,37 @@ pub(crate) fn sidecar(
         }
     }
 
-    let mut hosts = Vec::new();
+    model.include(BACKENDS, id);
+    let hosts = model.include_value(HOSTS, "all")?;
+    let own_hosts = workload.calls.iter().filter_map(|name| hosts.get(name));
+    let routes = build::route_configuration("outbound", []);
+    let address = (Ipv4Addr::LOCALHOST, workload.outbound_port).into();
+    out.add(&build::http_listener("outbound", address, "outbound"))?
+        .insert(build::route_configuration_from(&routes, own_hosts))?;
+    Ok(())
+}
+
+/// A part of its own, so that a change of the virtual hosts does not include each service again.
+fn backends(id: &str, model: &Reader, _: &mut SnapshotBuilder) -> Result<(), BoxError> {
+    let workload = model
+        .get(WORKLOADS, id)
+        .ok_or("there is no such workload")?;
     for name in &workload.calls {
         if model.contains(SERVICES, name) {
             model.include(SERVICE, name);
-            hosts.push(build::virtual_host(
-                name,
-                [name],
-                [build::prefix_route("/", name)],
-            ));
         }
     }
-    let address = (Ipv4Addr::LOCALHOST, workload.outbound_port).into();
-    out.add(&build::http_listener("outbound", address, "outbound"))?
-        .add(&build::route_configuration("outbound", hosts))?;
     Ok(())
+}
+
+/// Encodes each virtual host once. It reads only the names of the services, so new endpoints do not run it again.
+fn hosts(_: &str, model: &Reader, _: &mut SnapshotBuilder) -> Result<Hosts, BoxError> {
+    let mut hosts = HashMap::new();
+    for name in model.keys(SERVICES, "") {
+        let host = build::virtual_host(name, [name], [build::prefix_route("/", name)]);
+        hosts.insert(name.to_owned(), SharedVirtualHost::new(&host));
+    }
+    Ok(Arc::new(hosts))
 }
 
 /// Runs once for each changed service. Each sidecar calls its own secret `certificate`, so all of them share the result.
