@@ -54,6 +54,8 @@ async fn b62_invented_nodes_of_a_connection_delay_another_node_by_one_translatio
     while plane.snapshots().total_streams() < 41 {
         tokio::task::yield_now().await;
     }
+    // The publish loop queues the last group before its worker goes on.
+    tokio::task::yield_now().await;
     drop(release);
     real.next().await?;
     let order = order.lock().expect("no panic");
