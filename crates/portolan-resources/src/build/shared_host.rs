@@ -9,7 +9,7 @@ use prost::Message;
 /// The field number of `RouteConfiguration.virtual_hosts`.
 const VIRTUAL_HOSTS: u32 = 2;
 /// The encoded key of that field: its number, and the wire type of a message.
-const VIRTUAL_HOSTS_KEY: u8 = (VIRTUAL_HOSTS as u8) << 3 | 2;
+const VIRTUAL_HOSTS_KEY: u8 = ((VIRTUAL_HOSTS as u8) << 3) | 2;
 
 /// A virtual host that is encoded once for many route configurations, see [`route_configuration_from`]. Clones share the bytes.
 #[derive(Clone, PartialEq, Eq)]

@@ -202,6 +202,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             self.finish_job(ended);
         }
         loop {
+            // `while let` would keep the lock during the body.
             let Some(overdue) = self.jobs().take_overdue(self.now()) else {
                 break;
             };

@@ -53,6 +53,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Workers<M,
         let mut without_thread = Vec::new();
         self.jobs().resume(model);
         loop {
+            // `while let` would keep the lock during the body.
             let Some(input) = self.jobs().begin(now) else {
                 break;
             };
