@@ -32,6 +32,7 @@ impl TypeUrl {
     }
 
     /// The URL as text.
+    #[inline]
     #[must_use]
     pub fn as_str(&self) -> &str {
         match &self.0 {
@@ -79,6 +80,7 @@ impl Borrow<str> for TypeUrl {
 }
 
 impl PartialEq for TypeUrl {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         let (own, other) = (self.as_str(), other.as_str());
         // Usually both are the same constant.
@@ -95,8 +97,15 @@ impl PartialOrd for TypeUrl {
 }
 
 impl Ord for TypeUrl {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        self.as_str().cmp(other.as_str())
+        let own = self.as_str();
+        let other = other.as_str();
+        // Usually both are the same constant.
+        if std::ptr::eq(own, other) {
+            return Ordering::Equal;
+        }
+        own.cmp(other)
     }
 }
 

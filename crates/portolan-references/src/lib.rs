@@ -8,6 +8,7 @@
 //! This crate neither validates resources nor checks whether the referenced ones exist.
 
 mod addresses;
+mod field_path;
 mod moves;
 mod names;
 #[doc(hidden)]
@@ -107,13 +108,14 @@ pub struct EnvoyReferences;
 impl References for EnvoyReferences {
     /// An invalid body has no references. Clients report the error.
     fn facts(&self, type_url: &TypeUrl, body: &Bytes) -> Facts {
-        let found =
-            schema::of_type(type_url).map(|message| walk::references(type_url, message, body));
-        let Some(Ok(references)) = found else {
+        let Some(message) = schema::of_type(type_url) else {
             return Facts::default();
         };
-        let ready_when = ready_when(type_url, body, &references);
-        let facts = Facts::new(references, ready_when);
+        let Ok(facts) = walk::facts(type_url, message, body) else {
+            return Facts::default();
+        };
+        let ready_when = ready_when(type_url, body, facts.references());
+        let facts = facts.with_ready_when(ready_when);
         if *type_url != ENDPOINT {
             return facts;
         }

@@ -1,14 +1,22 @@
+//! Finds the references in an encoded message, by the table in `schema/`.
+
 use std::borrow::Cow;
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+use std::collections::BTreeSet;
 
 use portolan_core::internal::protobuf::{self, Value};
+use portolan_core::internal::{FoundReference, ReferenceCollector};
 use portolan_core::well_known::{FILTER_CHAIN, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
-use portolan_core::{Reference, SourceId, Strength, TypeUrl};
+use portolan_core::{Facts, SourceId, Strength, TypeUrl};
 
+use super::field_path::{self, Step};
 use super::schema::{self, At, Discovers, Field, Holds, Message, Needed, Supplier, Unnamed};
 use super::wire::{self, Malformed};
+
+/// A route configuration has about one reference for this number of bytes, if its hosts are simple.
+const BYTES_PER_ROUTE: usize = 96;
+
+/// The most references for which room is reserved in advance.
+const MAX_RESERVED: usize = 1024;
 
 /// Maximum depth of nested messages. Realistic configurations have about a third of it.
 const MAX_DEPTH: usize = 64;
@@ -18,9 +26,9 @@ const MAX_DEPTH: usize = 64;
 /// Each byte is read once for each message that contains it. The cost is therefore limited to the length of the message
 /// times [`MAX_DEPTH`].
 pub(super) struct Walk<'a> {
-    found: Vec<Reference>,
-    /// Index in `found` by name and `ConfigSource`.
-    at: BTreeMap<(Cow<'a, str>, TypeUrl, Option<SourceId>), usize>,
+    found: ReferenceCollector<'a>,
+    /// Whether a route may choose its cluster at run time.
+    may_choose_cluster: bool,
     way: Vec<Step<'a>>,
     /// Whether requests fail without the clusters at the current position.
     needed: bool,
@@ -41,27 +49,21 @@ struct Through {
     own_stream: bool,
 }
 
-/// A part of the path to the current position.
-#[derive(Clone, Copy)]
-enum Step<'a> {
-    Field(&'static str),
-    Element(&'static str, usize),
-    Entry(&'static str, &'a str),
-    /// A message in an `Any`, which appears in the path with its type.
-    Typed(&'static Message),
-}
-
-/// Returns the references of a message in their order. Several references to one name through the same `ConfigSource`
+/// Returns facts with the references of a message in their order. Several references to one name through the same `ConfigSource`
 /// count as one. If one of them is hard, the result is hard and has the path of that one.
-pub(super) fn references(
+pub(super) fn facts(
     type_url: &TypeUrl,
     message: &'static Message,
     body: &[u8],
-) -> Result<Vec<Reference>, Malformed> {
+) -> Result<Facts, Malformed> {
+    let expected = if *type_url == ROUTE {
+        MAX_RESERVED.min(body.len() / BYTES_PER_ROUTE)
+    } else {
+        0
+    };
     let mut walk = Walk {
-        // Most resources have one reference.
-        found: Vec::with_capacity(1),
-        at: BTreeMap::new(),
+        found: ReferenceCollector::with_capacity(expected),
+        may_choose_cluster: false,
         way: Vec::new(),
         needed: false,
         has_optional_mirrors: *type_url == VIRTUAL_HOST
@@ -74,7 +76,11 @@ pub(super) fn references(
     if *type_url == LISTENER {
         walk.discover_chains(body)?;
     }
-    Ok(walk.found)
+    let facts = walk.found.into_facts();
+    if walk.may_choose_cluster {
+        return Ok(facts);
+    }
+    Ok(facts.naming_all_clusters())
 }
 
 impl<'a> Walk<'a> {
@@ -90,6 +96,7 @@ impl<'a> Walk<'a> {
             let (number, Value::Bytes(value)) = field? else {
                 continue;
             };
+            self.may_choose_cluster |= schema::chooses_cluster(message, number);
             let Some(at) = message.fields.iter().position(|f| f.number == number) else {
                 continue;
             };
@@ -143,7 +150,13 @@ impl<'a> Walk<'a> {
             }),
             Holds::SelectedSecret => wire::text(value).map(|name| {
                 if self.secrets.is_some() {
-                    self.find(&SECRET, name.into(), Strength::Soft, self.secrets, None);
+                    self.find(
+                        const { &SECRET },
+                        name.into(),
+                        Strength::Soft,
+                        self.secrets,
+                        None,
+                    );
                 }
             }),
             Holds::Message(message) => self.message(message, value),
@@ -168,14 +181,14 @@ impl<'a> Walk<'a> {
             self.way.pop();
         }
         self.way.push(Step::Typed(message));
-        let before = self.found.len();
-        let walked = match std::ptr::eq(message, &schema::ON_DEMAND_SELECTOR) {
-            true => self.selector(value),
-            false => self.message(message, value),
+        let before = self.found.count();
+        let walked = if std::ptr::eq(message, &schema::ON_DEMAND_SELECTOR) {
+            self.selector(value)
+        } else {
+            self.message(message, value)
         };
         if walked.is_err() {
             self.found.truncate(before);
-            self.at.retain(|_, at| *at < before);
         }
         Ok(())
     }
@@ -243,7 +256,13 @@ impl<'a> Walk<'a> {
         let (through, name) = (*through, wire::get_bytes(value, 1)?.unwrap_or_default());
         if !inline.contains(name) {
             let name = wire::text(name)?.into();
-            self.find(&FILTER_CHAIN, name, Strength::Hard, Some(through), None);
+            self.find(
+                const { &FILTER_CHAIN },
+                name,
+                Strength::Hard,
+                Some(through),
+                None,
+            );
         }
         Ok(())
     }
@@ -286,7 +305,7 @@ impl<'a> Walk<'a> {
 
     fn find(
         &mut self,
-        target: &TypeUrl,
+        target: &'static TypeUrl,
         name: Cow<'a, str>,
         strength: Strength,
         through: Option<Through>,
@@ -295,29 +314,16 @@ impl<'a> Walk<'a> {
         if name.is_empty() {
             return;
         }
-        let reference = |path| {
-            let reference = Reference::new(target, &*name, path).with_strength(strength);
-            let reference = reference.with_mirror(self.in_mirror);
-            match through {
-                Some(Through { source, own_stream }) => {
-                    reference.with_source(source).with_own_stream(own_stream)
-                }
-                None => reference,
-            }
+        let found = FoundReference {
+            target,
+            name,
+            strength,
+            own_stream: through.is_some_and(|through| through.own_stream),
+            mirror: self.in_mirror,
+            source: through.map(|through| through.source),
         };
-        let source = through.map(|through| through.source);
-        match self.at.entry((name.clone(), target.clone(), source)) {
-            Entry::Vacant(entry) => {
-                entry.insert(self.found.len());
-                self.found.push(reference(path(&self.way, leaf)));
-            }
-            Entry::Occupied(entry) => {
-                let held = &mut self.found[*entry.get()];
-                if (strength, !self.in_mirror) > (held.strength(), !held.is_mirror()) {
-                    *held = reference(path(&self.way, leaf));
-                }
-            }
-        }
+        self.found
+            .add(found, |text| field_path::write(&self.way, leaf, text));
     }
 }
 
@@ -359,42 +365,4 @@ fn descend<'a>(mut body: &'a [u8], way: &[At]) -> Result<Option<&'a [u8]>, Malfo
         }
     }
     Ok(Some(body))
-}
-
-/// `filter_chains[0].filters[1].http_connection_manager.rds.route_config_name`
-fn path(way: &[Step<'_>], leaf: Option<&'static str>) -> Cow<'static, str> {
-    if let ([], Some(leaf)) = (way, leaf) {
-        return Cow::Borrowed(leaf);
-    }
-    let mut path = String::new();
-    for step in way.iter().copied().chain(leaf.map(Step::Field)) {
-        if !path.is_empty() {
-            path.push('.');
-        }
-        let written = match step {
-            Step::Field(name) => write!(path, "{name}"),
-            Step::Element(name, at) => write!(path, "{name}[{at}]"),
-            Step::Entry(name, key) => write!(path, "{name}[{key:?}]"),
-            Step::Typed(message) => snake_case(message.name, &mut path),
-        };
-        written.expect("a text takes all that is written to it");
-    }
-    path.shrink_to_fit();
-    path.into()
-}
-
-/// The last part of a full name in snake case.
-fn snake_case(full_name: &str, out: &mut String) -> std::fmt::Result {
-    let name = full_name
-        .rsplit_once('.')
-        .map_or(full_name, |(_, name)| name);
-    let mut previous_is_lower = false;
-    for c in name.chars() {
-        if c.is_ascii_uppercase() && previous_is_lower {
-            out.push('_');
-        }
-        previous_is_lower = !c.is_ascii_uppercase();
-        out.push(c.to_ascii_lowercase());
-    }
-    Ok(())
 }

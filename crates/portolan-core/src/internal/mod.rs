@@ -17,3 +17,5 @@ pub use locks::{lock, unpoisoned};
 pub use panics::{catch_panic, panic_message};
 pub use pkcs12::has_pkcs12;
 pub use reported_versions::ReportedVersions;
+
+pub use crate::references::{FoundReference, ReferenceCollector, WrittenPath};

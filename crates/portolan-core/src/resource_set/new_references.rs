@@ -1,7 +1,10 @@
 use std::collections::BTreeSet;
 
 use super::{Diff, ResourceSet};
-use crate::{Name, References, Resource, TypeUrl};
+use crate::{Name, Reference, References, Resource, TypeUrl};
+
+/// Up to this number of references, a search in a list for each costs less than sorting the list.
+const FEW: usize = 4;
 
 /// A [hard](crate::Strength::Hard) reference that the previous version of a resource did not have.
 /// [Mirrors](crate::Reference::is_mirror) do not count.
@@ -38,23 +41,16 @@ pub(super) fn between(
     upserts: &[Resource],
     references: &dyn References,
 ) -> Vec<NewReference> {
-    let hard = |resource: &Resource| {
-        let all = resource.facts(references).references().iter();
-        let hard = all.filter(|of| of.is_needed());
-        let keys = hard.map(|reference| (reference.target().clone(), reference.name().clone()));
-        keys.collect::<BTreeSet<_>>()
-    };
     let mut found = Vec::new();
     for resource in upserts {
-        let former = old.get(resource.name()).map(hard).unwrap_or_default();
-        for (target, name) in hard(resource) {
-            if !former.contains(&(target.clone(), name.clone())) {
-                found.push(NewReference {
-                    referrer: resource.name().clone(),
-                    target,
-                    name,
-                });
-            }
+        let own = references_of(Some(resource), references);
+        let former = references_of(old.get(resource.name()), references);
+        for (target, name) in only_in(own, former, Reference::is_needed) {
+            found.push(NewReference {
+                referrer: resource.name().clone(),
+                target: target.clone(),
+                name: name.clone(),
+            });
         }
     }
     found
@@ -66,22 +62,75 @@ pub(super) fn dropped(
     diff: &Diff,
     references: &dyn References,
 ) -> Vec<NewReference> {
-    let all = |resource: &Resource| {
-        let all = resource.facts(references).references().iter();
-        let keys = all.map(|reference| (reference.target().clone(), reference.name().clone()));
-        keys.collect::<BTreeSet<_>>()
-    };
     let mut found = Vec::new();
     for former in diff.names().filter_map(|name| old.get(name)) {
-        let kept = new.get(former.name()).map(all).unwrap_or_default();
-        let lost = all(former).into_iter().filter(|key| !kept.contains(key));
-        found.extend(lost.map(|(target, name)| NewReference {
-            referrer: former.name().clone(),
-            target,
-            name,
-        }));
+        let own = references_of(Some(former), references);
+        let kept = references_of(new.get(former.name()), references);
+        for (target, name) in only_in(own, kept, |_| true) {
+            found.push(NewReference {
+                referrer: former.name().clone(),
+                target: target.clone(),
+                name: name.clone(),
+            });
+        }
     }
     found
+}
+
+fn references_of<'a>(
+    resource: Option<&'a Resource>,
+    references: &dyn References,
+) -> &'a [Reference] {
+    match resource {
+        Some(resource) => resource.facts(references).references(),
+        None => &[],
+    }
+}
+
+/// The type and the name of a referenced resource.
+type Target<'a> = (&'a TypeUrl, &'a Name);
+
+fn target_of(reference: &Reference) -> Target<'_> {
+    (reference.target(), reference.name())
+}
+
+/// The targets of `own` that `other` lacks, sorted and each once. In both lists, only the references count for which `counts` is true.
+///
+/// Two versions of a resource usually share their list, or differ in one place. So only the part of `own` between the equal start and
+/// the equal end is searched for.
+fn only_in<'a>(
+    own: &'a [Reference],
+    other: &[Reference],
+    counts: impl Fn(&Reference) -> bool,
+) -> Vec<Target<'a>> {
+    if std::ptr::eq(own, other) {
+        return Vec::new();
+    }
+    let is_alike = |(own, other): &(&Reference, &Reference)| {
+        target_of(own) == target_of(other) && counts(own) == counts(other)
+    };
+    let equal_start = own.iter().zip(other).take_while(is_alike).count();
+    let rest = &own[equal_start..];
+    let from_end = rest.iter().rev().zip(other.iter().rev());
+    let equal_end = from_end.take_while(is_alike).count();
+
+    let mut targets = Vec::new();
+    for reference in &rest[..rest.len() - equal_end] {
+        if counts(reference) {
+            targets.push(target_of(reference));
+        }
+    }
+    let others = other.iter().filter(|reference| counts(reference));
+    let others = others.map(target_of);
+    if targets.len() <= FEW {
+        targets.retain(|target| !others.clone().any(|known| known == *target));
+    } else {
+        let others = BTreeSet::from_iter(others);
+        targets.retain(|target| !others.contains(target));
+    }
+    targets.sort_unstable();
+    targets.dedup();
+    targets
 }
 
 impl ResourceSet {
@@ -117,10 +166,11 @@ impl ResourceSet {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use proptest::prelude::*;
 
     use super::*;
     use crate::well_known::{CLUSTER, ROUTE};
-    use crate::{Facts, ReadyWhen, Reference};
+    use crate::{Facts, ReadyWhen};
 
     /// A body is a list of cluster names.
     #[derive(Debug)]
@@ -168,5 +218,32 @@ mod tests {
             found.push(format!("{} {}", r.referrer(), r.name()));
         });
         assert_eq!(found, ["r a", "s a"]);
+    }
+
+    fn list_of_references(max_len: usize) -> impl Strategy<Value = Vec<Reference>> {
+        let reference = ("[a-h]", any::<[bool; 2]>()).prop_map(|(name, [is_route, is_mirror])| {
+            let target = if is_route { ROUTE } else { CLUSTER };
+            Reference::new(target, name, "word").with_mirror(is_mirror)
+        });
+        prop::collection::vec(reference, 0..max_len)
+    }
+
+    proptest! {
+        #[test]
+        fn skipping_the_equal_ends_gives_the_difference_of_the_sets(
+            start in list_of_references(4),
+            own_middle in list_of_references(12),
+            other_middle in list_of_references(12),
+            end in list_of_references(4),
+        ) {
+            let own = [&start[..], &own_middle, &end].concat();
+            let other = [&start[..], &other_middle, &end].concat();
+            let [own_set, other_set] = [&own, &other].map(|list| {
+                let needed = list.iter().filter(|reference| reference.is_needed());
+                BTreeSet::from_iter(needed.map(target_of))
+            });
+            let expected = Vec::from_iter(own_set.difference(&other_set).copied());
+            prop_assert_eq!(only_in(&own, &other, Reference::is_needed), expected);
+        }
     }
 }

@@ -243,6 +243,14 @@ pub(super) const CHOSEN_CLUSTERS: [At; 3] = [
 pub(super) const CLUSTER_WEIGHTS: At = At("clusters", 1);
 pub(super) const WEIGHT_HEADER: At = At("cluster_header", 12);
 
+/// Whether this field of a message makes a route choose its cluster at run time.
+pub(super) fn chooses_cluster(message: &'static Message, number: u32) -> bool {
+    if std::ptr::eq(message, &route::ROUTE_ACTION) {
+        return CHOSEN_CLUSTERS.iter().any(|field| field.1 == number);
+    }
+    std::ptr::eq(message, &route::CLUSTER_WEIGHT) && number == WEIGHT_HEADER.1
+}
+
 /// `RouteConfiguration.validate_clusters`. With it, and by default in a listener, Envoy rejects routes to missing clusters.
 pub(super) const VALIDATE_CLUSTERS: At = At("validate_clusters", 7);
 

@@ -77,7 +77,7 @@ static ROUTE_LIST: Message = Message {
     discovers: None,
 };
 
-static ROUTE_ACTION: Message = Message {
+pub(super) static ROUTE_ACTION: Message = Message {
     name: "envoy.config.route.v3.RouteAction",
     fields: &[
         needs_cluster("cluster", 1),
@@ -99,7 +99,7 @@ pub(super) static WEIGHTED_CLUSTER: Message = Message {
 };
 
 /// Includes clusters with weight 0, because the weight can change at run time, and clients check them as well.
-static CLUSTER_WEIGHT: Message = Message {
+pub(super) static CLUSTER_WEIGHT: Message = Message {
     name: "envoy.config.route.v3.WeightedCluster.ClusterWeight",
     fields: &[
         needs_cluster("name", 1),

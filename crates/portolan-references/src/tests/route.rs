@@ -84,3 +84,17 @@ edges! {
         }
     "# => [hard CLUSTER "c" "virtual_hosts[0].routes[0].route.cluster"];
 }
+
+#[test]
+fn a_route_with_named_clusters_is_known_not_to_choose_one() {
+    let may_choose = |action: &str| {
+        let host = format!("routes {{ route {{ {action} }} }}");
+        super::facts(&super::VIRTUAL_HOST, &host).may_choose_cluster()
+    };
+    assert!(!may_choose(r#"cluster: "a""#));
+    assert!(!may_choose(
+        r#"weighted_clusters { clusters { name: "a" } }"#
+    ));
+    assert!(may_choose(r#"cluster_header: "a""#));
+    assert!(portolan_core::Facts::default().may_choose_cluster());
+}

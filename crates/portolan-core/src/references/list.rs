@@ -1,0 +1,227 @@
+//! Stores the references of a resource, and shares long lists between resources.
+//!
+//! The list of a route configuration is as large as its body, and most of its versions have the same list. Other groups, and versions
+//! with one more host, have nearly all of its names and paths, so different lists share their texts.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::ops::Deref;
+use std::sync::{Arc, LazyLock};
+
+use super::{Reference, SourceId, Strength};
+use crate::interner::Interner;
+use crate::{Name, TypeUrl};
+
+/// The number of references from which a list is worth sharing.
+pub(super) const MIN_SHARED: usize = 16;
+
+/// The long lists of references in the process.
+static LISTS: LazyLock<Interner<Box<[Reference]>>> = LazyLock::new(Interner::default);
+
+/// The names and paths in these lists.
+static TEXTS: LazyLock<Interner<str>> = LazyLock::new(Interner::default);
+
+#[derive(Clone)]
+pub(super) enum ReferenceList {
+    Own(Box<[Reference]>),
+    Shared(Arc<Box<[Reference]>>),
+}
+
+impl ReferenceList {
+    /// Returns the list in use with these references, or adds one. The first case allocates nothing.
+    pub(super) fn find_or_share(references: &[BorrowedReference<'_>]) -> Self {
+        let is_equal = |known: &[Reference]| {
+            let known = known.iter().map(BorrowedReference::of);
+            known.eq(references.iter().copied())
+        };
+        let hash = LISTS.hash(references);
+        if let Some(equal) = LISTS.get(hash, |known| is_equal(known)) {
+            return Self::Shared(equal);
+        }
+        let list = references.iter().map(BorrowedReference::with_shared_texts);
+        let list = Arc::new(list.collect());
+        Self::Shared(LISTS.share(hash, &list, |known| is_equal(known)))
+    }
+
+    /// Returns the shared form of a long list.
+    pub(super) fn shared(self) -> Self {
+        match &self {
+            Self::Own(list) if list.len() >= MIN_SHARED => {
+                Self::find_or_share(&Vec::from_iter(list.iter().map(BorrowedReference::of)))
+            }
+            Self::Own(_) | Self::Shared(_) => self,
+        }
+    }
+}
+
+impl Default for ReferenceList {
+    fn default() -> Self {
+        Self::Own(Box::default())
+    }
+}
+
+impl Deref for ReferenceList {
+    type Target = [Reference];
+
+    #[inline]
+    fn deref(&self) -> &[Reference] {
+        match self {
+            Self::Own(list) => list,
+            Self::Shared(list) => list,
+        }
+    }
+}
+
+impl PartialEq for ReferenceList {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for ReferenceList {}
+
+impl fmt::Debug for ReferenceList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (**self).fmt(f)
+    }
+}
+
+/// A [`Reference`] that owns none of its texts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct BorrowedReference<'a> {
+    pub(super) target: &'a TypeUrl,
+    /// In its canonical form.
+    pub(super) name: &'a str,
+    pub(super) path: &'a str,
+    pub(super) strength: Strength,
+    pub(super) own_stream: bool,
+    pub(super) mirror: bool,
+    pub(super) source: Option<SourceId>,
+}
+
+impl<'a> BorrowedReference<'a> {
+    fn of(reference: &'a Reference) -> Self {
+        Self {
+            target: &reference.target,
+            name: &reference.name,
+            path: &reference.path,
+            strength: reference.strength,
+            own_stream: reference.own_stream,
+            mirror: reference.mirror,
+            source: reference.source,
+        }
+    }
+
+    fn with_shared_texts(&self) -> Reference {
+        let name = Name::from_shared(share_text(self.name));
+        self.with_texts(name, Path::Shared(share_text(self.path)))
+    }
+
+    pub(super) fn with_texts(&self, name: Name, path: Path) -> Reference {
+        Reference {
+            target: self.target.clone(),
+            name,
+            path,
+            strength: self.strength,
+            own_stream: self.own_stream,
+            mirror: self.mirror,
+            source: self.source,
+        }
+    }
+}
+
+/// The path nearly always determines the other fields.
+impl Hash for BorrowedReference<'_> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+        self.path.hash(state);
+    }
+}
+
+fn share_text(text: &str) -> Arc<str> {
+    let hash = TEXTS.hash(text);
+    let is_equal = |known: &str| known == text;
+    match TEXTS.get(hash, is_equal) {
+        Some(known) => known,
+        None => TEXTS.share(hash, &Arc::from(text), is_equal),
+    }
+}
+
+/// The path of a reference. Its form does not count in comparisons.
+#[derive(Clone)]
+pub(super) enum Path {
+    Own(Cow<'static, str>),
+    Shared(Arc<str>),
+}
+
+impl Deref for Path {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        match self {
+            Self::Own(path) => path,
+            Self::Shared(path) => path,
+        }
+    }
+}
+
+impl PartialEq for Path {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for Path {}
+
+impl fmt::Debug for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&**self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::well_known::CLUSTER;
+    use crate::{Facts, ReadyWhen};
+
+    fn facts(path: &'static str) -> Facts {
+        let reference = |number| Reference::new(CLUSTER, format!("c{number}"), path);
+        Facts::new(
+            Vec::from_iter((0..MIN_SHARED).map(reference)),
+            ReadyWhen::Acked,
+        )
+    }
+
+    #[test]
+    fn only_equal_lists_of_references_are_shared() {
+        let [first, equal, other] = ["a", "a", "b"].map(|path| facts(path).shared());
+        assert!(std::ptr::eq(first.references(), equal.references()));
+        assert_eq!([first, other], ["a", "b"].map(facts));
+    }
+
+    #[test]
+    fn lists_with_the_same_texts_and_another_strength_are_not_shared() {
+        let hard = facts("strength").shared();
+        let mut references = hard.references().to_vec();
+        references[3] = references[3].clone().with_strength(Strength::Soft);
+        let soft = Facts::new(references.clone(), ReadyWhen::Acked).shared();
+        assert_eq!(soft.references(), references);
+    }
+
+    #[test]
+    fn different_lists_share_their_texts() {
+        let list = |numbers: std::ops::Range<usize>| {
+            let reference =
+                |number| Reference::new(CLUSTER, format!("c{number}"), format!("hosts[{number}]"));
+            Facts::new(Vec::from_iter(numbers.map(reference)), ReadyWhen::Acked)
+        };
+        let [first, second] = [0..20, 5..25].map(|numbers| list(numbers).shared());
+        let one = &first.references()[5];
+        let other = &second.references()[0];
+        assert!(std::ptr::eq(one.name().as_str(), other.name().as_str()));
+        assert!(std::ptr::eq(one.path(), other.path()));
+        assert_eq!([first, second], [0..20, 5..25].map(list));
+    }
+}
