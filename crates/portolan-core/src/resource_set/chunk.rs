@@ -30,7 +30,7 @@ pub(super) struct Chunk {
     /// By form.
     stored: Mutex<[Option<Bytes>; 2]>,
     referenced: OnceLock<Box<[(TypeUrl, Name)]>>,
-    has_references_or_empty: OnceLock<bool>,
+    summary: OnceLock<Summary>,
 }
 
 impl Chunk {
@@ -50,7 +50,7 @@ impl Chunk {
             resources: resources.into_boxed_slice(),
             stored: Mutex::default(),
             referenced: OnceLock::new(),
-            has_references_or_empty: OnceLock::new(),
+            summary: OnceLock::new(),
         }
     }
 
@@ -113,14 +113,10 @@ impl Chunk {
         lock(&self.stored)
     }
 
-    /// Whether a resource in this chunk has a reference or a lease, or is [empty](crate::Facts::is_empty).
-    pub(super) fn has_references_or_empty(&self, references: &dyn References) -> bool {
-        *self.has_references_or_empty.get_or_init(|| {
-            let mut facts = self.resources.iter().map(|r| r.facts(references));
-            facts.any(|facts| {
-                facts.is_empty() || facts.lease().is_some() || !facts.references().is_empty()
-            })
-        })
+    /// The facts of all resources together. They are read at the first call.
+    pub(super) fn summary(&self, references: &dyn References) -> &Summary {
+        self.summary
+            .get_or_init(|| Summary::of(&self.resources, references))
     }
 
     /// Whether a resource in this chunk refers to `name` of type `target`.
@@ -145,6 +141,46 @@ impl Chunk {
         referenced
             .binary_search_by(|(t, n)| (t.as_str(), n.as_str()).cmp(&(target.as_str(), name)))
             .is_ok()
+    }
+}
+
+/// The [facts](crate::Facts) of a chunk, by which a search can skip it.
+#[derive(Default)]
+pub(super) struct Summary {
+    /// The types to which the resources refer, each once.
+    targets: Vec<TypeUrl>,
+    /// The number of references of all resources.
+    pub(super) references: usize,
+    has_lease_or_empty: bool,
+    pub(super) may_choose_cluster: bool,
+}
+
+impl Summary {
+    fn of(resources: &[Resource], references: &dyn References) -> Self {
+        let mut summary = Self::default();
+        for resource in resources {
+            let facts = resource.facts(references);
+            summary.references += facts.references().len();
+            summary.has_lease_or_empty |= facts.is_empty() || facts.lease().is_some();
+            summary.may_choose_cluster |= facts.may_choose_cluster();
+            for reference in facts.references() {
+                if !summary.refers_to_type(reference.target()) {
+                    // Most chunks refer to one type, and each group has its own chunks.
+                    summary.targets.reserve_exact(1);
+                    summary.targets.push(reference.target().clone());
+                }
+            }
+        }
+        summary
+    }
+
+    pub(super) fn refers_to_type(&self, target: &TypeUrl) -> bool {
+        self.targets.contains(target)
+    }
+
+    /// Whether a resource has a reference or a lease, or is [empty](crate::Facts::is_empty).
+    pub(super) fn has_references_or_empty(&self) -> bool {
+        self.references > 0 || self.has_lease_or_empty
     }
 }
 

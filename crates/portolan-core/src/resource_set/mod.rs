@@ -326,6 +326,30 @@ impl ResourceSet {
             .any(|c| c.refers_to(references, target, name))
     }
 
+    /// Whether a resource of this set [may choose a cluster](crate::Facts::may_choose_cluster) at run time. Each chunk stores
+    /// its answer.
+    #[doc(hidden)]
+    pub fn may_choose_cluster(&self, references: &dyn References) -> bool {
+        let mut chunks = self.chunks().iter();
+        chunks.any(|chunk| chunk.summary(references).may_choose_cluster)
+    }
+
+    /// Runs of entries that include all those with a reference to the type `target`, sorted by name. Each run comes with the
+    /// number of all its references.
+    pub(crate) fn runs_referring_to<'a, 'b>(
+        &'a self,
+        references: &'b dyn References,
+        target: &'b TypeUrl,
+    ) -> impl Iterator<Item = (&'a [Resource], usize)> + use<'a, 'b> {
+        self.chunks().iter().filter_map(move |chunk| {
+            let summary = chunk.summary(references);
+            if !summary.refers_to_type(target) {
+                return None;
+            }
+            Some((chunk.resources(), summary.references))
+        })
+    }
+
     /// Starts a changed copy of the set.
     #[must_use]
     pub fn edit(&self) -> ResourceSetEdit {

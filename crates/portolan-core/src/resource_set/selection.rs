@@ -65,7 +65,7 @@ impl Selection {
         &'a self,
         references: &'a dyn References,
     ) -> impl Iterator<Item = &'a Resource> {
-        self.iter_in(|chunk| chunk.has_references_or_empty(references))
+        self.iter_in(|chunk| chunk.summary(references).has_references_or_empty())
     }
 
     fn iter_in(&self, is_read: impl Fn(&Chunk) -> bool) -> impl Iterator<Item = &Resource> {

@@ -150,7 +150,7 @@ impl Snapshot {
     /// [`ConfigSource`](crate::Reference::source), type and name.
     ///
     /// The first call builds an index. This costs O(changes) if an earlier snapshot that this one was made from has an
-    /// index, and O(resources) otherwise.
+    /// index, and O(resources) otherwise. A snapshot with a few hundred resources answers its first calls without one.
     ///
     /// Some references do not contain the name of a resource: use `*` for references to all resources of a type, and
     /// the prefix for references by prefix.
@@ -160,10 +160,17 @@ impl Snapshot {
         target: &TypeUrl,
         name: &'a str,
     ) -> impl Iterator<Item = Referrer<'a>> + use<'a> {
-        self.0
-            .referrers
-            .of(&self.0.types, references)
-            .to(target, name)
+        let Inner {
+            referrers, types, ..
+        } = &*self.0;
+        let searched = referrers.search(types, references, target, name);
+        let indexed = match searched {
+            Some(_) => None,
+            None => Some(referrers.of(types, references).to(target, name)),
+        };
+        // At most one of them has referrers.
+        let searched = searched.into_iter().flatten();
+        searched.chain(indexed.into_iter().flatten())
     }
 
     /// The [`referrers`](Self::referrers) that use this `ConfigSource`.

@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use super::edges::{Edge, Edges};
@@ -10,33 +11,49 @@ use crate::{Name, Reference, References, Resource, ResourceSet, SourceId, TypeUr
 /// How many snapshots without a query an index is passed on to. An index keeps its sets in memory.
 const HANDED_ON: u8 = 16;
 
+/// The most resources in a snapshot that is searched without an index.
+const MAX_SEARCHED_RESOURCES: usize = 512;
+
+/// The number of references that the searches in one snapshot may read together. They have then cost about as much as an index.
+const SEARCH_BUDGET: usize = 4096;
+
 /// A resource that refers to another one, with its reference.
 #[derive(Clone, Copy)]
-pub struct Referrer<'a>(&'a Edge);
+pub struct Referrer<'a> {
+    resource: &'a Resource,
+    reference: &'a Reference,
+}
 
 impl<'a> Referrer<'a> {
+    fn of(edge: &'a Edge) -> Self {
+        Self {
+            resource: edge.referrer(),
+            reference: edge.reference(),
+        }
+    }
+
     /// The referring resource.
     #[must_use]
     pub fn resource(&self) -> &'a Resource {
-        self.0.referrer()
+        self.resource
     }
 
     /// Type of the referring resource.
     #[must_use]
     pub fn type_url(&self) -> &'a TypeUrl {
-        self.0.referrer().type_url()
+        self.resource.type_url()
     }
 
     /// Name of the referring resource.
     #[must_use]
     pub fn name(&self) -> &'a Name {
-        self.0.referrer().name()
+        self.resource.name()
     }
 
     /// The reference. If there are several to the same name, this is the first.
     #[must_use]
     pub fn reference(&self) -> &'a Reference {
-        self.0.reference()
+        self.reference
     }
 }
 
@@ -47,12 +64,17 @@ impl fmt::Debug for Referrer<'_> {
     }
 }
 
-/// The referrers in a snapshot. The first query builds the index.
+/// The referrers in a snapshot.
+///
+/// A sidecar's snapshot is small, and gets a few queries before the next one replaces it. So the first queries of a small snapshot
+/// search its resources. Any other query builds the index.
 #[derive(Debug)]
 pub(super) struct Referrers {
     index: OnceLock<Arc<Index>>,
     /// The index of an earlier snapshot.
     basis: Mutex<Option<Basis>>,
+    /// The used part of the [`SEARCH_BUDGET`].
+    searched: AtomicUsize,
 }
 
 #[derive(Clone, Debug)]
@@ -75,7 +97,52 @@ impl Referrers {
         Self {
             index: OnceLock::new(),
             basis: Mutex::new(basis),
+            searched: AtomicUsize::new(0),
         }
+    }
+
+    /// Returns the referrers in the order of the index, or `None` if the query should use the index.
+    pub(super) fn search<'a>(
+        &self,
+        types: &'a [TypeEntry],
+        references: &dyn References,
+        target: &TypeUrl,
+        name: &str,
+    ) -> Option<Vec<Referrer<'a>>> {
+        // An earlier index needs only the changes.
+        if self.index.get().is_some() || self.basis().is_some() {
+            return None;
+        }
+        let resources: usize = types.iter().map(|entry| entry.set.len()).sum();
+        if resources > MAX_SEARCHED_RESOURCES {
+            return None;
+        }
+        let mut found = Vec::new();
+        for entry in types {
+            for (run, cost) in entry.set.runs_referring_to(references, target) {
+                let spent = self.searched.fetch_add(cost, Ordering::Relaxed);
+                if spent + cost > SEARCH_BUDGET {
+                    return None;
+                }
+                for resource in run {
+                    for reference in resource.facts(references).references() {
+                        if reference.name().as_str() == name && reference.target() == target {
+                            found.push(Referrer {
+                                resource,
+                                reference,
+                            });
+                        }
+                    }
+                }
+            }
+        }
+        // The sort is stable, so the types and names stay sorted, and a resource's first reference through a source remains.
+        found.sort_by_key(|referrer| referrer.reference.source());
+        found.dedup_by(|later, earlier| {
+            later.resource.is_same_value(earlier.resource)
+                && later.reference.source() == earlier.reference.source()
+        });
+        Some(found)
     }
 
     pub(super) fn of(&self, types: &[TypeEntry], references: &dyn References) -> &Index {
@@ -113,7 +180,7 @@ impl Index {
         edges
             .into_iter()
             .flat_map(|edges| edges.to(name))
-            .map(Referrer)
+            .map(Referrer::of)
     }
 
     pub(super) fn through<'a>(
@@ -126,7 +193,7 @@ impl Index {
         edges
             .into_iter()
             .flat_map(move |edges| edges.through(name, source))
-            .map(Referrer)
+            .map(Referrer::of)
     }
 
     fn followed_by(&self, types: &[TypeEntry], references: &dyn References) -> Self {
@@ -212,16 +279,15 @@ fn take_out(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
     use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::well_known::{CLUSTER, ENDPOINT, LISTENER};
+    use crate::snapshot::Inner;
+    use crate::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
     use crate::{Facts, ReadyWhen, ResourceFailure};
 
-    /// The body of a listener is a list of cluster names, and any other body a list of endpoint names.
+    /// The body of a listener is a list of cluster names, and any other body a list of endpoint names. A name can end in `@source`.
     #[derive(Debug, Default)]
     struct Words {
         read: AtomicUsize,
@@ -238,7 +304,14 @@ mod tests {
             let words = std::str::from_utf8(body)
                 .unwrap_or_default()
                 .split_whitespace();
-            let references = words.map(|word| Reference::new(&target, word, "word"));
+            let references = words.enumerate().map(|(position, word)| {
+                let path = format!("words[{position}]");
+                match word.split_once('@') {
+                    Some((name, source)) => Reference::new(&target, name, path)
+                        .with_source(SourceId::of(source.as_bytes())),
+                    None => Reference::new(&target, word, path),
+                }
+            });
             Facts::new(references.collect::<Vec<_>>(), ReadyWhen::Acked)
         }
     }
@@ -258,9 +331,16 @@ mod tests {
         edit.build()
     }
 
+    fn index_of(snapshot: &Snapshot) -> &Index {
+        let Inner {
+            referrers, types, ..
+        } = &*snapshot.0;
+        referrers.of(types, &Words::default())
+    }
+
     fn referring(snapshot: &Snapshot, target: &TypeUrl, name: &str) -> Vec<(TypeUrl, Name)> {
-        let referrers = snapshot.referrers(&Words::default(), target, name);
-        referrers
+        index_of(snapshot)
+            .to(target, name)
             .map(|referrer| {
                 assert_eq!(referrer.reference().name().as_str(), name);
                 (referrer.type_url().clone(), referrer.name().clone())
@@ -329,7 +409,41 @@ mod tests {
         assert_eq!(referring(&newest, &ENDPOINT, "e").len(), 1);
     }
 
+    #[test]
+    fn a_small_snapshot_builds_its_index_only_after_many_queries() {
+        let snapshot = put(&Snapshot::empty(), &CLUSTER, "c", Some("e f"));
+        for query in 0..=SEARCH_BUDGET / 2 {
+            assert!(snapshot.0.referrers.index.get().is_none(), "query {query}");
+            let referrers = snapshot.referrers(&Words::default(), &ENDPOINT, "e");
+            assert_eq!(referrers.count(), 1);
+        }
+        assert!(snapshot.0.referrers.index.get().is_some());
+    }
+
     proptest! {
+        #[test]
+        fn a_small_snapshot_has_the_same_referrers_without_its_index(
+            resources in prop::collection::vec((0..3_usize, 0..6_u8, "([ab](@[xy])? ){0,5}"), 0..20),
+        ) {
+            let mut snapshot = Snapshot::empty();
+            for (url, name, body) in resources {
+                let url = &[CLUSTER, LISTENER, ROUTE][url];
+                snapshot = put(&snapshot, url, &format!("r{name}"), Some(&body));
+            }
+            let describe = |referrer: Referrer<'_>| {
+                (referrer.type_url().clone(), referrer.name().clone(), referrer.reference().clone())
+            };
+            let queries = [(&CLUSTER, "a"), (&ENDPOINT, "a"), (&ENDPOINT, "b"), (&ROUTE, "a")];
+            let without_index = queries.map(|(target, name)| {
+                Vec::from_iter(snapshot.referrers(&Words::default(), target, name).map(describe))
+            });
+            prop_assert!(snapshot.0.referrers.index.get().is_none());
+            let with_index = queries.map(|(target, name)| {
+                Vec::from_iter(index_of(&snapshot).to(target, name).map(describe))
+            });
+            prop_assert_eq!(without_index, with_index);
+        }
+
         #[test]
         fn the_index_finds_the_same_referrers_as_a_search(
             steps in prop::collection::vec(

@@ -90,9 +90,7 @@ impl ReplacedBackends {
             return;
         }
         let index = UnitIndex::new(units);
-        // No cluster has the empty name, so these units change a route that can choose any cluster at run time.
-        let any_cluster = Piece::whole(cx.cluster_type.url(), "");
-        let users_of_any = index.units_with(&pieces.differences_for(&any_cluster));
+        let users_of_any = index.units_with(&pieces.differences_for_any_cluster());
 
         for (backend, reason) in &self.all {
             let mut users = index.units_with(&pieces.old_users([backend.clone()]));

@@ -49,6 +49,34 @@ impl Pieces<'_> {
         known.chain(&effects.anywhere).cloned().collect()
     }
 
+    /// The changed resources that affect a route which chooses its cluster at run time, and so count for each backend.
+    #[must_use]
+    pub fn differences_for_any_cluster(&self) -> BTreeSet<Piece> {
+        // Few configurations have such a route, and the comparison would be most of the cost of a new service in a mesh.
+        if !self.may_choose_cluster() {
+            return BTreeSet::new();
+        }
+        self.effects().anywhere.clone()
+    }
+
+    /// Whether any route of either version may choose its cluster at run time.
+    fn may_choose_cluster(&self) -> bool {
+        if self.is_unstored() {
+            // The sets would store the results of this reader.
+            return true;
+        }
+        for snapshot in self.sides {
+            for url in [ROUTE, VIRTUAL_HOST] {
+                if let Some(set) = snapshot.set(&url)
+                    && set.may_choose_cluster(self.references)
+                {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
     /// The clusters and assignments to which changed pieces lead. Unchanged filters above these pieces do not count.
     pub fn backends_below_changes(&self) -> impl Iterator<Item = &Piece> {
         self.effects().below.keys()

@@ -77,7 +77,7 @@ impl<'a> Pieces<'a> {
         index
     }
 
-    fn is_unstored(&self) -> bool {
+    pub(super) fn is_unstored(&self) -> bool {
         std::ptr::addr_eq(self.references, &UNSTORED)
     }
 }

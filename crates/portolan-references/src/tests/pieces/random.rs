@@ -95,7 +95,7 @@ impl Choices {
     }
 
     /// It only has the route configurations, filters and clusters that it uses.
-    fn snapshot(&self) -> Snapshot {
+    fn texts(&self) -> Vec<Text> {
         let mut all: Vec<_> = (0..3).filter_map(|at| self.listener(at)).collect();
         let routes = (0..3).map(|at| self.routes(at));
         let filter = |at| {
@@ -114,7 +114,11 @@ impl Choices {
                 all.push(resource);
             }
         }
-        snapshot(&all)
+        all
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        snapshot(&self.texts())
     }
 }
 
@@ -283,4 +287,36 @@ fn the_requests_of_a_cluster_that_is_treated_alike_meet_equal_pieces() {
         alike > seeds.end / 2,
         "only {alike} requests passed a changed host"
     );
+}
+
+#[test]
+fn skipping_the_comparison_misses_no_route_that_chooses_its_cluster() {
+    const ACTIONS: [&str; 5] = [
+        "cluster_header: \"c1\"",
+        "cluster_specifier_plugin: \"c1\"",
+        "inline_cluster_specifier_plugin {}",
+        "weighted_clusters { clusters { cluster_header: \"c1\" } }",
+        "weighted_clusters { clusters { name: \"c1\" } }",
+    ];
+    let mut affected = 0;
+    let seeds = seeds(100);
+    for seed in seeds.clone() {
+        let action = ACTIONS[seed as usize % ACTIONS.len()];
+        let [old, new] = [0, 1].map(|version| {
+            let mut texts = Choices { seed, version }.texts();
+            // The seed selects the old version, the new one, both or neither.
+            if (seed >> version) % 2 == 1 {
+                for (_, _, text) in &mut texts {
+                    *text = text.replace("cluster: \"c1\"", action);
+                }
+            }
+            snapshot(&texts)
+        });
+        let pieces = Pieces::new(&old, &new, &EnvoyReferences);
+        let found = pieces.differences_for_any_cluster();
+        // No cluster has the empty name, so only such routes can affect it.
+        assert_eq!(found, pieces.differences_for(&backend("")), "seed {seed}");
+        affected += u64::from(!found.is_empty());
+    }
+    assert!(affected > seeds.end / 20, "only {affected} changes");
 }
