@@ -9,6 +9,9 @@ use hashbrown::HashTable;
 use super::ResourceSet;
 use crate::{Name, Resource};
 
+/// Up to this number of entries, a binary search finds a name fast enough. An index would cost each sidecar's group its memory.
+const MAX_WITHOUT_INDEX: usize = 256;
+
 /// The names of a set's [entries](ResourceSet::entries). Versions of the set with the same names share the index.
 pub(super) struct NameIndex {
     sorted: Arc<[Name]>,
@@ -52,6 +55,28 @@ impl NameIndex {
     }
 }
 
+/// The two ways to find the position of a name.
+enum Positions<'a> {
+    Indexed(&'a NameIndex),
+    Sorted(Vec<&'a Name>),
+}
+
+impl Positions<'_> {
+    fn has_url(&self) -> bool {
+        match self {
+            Self::Indexed(index) => index.has_url,
+            Self::Sorted(names) => names.iter().any(|name| name.is_url()),
+        }
+    }
+
+    fn of(&self, name: &[u8]) -> Option<usize> {
+        match self {
+            Self::Indexed(index) => index.position(name),
+            Self::Sorted(names) => names.binary_search_by(|own| own.as_bytes().cmp(name)).ok(),
+        }
+    }
+}
+
 impl ResourceSet {
     /// The sorted names of all [entries](Self::entries), if `names` contains each of them once, in any order, and no other
     /// name. Returns `None` if a name is in [URL form](Name::is_url), because such a name has several spellings.
@@ -71,16 +96,23 @@ impl ResourceSet {
         (!index.has_url && names.iter().all(is_found)).then(|| Arc::clone(&index.sorted))
     }
 
-    /// Returns a function that finds the position of a name among the [entries](Self::entries) in O(1), or `None` if the set has a
-    /// name in URL form. It uses the index of [`names_if_exactly`](Self::names_if_exactly).
+    /// Returns a function that finds the position of a name among the [entries](Self::entries), or `None` if the set has a
+    /// name in URL form. For a large set it uses the index of [`names_if_exactly`](Self::names_if_exactly), and costs O(1).
     #[doc(hidden)]
     #[must_use]
     pub fn positions(&self) -> Option<impl Fn(&[u8]) -> Option<usize>> {
-        let index = self.name_index();
-        if index.has_url {
+        let has_index = self.0.name_index.get().is_some();
+        let positions = if has_index || self.entries_len() > MAX_WITHOUT_INDEX {
+            Positions::Indexed(self.name_index())
+        } else {
+            let mut sorted = Vec::with_capacity(self.entries_len());
+            sorted.extend(self.entries().map(Resource::name));
+            Positions::Sorted(sorted)
+        };
+        if positions.has_url() {
             return None;
         }
-        Some(move |name: &[u8]| index.position(name))
+        Some(move |name: &[u8]| positions.of(name))
     }
 
     fn name_index(&self) -> &NameIndex {
@@ -152,5 +184,20 @@ mod tests {
             assert_eq!(new.names_if_exactly(&["a", "b"]), None);
             assert!(new.names_if_exactly(&["a", added]).is_some());
         }
+    }
+
+    #[test]
+    fn a_small_set_finds_the_positions_of_its_index_without_building_it() {
+        let pending = Resource::pending(ENDPOINT, "b").unwrap();
+        let set = with(&set(&["a", "c", "d"]), [pending]);
+        let find_all = || {
+            let position_of = set.positions().unwrap();
+            ["a", "b", "c", "d", "e"].map(|name| position_of(name.as_bytes()))
+        };
+        let without_index = find_all();
+        assert!(set.0.name_index.get().is_none());
+        set.name_index();
+        assert_eq!(without_index, find_all());
+        assert_eq!(without_index, [Some(0), None, Some(1), Some(2), None]);
     }
 }

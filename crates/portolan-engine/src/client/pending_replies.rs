@@ -145,6 +145,20 @@ impl PendingReplies {
         }
     }
 
+    /// Adds each name as a [`ReplyReason::Resend`]. Sorted names need no search, unless other names are pending.
+    pub(crate) fn add_resends<'a>(&mut self, names: impl Iterator<Item = &'a Name>) {
+        if !self.names.is_empty() {
+            for name in names {
+                self.add(name.clone(), ReplyReason::Resend);
+            }
+            return;
+        }
+        self.names = names
+            .map(|name| (name.clone(), ReplyReason::Resend))
+            .collect();
+        self.bytes = self.names.keys().map(|name| name.len()).sum();
+    }
+
     pub(crate) fn remove(&mut self, name: &Name) {
         if self.names.remove(name).is_some() {
             self.bytes -= name.len();
@@ -196,5 +210,25 @@ mod tests {
         replies.add("a".into(), ReplyReason::Subscribed);
         replies.add("a".into(), ReplyReason::Resend);
         assert!(replies.is_subscribed("a"));
+    }
+
+    #[test]
+    fn adding_resends_together_equals_adding_each() {
+        let names = ["a", "bc", "def"].map(Name::from);
+        for earlier in [None, Some("bc"), Some("x")] {
+            let [mut together, mut singly] = [(); 2].map(|()| {
+                let mut replies = PendingReplies::default();
+                if let Some(name) = earlier {
+                    replies.add(name.into(), ReplyReason::Subscribed);
+                }
+                replies
+            });
+            together.add_resends(names.iter());
+            for name in &names {
+                singly.add(name.clone(), ReplyReason::Resend);
+            }
+            assert_eq!(together.names(), singly.names());
+            assert_eq!(together.bytes(), singly.bytes());
+        }
     }
 }

@@ -12,6 +12,16 @@ pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &Context<'_
     if needs_exactly(state, set) {
         return Outcome::complete(Payload::new(Reason::Reply, Selection::wildcard(set)));
     }
+    if resends_exactly(state, set) {
+        let mut payload = Payload::new(Reason::Reply, Selection::wildcard(set));
+        payload.fresh = Selection::none();
+        return Outcome::complete(payload);
+    }
+    compose_by_name(state, set, context)
+}
+
+/// Composes any response, from the changes and a list of its names.
+fn compose_by_name(state: &TypeState, set: &ResourceSet, context: &Context<'_>) -> Outcome {
     let changes = Changes::between(state, set);
     // Most responses need no draft.
     let is_plain = state.replies.is_empty() && state.nacked.is_empty() && !context.is_paced;
@@ -69,6 +79,25 @@ fn needs_exactly(state: &TypeState, set: &ResourceSet) -> bool {
         && state.replies.names().is_empty()
         && state.delivered.is_empty()
         && set.wildcard_len() > 0
+}
+
+/// Whether the client has all of the set, and the pending replies re-send exactly that. After a restart of the server, this is so
+/// for each type of each sidecar.
+fn resends_exactly(state: &TypeState, set: &ResourceSet) -> bool {
+    let replies = &state.replies;
+    let has_all = state.delivered.is_at(set) && state.subscription.covers_all(set);
+    if !has_all || set.is_empty() || replies.is_initial() || !state.nacked.is_empty() {
+        return false;
+    }
+    if replies.wildcard() {
+        return state.subscription.is_pure_wildcard() && replies.names().is_empty();
+    }
+    if replies.names().len() != set.len() {
+        return false;
+    }
+    let mut pairs = replies.names().iter().zip(set.iter());
+    pairs
+        .all(|((name, reason), resource)| *reason == ReplyReason::Resend && name == resource.name())
 }
 
 /// Nothing but changes: all streams with the same state share their encoding.
@@ -154,7 +183,9 @@ impl<'a> Draft<'a> {
                 .filter(|r| subscription.wildcard_covers(r))
                 .for_each(|r| self.add(r));
         }
-        if replies.is_initial() {
+        // If the names are those of the set, none is missing.
+        let has_nothing_to_add = !is_full && subscription.names().is_all_of(set);
+        if replies.is_initial() && !has_nothing_to_add {
             for name in subscription.names().iter() {
                 self.add_subscribed(name, is_full);
             }
@@ -305,5 +336,129 @@ impl<'a> Draft<'a> {
             fresh,
             ..Payload::new(reason, resources)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::String;
+    use alloc::{format, vec};
+
+    use bytes::Bytes;
+    use portolan_core::Snapshot;
+    use portolan_core::well_known::ENDPOINT;
+
+    use super::*;
+    use crate::SessionConfig;
+    use crate::client::InitialReply;
+    use crate::transition::Planner;
+
+    fn assignments(random: &mut fastrand::Rng) -> ResourceSet {
+        let on_demand = random.usize(..200);
+        let resources = (0..40).map(|number| {
+            let builder = Resource::builder(ENDPOINT, format!("e{number}"), &b""[..]);
+            builder.on_demand(number == on_demand).build().unwrap()
+        });
+        ResourceSet::new(resources).unwrap()
+    }
+
+    /// A client with a re-send of everything, and with a few of the circumstances that call for another response.
+    fn client_of(
+        set: &ResourceSet,
+        config: &SessionConfig,
+        random: &mut fastrand::Rng,
+    ) -> TypeState {
+        let variant = [Variant::Sotw, Variant::Delta][random.usize(..2)];
+        let mut happens = || random.u8(..12) == 0;
+        let mut names = Vec::from_iter(set.iter().map(|resource| resource.name().clone()));
+        if happens() {
+            names.pop();
+        }
+        if happens() {
+            names.push("missing".into());
+        }
+        if happens() {
+            names.push("*".into());
+        } else if happens() || happens() || happens() {
+            names = vec!["*".into()];
+        }
+        let requested = Vec::from_iter(names.iter().map(|name| Bytes::from(String::from(&**name))));
+        let mut state = TypeState::new(config.types().get(&ENDPOINT).clone(), variant, 16);
+        let subscription = &mut state.subscription;
+        match variant {
+            Variant::Sotw => subscription.apply_sotw(&requested, false).unwrap(),
+            Variant::Delta => subscription.apply_delta(&requested, &[], false).unwrap(),
+        };
+        subscription.names_mut().rebase(set);
+        state.delivered.replace(set);
+
+        let name = Name::from("e7");
+        if happens() {
+            state
+                .replies
+                .start(InitialReply::Full { resumes: false }, false);
+        }
+        for name in &names {
+            state.resend(name);
+        }
+        if happens() {
+            state.replies.remove(&name);
+        }
+        if happens() {
+            state.replies.add(name.clone(), ReplyReason::Unsubscribed);
+        }
+        if happens() {
+            state.delivered.remove(&name);
+        }
+        if happens() {
+            state.nacked.batches.add(ResponseNames::Names(vec![name]));
+        }
+        state
+    }
+
+    /// All that the turn reads of an outcome.
+    fn describe(outcome: &Outcome) -> String {
+        let payload = outcome.payload.as_ref().map(|payload| {
+            let resources = Vec::from_iter(payload.resources.iter());
+            let fresh = Vec::from_iter(payload.fresh.iter());
+            let names = Vec::from_iter(payload.names.names());
+            (
+                payload.reason,
+                resources,
+                fresh,
+                names,
+                &payload.removed,
+                &payload.missing,
+            )
+        });
+        format!(
+            "{payload:?} {} {}",
+            outcome.is_complete, outcome.delays_upserts
+        )
+    }
+
+    #[test]
+    fn a_resend_of_a_whole_set_equals_the_resend_of_each_name() {
+        let config = SessionConfig::default();
+        let mut whole_sets = 0;
+        for seed in 0..500 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let set = assignments(&mut random);
+            let state = client_of(&set, &config, &mut random);
+            let context = Context {
+                config: &config,
+                snapshot: &Snapshot::empty(),
+                planner: &Planner::default(),
+                is_paced: random.bool(),
+                placeholders: Vec::new(),
+            };
+            whole_sets += usize::from(resends_exactly(&state, &set));
+            assert_eq!(
+                describe(&compose(&state, &set, &context)),
+                describe(&compose_by_name(&state, &set, &context)),
+                "seed {seed}"
+            );
+        }
+        assert!((100..400).contains(&whole_sets), "{whole_sets}");
     }
 }

@@ -49,9 +49,7 @@ impl TypeState {
         // A NACKed resource would make the client skip the rest of the response.
         let names = self.subscription.names().iter();
         let names = names.filter(|name| !self.nacked.contains(name));
-        for name in Vec::from_iter(names.cloned()) {
-            self.resend(&name);
-        }
+        self.replies.add_resends(names);
         if self.subscription.is_wildcard() {
             self.resend(&Name::from("*"));
         }

@@ -179,7 +179,7 @@ impl Subscription {
     }
 
     /// Whether the client is subscribed to everything in a set, and nothing of it is on demand. May be false nevertheless.
-    fn covers_all(&self, set: &ResourceSet) -> bool {
+    pub(crate) fn covers_all(&self, set: &ResourceSet) -> bool {
         let covers = self.is_wildcard() || self.names.is_all_of(set);
         covers && set.is_all_wildcard()
     }

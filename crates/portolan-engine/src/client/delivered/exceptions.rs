@@ -74,6 +74,28 @@ impl Exceptions {
         })
     }
 
+    /// The sorted names whose claim is not the version of an entry in `set`, with their claims. Costs O(these names). Returns `None`
+    /// unless the claims are stored beside this very set.
+    pub(super) fn differences_from(
+        &self,
+        set: &ResourceSet,
+    ) -> Option<Vec<(&Name, Option<&Version>)>> {
+        if self.claimed.as_ref()?.id() != set.id() {
+            return None;
+        }
+        let mut differences = Vec::new();
+        for (name, own) in &self.own {
+            let claim = own.as_ref().and_then(Exception::claim);
+            let is_current = set
+                .entry(name)
+                .is_some_and(|entry| claim == Some(entry.version()));
+            if !is_current {
+                differences.push((name, claim));
+            }
+        }
+        Some(differences)
+    }
+
     pub(super) fn get(&self, name: &Name) -> Option<Stored<'_>> {
         match self.own.get(name) {
             Some(own) => own.as_ref().map(Stored::Own),

@@ -13,8 +13,8 @@ use self::exception::{Exception, is_not_found};
 use self::exceptions::{Exceptions, Stored};
 use crate::subscription::Subscription;
 
-/// Up to this number, copying the claims is cheap, and not worth the memory for an index of the published names.
-pub(crate) const FEW_CLAIMS: usize = 256;
+/// Up to this number, copying the claims is cheap, and not worth loading the publication before the turn.
+pub(crate) const FEW_CLAIMS: usize = 32;
 
 /// Resources by name, as far as their bodies are known.
 pub(crate) type Contents = BTreeMap<Name, Option<Resource>>;
@@ -86,8 +86,22 @@ impl Delivered {
     }
 
     /// Compares a client without a base with its subscribed resources in `set`. Returns the sorted names that may differ,
-    /// with their claimed versions. One pass over both lists is far cheaper than a lookup for each name.
+    /// with their claimed versions.
     pub(crate) fn unlike<'a>(
+        &'a self,
+        set: &'a ResourceSet,
+        now: &'a Subscription,
+    ) -> Vec<(&'a Name, Option<&'a Version>)> {
+        if now.covers_all(set)
+            && let Some(unlike) = self.exceptions.differences_from(set)
+        {
+            return unlike;
+        }
+        self.unlike_by_merging(set, now)
+    }
+
+    /// One pass over both lists is far cheaper than a lookup for each name.
+    fn unlike_by_merging<'a>(
         &'a self,
         set: &'a ResourceSet,
         now: &'a Subscription,

@@ -184,3 +184,52 @@ fn the_contents_lack_a_resource_whose_removal_was_sent() {
         assert!(delivered.contents(&subscription, &[]).is_empty());
     }
 }
+
+#[test]
+fn claims_beside_a_set_differ_from_it_in_the_same_names_as_by_merging() {
+    let mut compared_as_sets = 0;
+    for seed in 0..300 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut entries = Vec::new();
+        let mut claims = Vec::new();
+        for number in 0..2 * FEW_CLAIMS {
+            let name = format!("n{number}");
+            if random.u8(..10) > 0 {
+                entries.push(resource(&name, &[]).version("1").build());
+            }
+            if random.u8(..10) > 0 {
+                let version = if random.u8(..10) > 0 { "1" } else { "0" };
+                claims.push((Bytes::from(name), Bytes::from(version)));
+            }
+        }
+        let published = set(&entries);
+        let mut delivered = Delivered::claimed_beside(&claims, &published).unwrap();
+        for _ in 0..random.u8(..4) {
+            let name = Name::from(format!("n{}", random.usize(..2 * FEW_CLAIMS)));
+            match random.u8(..3) {
+                0 => delivered.forget_claim(&name),
+                1 => delivered.assume_claim(&name),
+                _ => delivered.insert(&build(resource(&name, &[]))),
+            }
+        }
+
+        let mut subscribed_names = Vec::from_iter(published.iter().map(|r| r.name().as_str()));
+        match seed % 3 {
+            0 => subscribed_names = vec!["*"],
+            1 => subscribed_names.truncate(subscribed_names.len() - 1),
+            _ => {}
+        }
+        let mut subscription = subscribed(Variant::Delta, &subscribed_names);
+        subscription.names_mut().rebase(&published);
+        compared_as_sets += usize::from(subscription.covers_all(&published));
+
+        for newest in [&published, &set(&entries[1..])] {
+            assert_eq!(
+                delivered.unlike(newest, &subscription),
+                delivered.unlike_by_merging(newest, &subscription),
+                "seed {seed}"
+            );
+        }
+    }
+    assert_eq!(compared_as_sets, 200);
+}
