@@ -1,4 +1,5 @@
-use std::fmt::{self, Write};
+use std::fmt;
+use std::io::{Cursor, Write};
 use std::sync::Arc;
 
 /// The version of a resource or of a set of resources, as sent to clients.
@@ -26,11 +27,12 @@ impl Version {
         Self::written(format_args!("{sum:032x}-{len}"))
     }
 
-    /// Unlike `format!`, this does not grow its buffer several times.
+    /// Unlike `format!`, this allocates only the result.
     fn written(text: fmt::Arguments<'_>) -> Self {
-        let mut version = String::with_capacity(48);
-        version.write_fmt(text).expect("a string has room");
-        version.into()
+        let mut buffer = Cursor::new([0; 64]);
+        buffer.write_fmt(text).expect("a hash and a number fit");
+        let written = &buffer.get_ref()[..buffer.position() as usize];
+        Self::from(str::from_utf8(written).expect("the formatter writes text"))
     }
 }
 

@@ -5,11 +5,15 @@ use super::protobuf::fields;
 /// `RouteConfiguration.virtual_hosts`.
 const VIRTUAL_HOSTS: u32 = 2;
 
+/// The length of a virtual host with one route, by which room for the segments is reserved.
+const SHORT_HOST_LEN: usize = 96;
+const MAX_RESERVED: usize = 1024;
+
 /// Returns segments that give `routes` when they are joined. Each virtual host is a segment, with the key and the length of its
 /// field. So are the other fields between two hosts, and the rest of a malformed message.
 #[must_use]
 pub fn split_at_hosts(routes: &[u8]) -> Vec<&[u8]> {
-    let mut segments = Vec::new();
+    let mut segments = Vec::with_capacity(MAX_RESERVED.min(routes.len() / SHORT_HOST_LEN));
     let mut segment_start = 0;
     let mut field_start = 0;
     for (number, _, encoded) in fields(routes).encoded().map_while(Result::ok) {

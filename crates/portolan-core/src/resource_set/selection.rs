@@ -50,7 +50,8 @@ impl Selection {
     #[doc(hidden)]
     #[must_use]
     pub fn none() -> Self {
-        Self::of([])
+        // Unlike a collected one, the default list is not allocated.
+        Self(Picked::Some(Arc::default()))
     }
 
     /// The resources, sorted by name.

@@ -222,6 +222,10 @@ impl FormerUsers {
     }
 
     fn add_up(&self, cx: &Context<'_>, target: Option<Key>, mut usage: Usage) -> Usage {
+        if self.users.is_empty() {
+            // The bound of the search would be allocated.
+            return usage;
+        }
         let first = DroppedReference {
             target,
             referrer: (TypeUrl::from_static(""), Name::from("")),

@@ -66,7 +66,8 @@ impl Preconditions<'_> {
                 .iter()
                 .filter_map(|key| self.old_version(key)),
         );
-        let mut seen = BTreeSet::from_iter(unit.resources.iter().cloned());
+        // The visited resources outside of the unit.
+        let mut seen = BTreeSet::new();
         while let Some(resource) = unvisited.pop() {
             for reference in self.cx.facts(&resource).references() {
                 if !self.leads_to_referrer(reference) {
@@ -78,7 +79,8 @@ impl Preconditions<'_> {
                 // The unit contains the path to each known change, but not to the unknown ones.
                 if self.spans_reconnect {
                     for used in self.old_targets(reference) {
-                        if seen.insert((used.type_url().clone(), used.name().clone())) {
+                        let key = (used.type_url().clone(), used.name().clone());
+                        if unit.resources.binary_search(&key).is_err() && seen.insert(key) {
                             unvisited.push(used);
                         }
                     }

@@ -29,7 +29,7 @@ pub(super) struct Unit {
     pub(super) name: Key,
     /// The changed resources with their published versions, sorted. Removed ones have no version.
     pub(super) members: Vec<(Key, Option<Version>)>,
-    /// The members, and the unchanged resources above them.
+    /// The members, and the unchanged resources above them, sorted.
     pub(super) resources: Vec<Key>,
     /// Why the unit must not wait.
     pub(super) obstacle: Option<Obstacle>,

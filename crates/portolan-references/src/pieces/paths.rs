@@ -1,6 +1,7 @@
 //! Follows the path of a request through the references, downwards from a piece and upwards.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, LOCALITY_ENDPOINT, ROUTE, SCOPED_ROUTE,
@@ -223,7 +224,11 @@ impl<'a> Pieces<'a> {
     }
 
     /// The names in references that select a resource: its own, its aliases, its glob, `*`, and each prefix that ends in `/`.
-    pub(super) fn identifiers(&self, used: &Piece) -> Vec<Piece> {
+    pub(super) fn identifiers<'p>(
+        &self,
+        used: &'p Piece,
+    ) -> impl Iterator<Item = Piece> + use<'p, 'a> {
+        static WILDCARD: LazyLock<Name> = LazyLock::new(|| "*".into());
         let name = &used.name;
         let prefixes = name
             .match_indices('/')
@@ -232,11 +237,11 @@ impl<'a> Pieces<'a> {
             .resource(NEW, used)
             .into_iter()
             .flat_map(Resource::aliases);
-        let names = [name.clone(), "*".into()].into_iter().chain(name.glob());
+        let names = [name.clone(), WILDCARD.clone()]
+            .into_iter()
+            .chain(name.glob());
         let names = names.chain(aliases.cloned()).chain(prefixes);
-        names
-            .map(|name| Piece::whole(&used.type_url, name))
-            .collect()
+        names.map(|name| Piece::whole(&used.type_url, name))
     }
 
     /// The stops in a resource of the new version that contain a reference.

@@ -20,6 +20,10 @@ impl Pieces<'_> {
     pub fn units(&self, changed: &[Piece], collides: impl Fn(&TypeUrl) -> bool) -> Vec<Vec<Piece>> {
         let mut sets = Partition::default();
         self.join_by_references(changed, &mut sets);
+        if changed.len() < 2 {
+            // A single resource exchanges addresses with no other.
+            return sets.into_sets();
+        }
         let types: BTreeSet<_> = changed.iter().map(|piece| &piece.type_url).collect();
         for url in types {
             if collides(url) && !is_backend(url) {
@@ -156,10 +160,14 @@ struct Partition {
 impl Partition {
     /// The representative of the set of a resource, which is added if necessary.
     fn find(&mut self, piece: &Piece) -> usize {
-        let mut id = *self.ids.entry(piece.clone()).or_insert(self.parents.len());
+        let id = *self.ids.entry(piece.clone()).or_insert(self.parents.len());
         if id == self.parents.len() {
             self.parents.push(id);
         }
+        self.root_of(id)
+    }
+
+    fn root_of(&mut self, mut id: usize) -> usize {
         while self.parents[id] != id {
             self.parents[id] = self.parents[self.parents[id]];
             id = self.parents[id];
@@ -176,9 +184,9 @@ impl Partition {
 
     fn into_sets(mut self) -> Vec<Vec<Piece>> {
         let mut sets = BTreeMap::<_, Vec<_>>::new();
-        for piece in Vec::from_iter(self.ids.keys().cloned()) {
+        for (piece, id) in std::mem::take(&mut self.ids) {
             if !is_backend(&piece.type_url) {
-                sets.entry(self.find(&piece)).or_default().push(piece);
+                sets.entry(self.root_of(id)).or_default().push(piece);
             }
         }
         sets.into_values().collect()
