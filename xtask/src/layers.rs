@@ -29,7 +29,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-resources",
         ],
     ),
-    ("portolan-explain", &["portolan-core", "portolan-types"]),
+    (
+        "portolan-explain",
+        &["portolan-core", "portolan-resources", "portolan-types"],
+    ),
     (
         "portolan-files",
         &["portolan-core", "portolan-resources", "portolan-types"],

@@ -53,7 +53,11 @@ pub mod build;
 #[cfg(feature = "envoy-types")]
 mod envoy_types;
 mod inner;
+#[doc(hidden)]
+pub mod keys;
 mod map_sorter;
+#[doc(hidden)]
+pub mod reflect;
 mod typed;
 
 #[doc(hidden)]

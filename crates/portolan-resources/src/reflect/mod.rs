@@ -1,0 +1,16 @@
+//! Reads encoded resources with the descriptors of Envoy's API, for the checks and the evaluator.
+
+mod json;
+mod newer_fields;
+mod problem;
+mod scalar;
+mod schema;
+mod typed_struct;
+
+pub use self::json::UNREAD_FIELD;
+pub use self::newer_fields::{NewerField, newer_fields};
+pub use self::problem::{StructFault, StructProblem};
+pub use self::typed_struct::{
+    Converted, HTTP_FILTERS, TWO_TYPES, convert_typed_structs, two_types,
+    with_typed_structs_converted,
+};

@@ -1,0 +1,37 @@
+//! The faults of a `TypedStruct`, and their paths.
+
+use portolan_core::internal::text::cut_chars;
+
+/// A part of a `TypedStruct` that does not fit its type. It has no value of the JSON, which can be a secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StructProblem {
+    /// The path to the field, as in a reference.
+    pub path: String,
+    /// The cause.
+    pub fault: StructFault,
+}
+
+/// The cause of a [`StructProblem`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "only our crates use it")]
+pub enum StructFault {
+    /// The schema has no such field. A newer Envoy can have it.
+    UnknownField,
+    /// The enum has no such name. A newer Envoy can have it.
+    UnknownValue,
+    /// Envoy rejects the value, which does not meet this requirement.
+    Invalid(&'static str),
+}
+
+pub(super) fn child(path: &str, name: &str) -> String {
+    if path.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{path}.{name}")
+    }
+}
+
+pub(super) fn entry_path(map: &str, key: &str) -> String {
+    format!("{map}[{:?}]", cut_chars(key, 100))
+}
