@@ -46,6 +46,7 @@ pub struct BrokenExpectation(String);
 pub struct Expectations {
     all: Vec<Expectation>,
     external_clusters: Vec<String>,
+    harmless_filters: Vec<String>,
 }
 
 impl Expectation {
@@ -108,6 +109,12 @@ impl Expectation {
         self.group.as_deref()
     }
 
+    #[doc(hidden)]
+    #[must_use]
+    pub fn request(&self) -> &HttpRequest {
+        &self.request
+    }
+
     /// Checks the expectation.
     ///
     /// # Errors
@@ -139,6 +146,10 @@ impl Expectation {
                 "{text}, with the filters {:?}",
                 filter_names(&actual).collect::<Vec<_>>()
             );
+        }
+        if !actual.harmless_filters.is_empty() {
+            let names = actual.harmless_filters.join(", ");
+            text = format!("{text}; declared harmless: {names}");
         }
         Err(BrokenExpectation(text))
     }
@@ -182,10 +193,8 @@ impl Demand {
 }
 
 fn filter_names(explanation: &Explanation) -> impl Iterator<Item = &str> {
-    let filters = explanation
-        .connection_filters
-        .iter()
-        .chain(&explanation.certain_filters);
+    let filters = explanation.all_filters();
+    let filters = filters.filter(|filter| filter.is_active());
     filters.map(|filter| filter.name.as_str())
 }
 
@@ -203,6 +212,7 @@ impl Expectations {
         Self {
             all: all.into_iter().collect(),
             external_clusters: Vec::new(),
+            harmless_filters: Vec::new(),
         }
     }
 
@@ -210,6 +220,13 @@ impl Expectations {
     #[must_use]
     pub fn with_external_cluster(mut self, name: impl Into<String>) -> Self {
         self.external_clusters.push(name.into());
+        self
+    }
+
+    /// Declares that the filters of this name keep the way of a request, as [`Evaluator::with_harmless_filter`] does.
+    #[must_use]
+    pub fn with_harmless_filter(mut self, name: impl Into<String>) -> Self {
+        self.harmless_filters.push(name.into());
         self
     }
 
@@ -229,6 +246,8 @@ impl Expectations {
             .external_clusters
             .iter()
             .fold(Evaluator::new(snapshot), Evaluator::with_external_cluster);
+        let harmless = self.harmless_filters.iter();
+        let evaluator = harmless.fold(evaluator, Evaluator::with_harmless_filter);
         let broken = own.filter_map(|expectation| expectation.check(&evaluator).err());
         let broken: Vec<_> = broken.map(|error| error.0).collect();
         let shown = broken[..broken.len().min(MAX_SHOWN)].join(" | ");

@@ -4,7 +4,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 
 use crate::model::FieldPlace;
-use crate::model::filters::ActiveFilter;
+use crate::model::filter_use::FilterUse;
 use crate::model::unmodelled::UnmodelledFields;
 
 /// The way of a request through Envoy.
@@ -20,8 +20,11 @@ pub struct Explanation {
     pub(crate) listener: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) filter_chain: Option<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "names")]
-    pub(crate) connection_filters: Vec<ActiveFilter>,
+    #[serde(
+        skip_serializing_if = "has_none_active",
+        serialize_with = "names_of_active"
+    )]
+    pub(crate) connection_filters: Vec<FilterUse>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) virtual_host: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -43,15 +46,20 @@ pub struct Explanation {
     pub(crate) path: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) authority: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) harmless_filters: Vec<String>,
     /// For an unknown outcome: the result if the unknown part has no effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) otherwise: Option<Box<Self>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) steps: Vec<WayStep>,
-    /// The HTTP filters that run with each of the weighted clusters.
+    /// All HTTP filters but the router, also those that are off.
     #[serde(skip)]
-    pub(crate) certain_filters: Vec<ActiveFilter>,
-    /// The percentage of the requests whose weighted cluster is missing, while another one exists.
+    pub(crate) http_filters: Vec<FilterUse>,
+    /// Whether the route answers with an error. Mappers of local replies hide the status, but forward no request.
+    #[serde(skip)]
+    pub(crate) is_denied: bool,
+    /// The percentage of the requests whose cluster is missing.
     #[serde(skip)]
     pub(crate) missing_share: f64,
     /// The route's other settings, such as timeouts. Only `plan` computes them.
@@ -67,7 +75,7 @@ pub enum RequestOutcome {
     Forward,
     /// Envoy answers with a redirect.
     Redirect,
-    /// The route has a `direct_response`.
+    /// The route has a `direct_response`, or the health check filter answers.
     DirectResponse,
     /// No virtual host or route matches, or the route has no cluster.
     NoRoute,
@@ -106,9 +114,11 @@ impl Explanation {
             location: None,
             path: None,
             authority: None,
+            harmless_filters: Vec::new(),
             otherwise: None,
             steps: Vec::new(),
-            certain_filters: Vec::new(),
+            http_filters: Vec::new(),
+            is_denied: false,
             missing_share: 0.0,
             settings: UnmodelledFields::default(),
         }
@@ -187,6 +197,16 @@ impl Explanation {
         self.authority.as_deref()
     }
 
+    /// The filters that are [declared harmless](crate::Evaluator::with_harmless_filter), and on whose declaration this answer relies.
+    #[must_use]
+    pub fn harmless_filters(&self) -> &[String] {
+        &self.harmless_filters
+    }
+
+    pub(crate) fn all_filters(&self) -> impl Iterator<Item = &FilterUse> {
+        self.connection_filters.iter().chain(&self.http_filters)
+    }
+
     /// The result if the unknown parts have no effect.
     pub(crate) fn assumed(&self) -> &Self {
         self.otherwise.as_deref().unwrap_or(self)
@@ -262,6 +282,11 @@ impl Serialize for RequestOutcome {
     }
 }
 
-fn names<S: Serializer>(filters: &[ActiveFilter], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(filters.iter().map(|filter| &filter.name))
+fn has_none_active(filters: &[FilterUse]) -> bool {
+    !filters.iter().any(FilterUse::is_active)
+}
+
+fn names_of_active<S: Serializer>(filters: &[FilterUse], serializer: S) -> Result<S::Ok, S::Error> {
+    let active = filters.iter().filter(|filter| filter.is_active());
+    serializer.collect_seq(active.map(|filter| &filter.name))
 }

@@ -32,7 +32,8 @@
 //! on something else, it is [unknown](RequestOutcome::Unknown), with the reason. Examples are a filter that can change the
 //! route, such as a Lua script; a matcher tree; the client's address; and a `runtime_fraction`.
 //!
-//! The evaluator names the active filters, and does not run them: each of them can deny or change the request. It does
+//! The evaluator names the active filters, and does not run them: each of them can deny or change the request. If you know
+//! that a script keeps the route, [declare](Evaluator::with_harmless_filter) it harmless. It does
 //! not model load balancing, or the routing of gRPC clients without a proxy.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -44,6 +45,7 @@ mod expectation_row;
 mod explanation;
 mod model;
 mod plan;
+mod redact;
 mod request;
 mod search;
 mod shadowed;

@@ -37,6 +37,8 @@ pub struct HttpRequest {
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) to_address: Option<IpAddr>,
     pub(crate) to_port: Option<u16>,
+    /// The application protocol that an inspector finds, with which `plan` reaches further chains. Empty: the client does not use HTTP.
+    pub(crate) assumed_protocol: Option<String>,
 }
 
 /// The caller described a request that a client cannot send. The message has the part and the cause.
@@ -85,6 +87,7 @@ impl HttpRequest {
             headers: Vec::new(),
             to_address: None,
             to_port: None,
+            assumed_protocol: None,
         })
     }
 
@@ -309,7 +312,7 @@ fn invalid(part: &str, text: &str, cause: &str) -> InvalidHttpRequest {
 }
 
 /// One word for a POSIX shell.
-fn quote(word: &str) -> Cow<'_, str> {
+pub(crate) fn quote(word: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:%@=,+".contains(c);
     if word.chars().all(is_plain) {
         word.into()

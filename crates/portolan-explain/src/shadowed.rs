@@ -3,18 +3,18 @@
 use std::collections::HashSet;
 use std::sync::Mutex;
 
+use portolan_core::Resource;
 use portolan_core::internal::lock;
 use portolan_core::internal::protobuf::repeated;
 use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
-use portolan_core::{Resource, Snapshot};
+use portolan_resources::reflect::with_typed_structs_converted;
+use portolan_types::Any;
 use portolan_types::envoy::config::route::v3::VirtualHost;
+use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use prost::Message;
 use prost::bytes::Bytes;
 
 use crate::budget::{Budget, CompiledBytes};
-use crate::model::chain::ChainEnd;
-use crate::model::listener::ListenerModel;
-use crate::model::manager::RouteSource;
 use crate::model::table::HostRoutes;
 use crate::model::{FieldPlace, digest};
 use crate::search::{Purpose, RequestSample, Solution, Solver};
@@ -43,6 +43,33 @@ struct EncodedHosts {
     ignores_parameters: bool,
 }
 
+/// The way from a `Listener` to its inline routes. A decoded route takes about a hundred times the memory of its bytes.
+#[derive(Clone, PartialEq, Message)]
+struct EncodedListener {
+    #[prost(message, repeated, tag = "3")]
+    filter_chains: Vec<EncodedChain>,
+    #[prost(message, optional, tag = "25")]
+    default_filter_chain: Option<EncodedChain>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct EncodedChain {
+    #[prost(message, repeated, tag = "3")]
+    filters: Vec<EncodedFilter>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct EncodedFilter {
+    #[prost(message, optional, tag = "4")]
+    typed_config: Option<Any>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct EncodedManager {
+    #[prost(message, optional, tag = "4")]
+    route_config: Option<EncodedHosts>,
+}
+
 impl ShadowSearch {
     /// The path of each shadowed route in a resource, with a sentence about it. A last entry without a path means that the
     /// search has reached its limit.
@@ -56,23 +83,21 @@ impl ShadowSearch {
         let mut found = Vec::new();
         if *url == ROUTE {
             let table = EncodedHosts::decode(resource.body()).unwrap_or_default();
-            for (at, host) in table.virtual_hosts.into_iter().enumerate() {
-                let place = || place.field(format_args!("virtual_hosts[{at}]"));
-                self.check_encoded(host, table.ignores_parameters, place, &budget, &mut found);
-            }
+            self.check_table(table, &place, &budget, &mut found);
         } else if *url == VIRTUAL_HOST {
             // Its route configuration may ignore `;` parameters. A proof for that case also holds for the other one.
             self.check_encoded(resource.body(), true, || place, &budget, &mut found);
         } else {
-            for chain in &ListenerModel::new(resource).chains {
-                if let ChainEnd::Http(manager) = &chain.content(&Snapshot::empty()).end
-                    && let RouteSource::Inline(table) = &manager.routes
-                {
-                    table
-                        .hosts
-                        .iter()
-                        .for_each(|host| check_host(host, &budget, &mut found));
-                }
+            let converted = with_typed_structs_converted(resource);
+            let body = converted.as_ref().unwrap_or(resource).body();
+            let listener = EncodedListener::decode(body).unwrap_or_default();
+            for (at, chain) in listener.filter_chains.iter().enumerate() {
+                let place = place.field(format_args!("filter_chains[{at}]"));
+                self.check_chain(chain, &place, &budget, &mut found);
+            }
+            if let Some(chain) = &listener.default_filter_chain {
+                let place = place.field("default_filter_chain");
+                self.check_chain(chain, &place, &budget, &mut found);
             }
         }
         if budget.is_exceeded() {
@@ -80,6 +105,38 @@ impl ShadowSearch {
             found.push((String::new(), says.to_owned()));
         }
         found
+    }
+
+    fn check_chain(
+        &self,
+        chain: &EncodedChain,
+        place: &FieldPlace,
+        budget: &Budget,
+        found: &mut Vec<(String, String)>,
+    ) {
+        for (at, filter) in chain.filters.iter().enumerate() {
+            if let Some(config) = &filter.typed_config
+                && config.is::<HttpConnectionManager>()
+                && let Ok(manager) = EncodedManager::decode(config.value.clone())
+                && let Some(table) = manager.route_config
+            {
+                let field = format_args!("filters[{at}].http_connection_manager.route_config");
+                self.check_table(table, &place.field(field), budget, found);
+            }
+        }
+    }
+
+    fn check_table(
+        &self,
+        table: EncodedHosts,
+        place: &FieldPlace,
+        budget: &Budget,
+        found: &mut Vec<(String, String)>,
+    ) {
+        for (at, host) in table.virtual_hosts.into_iter().enumerate() {
+            let place = || place.field(format_args!("virtual_hosts[{at}]"));
+            self.check_encoded(host, table.ignores_parameters, place, budget, found);
+        }
     }
 
     fn check_encoded(

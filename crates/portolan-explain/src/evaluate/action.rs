@@ -9,7 +9,9 @@ use portolan_types::envoy::config::route::v3::route_action::{
 };
 use portolan_types::envoy::config::route::v3::{RedirectAction, RouteAction};
 use portolan_types::envoy::r#type::matcher::v3::RegexMatchAndSubstitute;
+use prost::Message as _;
 
+use super::filters::{Alternative, Passage};
 use super::routing::{Routed, weighted};
 use super::settings;
 use super::way::{Detail, Way, named};
@@ -43,18 +45,34 @@ impl Way<'_> {
             &host.typed_per_filter_config,
             &table.typed_per_filter_config,
         ];
-        let weighted = weighted(route)
-            .map(|cluster| [&[&cluster.typed_per_filter_config], &levels[..]].concat());
-        let mut alternatives: Vec<_> = weighted.collect();
-        if alternatives.is_empty() {
-            alternatives.push(levels.to_vec());
+        let mut alternatives = Vec::new();
+        for cluster in weighted(route) {
+            alternatives.push(Alternative {
+                cluster: &cluster.name,
+                levels: [&[&cluster.typed_per_filter_config], &levels[..]].concat(),
+            });
         }
-        self.run_filters(routed.manager, routed.request, &alternatives);
+        if alternatives.is_empty() {
+            let levels = levels.to_vec();
+            alternatives.push(Alternative {
+                cluster: "",
+                levels,
+            });
+        }
+        if self.run_filters(routed.manager, routed.request, &alternatives) == Passage::Answered {
+            // The filter can leave other requests of this route to the action.
+            if self.detail == Detail::Settings {
+                let name = "the route behind the health check";
+                self.out.settings.add(name, &route.encode_to_vec());
+            }
+            return;
+        }
         match &route.action {
             Some(Action::Route(action)) => self.forward(routed, action),
             Some(Action::DirectResponse(response)) => {
                 (self.out.outcome, self.out.status) =
                     (RequestOutcome::DirectResponse, Some(response.status));
+                self.out.is_denied = response.status >= 400;
             }
             Some(Action::Redirect(redirect)) => {
                 let code = usize::try_from(redirect.response_code).ok();
@@ -63,20 +81,6 @@ impl Way<'_> {
                 self.out.location = self.location(routed, redirect);
             }
             _ => self.doubt("the evaluator does not model the action of the route"),
-        }
-        let is_computed = match self.out.outcome {
-            RequestOutcome::Forward => self.out.path.is_some(),
-            RequestOutcome::Redirect => self.out.location.is_some() && !routed.manager.maps_replies,
-            _ => true,
-        };
-        // `settings` leaves rewrites and redirects out, because their result usually shows a change.
-        if let Some(action) = &route.action
-            && !is_computed
-            && self.detail == Detail::Settings
-        {
-            let mut bytes = Vec::new();
-            rewrites_of(action).encode(&mut bytes);
-            self.out.settings.add("the rewrite or the redirect", &bytes);
         }
     }
 
@@ -279,17 +283,4 @@ fn replace_prefix(routed: &Routed<'_>, replacement: &str) -> String {
         // The route matched only because it ignores `;` parameters.
         _ => path.clone(),
     }
-}
-
-/// The action with only the fields that decide about the path or the location.
-fn rewrites_of(action: &Action) -> Action {
-    let Action::Route(action) = action else {
-        return action.clone();
-    };
-    Action::Route(RouteAction {
-        prefix_rewrite: action.prefix_rewrite.clone(),
-        regex_rewrite: action.regex_rewrite.clone(),
-        path_rewrite_policy: action.path_rewrite_policy.clone(),
-        ..RouteAction::default()
-    })
 }

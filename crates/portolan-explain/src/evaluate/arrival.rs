@@ -4,17 +4,21 @@
 //! redirection in two cases: no listener has the port of the request, and one has `use_original_dst`; or the request connects
 //! to a listener that restores destinations, and its URL has another port.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+
+use portolan_core::well_known::LISTENER;
 
 use super::Evaluator;
 use crate::HttpRequest;
+use crate::model::listener::ListenerModel;
 use crate::request::default_port;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ListenerChoice {
     One(Arrival),
     Missing,
-    Ambiguous,
+    /// The choice depends on the address of a connection to this port.
+    Ambiguous(u16),
 }
 
 /// A connection at its listener.
@@ -47,12 +51,43 @@ impl Evaluator {
                     .filter(|at| self.listeners[*at].hands_over && self.listeners[*at].is_bound);
                 match (takers.next(), takers.next()) {
                     (Some(only), None) => self.redirect(only, address, request.port()),
-                    (Some(_), Some(_)) => ListenerChoice::Ambiguous,
+                    (Some(_), Some(_)) => ListenerChoice::Ambiguous(request.port()),
                     (None, _) => ListenerChoice::Missing,
                 }
             }
             choice => choice,
         }
+    }
+
+    /// The values of `--connect-to` that decide an ambiguous choice, each with its listener. A sidecar has many, so the
+    /// listeners that name the host of the request are first.
+    pub(crate) fn candidates(&self, request: &HttpRequest, port: u16) -> Vec<String> {
+        let has_port =
+            |listener: &ListenerModel| listener.addresses.iter().any(|own| own.1 == port);
+        let is_port_taken = self.listeners.iter().any(has_port);
+        let mut found = Vec::new();
+        for listener in &self.listeners {
+            let name = &listener.place.name;
+            for &(address, own_port) in &listener.addresses {
+                let is_candidate = if is_port_taken {
+                    own_port == port
+                } else {
+                    listener.hands_over && listener.is_bound
+                };
+                if is_candidate {
+                    let socket = SocketAddr::new(address, own_port);
+                    let is_likely = self.listener_mentions(name, &request.host);
+                    found.push((!is_likely, format!("::{socket} for {name}")));
+                }
+            }
+        }
+        found.sort_by_key(|(is_unlikely, _)| *is_unlikely);
+        found.into_iter().map(|(_, text)| text).collect()
+    }
+
+    fn listener_mentions(&self, name: &str, host: &str) -> bool {
+        let listener = self.snapshot.lookup(&LISTENER, name).present();
+        listener.is_some_and(|own| String::from_utf8_lossy(&own.body()).contains(host))
     }
 
     /// With `use_original_dst`, the listener keeps the connection only if no other one has its destination.
@@ -66,7 +101,7 @@ impl Evaluator {
         if self.listeners[first].hands_over {
             match self.listener_at(address, port) {
                 ListenerChoice::One(handed_over) => arrival = handed_over,
-                ListenerChoice::Ambiguous => return ListenerChoice::Ambiguous,
+                ambiguous @ ListenerChoice::Ambiguous(_) => return ambiguous,
                 ListenerChoice::Missing => {}
             }
         }
@@ -101,7 +136,9 @@ impl Evaluator {
             return match exact.or_else(|| wildcard(address.is_ipv4())) {
                 Some((at, _)) => one(*at, Some(address)),
                 // An IPv6 socket can also take IPv4 connections.
-                None if address.is_ipv4() && wildcard(false).is_some() => ListenerChoice::Ambiguous,
+                None if address.is_ipv4() && wildcard(false).is_some() => {
+                    ListenerChoice::Ambiguous(port)
+                }
                 None => ListenerChoice::Missing,
             };
         }
@@ -115,7 +152,7 @@ impl Evaluator {
         let is_only_destination =
             self.listeners[first].is_bound && sockets.iter().all(|(at, _)| *at == first);
         match sockets.len() {
-            _ if !is_only_destination => ListenerChoice::Ambiguous,
+            _ if !is_only_destination => ListenerChoice::Ambiguous(port),
             1 => one(first, Some(first_ip)),
             _ => one(first, None),
         }

@@ -35,6 +35,14 @@ impl Way<'_> {
             self.doubt(format_args!(
                 "Envoy can have the cluster {name} from elsewhere"
             ));
+            let share = percent(missing.iter().map(|(_, weight)| weight).sum());
+            self.out.missing_share = share;
+            let with_shares = missing
+                .iter()
+                .map(|(name, weight)| (name, percent(*weight).to_bits()));
+            self.out
+                .settings
+                .add("the missing clusters", &Vec::from_iter(with_shares));
             if existing.is_empty() {
                 self.end(
                     RequestOutcome::NoRoute,
@@ -44,8 +52,6 @@ impl Way<'_> {
                 return;
             }
             // The other clusters still get their shares.
-            let share = percent(missing.iter().map(|(_, weight)| weight).sum());
-            self.out.missing_share = share;
             self.out.reason = Some(format!(
                 "{share} % fail, because the cluster {name} is missing"
             ));

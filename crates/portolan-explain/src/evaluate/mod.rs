@@ -3,6 +3,7 @@
 mod action;
 mod arrival;
 mod clusters;
+mod filters;
 mod routing;
 mod settings;
 mod way;
@@ -12,27 +13,32 @@ use std::sync::OnceLock;
 
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{Name, Snapshot};
+use portolan_resources::reflect::with_typed_structs_converted;
 use portolan_types::envoy::config::route::v3::RouteConfiguration;
 use prost::Message as _;
 
 pub(crate) use self::arrival::{Arrival, ListenerChoice};
-pub(crate) use self::way::Detail;
+pub(crate) use self::settings::rewrites_of;
 use self::way::Way;
+pub(crate) use self::way::{Detail, remedy};
 use crate::budget::{Budget, CompiledBytes, STEPS_OF_A_REQUEST};
 use crate::model::FieldPlace;
 use crate::model::listener::ListenerModel;
 use crate::model::manager::RouteSource;
 use crate::model::table::RouteTable;
+use crate::plan::ROUTING;
 use crate::{Explanation, HttpRequest};
 
 /// Computes what Envoy does with requests while it has a snapshot. Keep it for several requests, because it decodes
 /// each resource only once.
 #[derive(Debug)]
 pub struct Evaluator {
+    /// Its listeners, routes and filters have no `TypedStruct` of a known type.
     pub(crate) snapshot: Snapshot,
     pub(crate) listeners: Vec<ListenerModel>,
     tables: HashMap<String, OnceLock<Option<RouteTable>>>,
     external_clusters: BTreeSet<String>,
+    harmless_filters: BTreeSet<String>,
     compiled: CompiledBytes,
 }
 
@@ -40,16 +46,20 @@ impl Evaluator {
     /// An evaluator for a snapshot that Envoy ACKs. It does not find invalid resources.
     #[must_use]
     pub fn new(snapshot: &Snapshot) -> Self {
+        let snapshot = &converted(snapshot);
         let all = |url| snapshot.set(url).into_iter().flat_map(|set| set.iter());
         let listeners = LISTENER;
         let routes = ROUTE;
         Self {
             snapshot: snapshot.clone(),
-            listeners: all(&listeners).map(ListenerModel::new).collect(),
+            listeners: all(&listeners)
+                .map(|listener| ListenerModel::new(listener, snapshot))
+                .collect(),
             tables: all(&routes)
                 .map(|table| (table.name().to_string(), OnceLock::new()))
                 .collect(),
             external_clusters: BTreeSet::new(),
+            harmless_filters: BTreeSet::new(),
             compiled: CompiledBytes::default(),
         }
     }
@@ -59,6 +69,17 @@ impl Evaluator {
     #[must_use]
     pub fn with_external_cluster(mut self, name: impl Into<String>) -> Self {
         self.external_clusters.insert(name.into());
+        self
+    }
+
+    /// Declares that the HTTP, network and listener filters of this name do not change the filter chain, the route or the
+    /// cluster of a request. Default: the outcome behind a script or another unknown filter is unknown.
+    ///
+    /// The evaluator cannot check this, so an answer [names](Explanation::harmless_filters) the declarations that it relies on.
+    /// The filter stays active, and [`compare`](Self::compare) reports its change or its loss.
+    #[must_use]
+    pub fn with_harmless_filter(mut self, name: impl Into<String>) -> Self {
+        self.harmless_filters.insert(name.into());
         self
     }
 
@@ -108,6 +129,10 @@ impl Evaluator {
         self.tables.get(&*name)?.get_or_init(decode).as_ref()
     }
 
+    pub(crate) fn is_harmless(&self, filter: &str) -> bool {
+        self.harmless_filters.contains(filter)
+    }
+
     pub(crate) fn has_cluster(&self, name: &str) -> bool {
         self.snapshot
             .lookup(&CLUSTER, &Name::canonical(name))
@@ -116,4 +141,16 @@ impl Evaluator {
             || self.external_clusters.contains(name)
             || !self.snapshot.coverage().contains(&CLUSTER)
     }
+}
+
+fn converted(snapshot: &Snapshot) -> Snapshot {
+    let mut builder = None;
+    for set in ROUTING.iter().filter_map(|url| snapshot.set(url)) {
+        for resource in set.iter().filter_map(with_typed_structs_converted) {
+            builder
+                .get_or_insert_with(|| snapshot.edit())
+                .put_entry(resource);
+        }
+    }
+    builder.map_or_else(|| snapshot.clone(), |builder| builder.build())
 }

@@ -6,10 +6,9 @@ use portolan_types::envoy::config::route::v3::virtual_host::TlsRequirementType;
 use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
 use portolan_types::envoy::config::route::v3::{Route, RouteAction};
 
+use super::filters::{Alternative, Passage};
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
-use crate::model::digest;
-use crate::model::filters::{ActiveFilter, Overrides};
 use crate::model::intake::{EarlyEnd, Prepared, is_grpc};
 use crate::model::manager::{ManagerModel, RouteSource};
 use crate::model::path::without_parameters;
@@ -104,7 +103,9 @@ impl<'a> Way<'a> {
             if host.config.require_tls() == TlsRequirementType::ExternalOnly {
                 self.doubt("require_tls depends on the client's address");
             }
-            self.run_filters(manager, request, &[Vec::new()]);
+            if self.run_filters(manager, request, &[Alternative::default()]) == Passage::Answered {
+                return;
+            }
             self.end(RequestOutcome::Redirect, "the virtual host has require_tls");
             self.out.status = Some(301);
             self.out.location = Some(format!(
@@ -202,65 +203,11 @@ impl<'a> Way<'a> {
 
     fn not_found(&mut self, manager: &ManagerModel, request: &Prepared<'_>, reason: &str) {
         // Overrides belong to a route, also those of the virtual host.
-        self.run_filters(manager, request, &[Vec::new()]);
+        if self.run_filters(manager, request, &[Alternative::default()]) == Passage::Answered {
+            return;
+        }
         self.end(RequestOutcome::NoRoute, reason);
         self.out.status = Some(404);
-    }
-
-    /// Each alternative has the overrides of one weighted cluster.
-    pub(super) fn run_filters(
-        &mut self,
-        manager: &ManagerModel,
-        request: &Prepared<'_>,
-        alternatives: &[Vec<&Overrides>],
-    ) {
-        let mut certain = Vec::new();
-        let mut of_some_clusters = Vec::new();
-        for filter in &manager.filters {
-            self.budget.spend(100 * alternatives.len());
-            let mut configs = Vec::new();
-            for levels in alternatives {
-                let active = filter.active(levels, request, self.budget);
-                configs.push(active.map(|filter| filter.config));
-            }
-            if configs.iter().all(Option::is_none) {
-                continue;
-            }
-            if !filter.keeps_the_route {
-                self.doubt(format_args!(
-                    "the filter {} can change the route",
-                    filter.name
-                ));
-            }
-            if configs.contains(&None) {
-                of_some_clusters.push(configs);
-            } else {
-                configs.dedup();
-                certain.push(ActiveFilter {
-                    name: filter.name.clone(),
-                    config: digest(&configs),
-                });
-            }
-        }
-        let varies = !of_some_clusters.is_empty();
-        if varies {
-            let name = "the filters of a weighted cluster";
-            self.out.settings.add(name, &of_some_clusters);
-        }
-        let names: Vec<_> = certain.iter().map(|filter| filter.name.clone()).collect();
-        let list = if names.is_empty() {
-            "none".to_owned()
-        } else {
-            names.join(", ")
-        };
-        let more = if varies {
-            "; others depend on the weighted cluster"
-        } else {
-            ""
-        };
-        self.step("filters", format_args!("{list}{more}"), None);
-        self.out.filters = if varies { None } else { Some(names) };
-        self.out.certain_filters = certain;
     }
 }
 

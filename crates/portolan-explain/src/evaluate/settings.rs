@@ -1,9 +1,11 @@
 //! The fields of a route that affect its requests, but appear in no other part of an explanation. `plan` names the changed ones.
 
+use std::mem::take;
+
 use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::config::route::v3::route_action::ClusterSpecifier;
 use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
-use portolan_types::envoy::config::route::v3::{Route, RouteAction, VirtualHost};
+use portolan_types::envoy::config::route::v3::{Route, RouteAction, VirtualHost, WeightedCluster};
 use prost::Message as _;
 
 use super::routing::{Routed, weighted};
@@ -18,30 +20,25 @@ pub(super) fn of(routed: &Routed<'_>) -> UnmodelledFields {
 }
 
 fn add_route(settings: &mut UnmodelledFields, mut route: Route) {
+    settings.add("the rewrite or the redirect", &rewrites_of(&route));
     let mut of_clusters = Vec::new();
-    for cluster in weighted(&route) {
-        let rest = ClusterWeight {
-            name: String::new(),
-            weight: None,
-            typed_per_filter_config: Default::default(),
-            ..cluster.clone()
-        };
-        of_clusters.extend(rest.encode_to_vec());
-    }
     match route.action.take() {
         Some(Action::Route(mut action)) => {
-            if let Some(ClusterSpecifier::WeightedClusters(mut all)) =
-                action.cluster_specifier.take()
-            {
-                all.clusters.clear();
-                of_clusters.extend(all.encode_to_vec());
+            match action.cluster_specifier.take() {
+                Some(ClusterSpecifier::WeightedClusters(all)) => of_clusters = split_settings(all),
+                // The explanation has the name.
+                Some(ClusterSpecifier::Cluster(_)) | None => {}
+                Some(other) => {
+                    let mut bytes = Vec::new();
+                    other.encode(&mut bytes);
+                    settings.add("the choice of the cluster", &bytes);
+                }
             }
             add_action(settings, action);
         }
         Some(Action::DirectResponse(response)) => {
             settings.add("direct_response", &response.encode_to_vec());
         }
-        // The explanation has the status and the location.
         Some(Action::Redirect(_)) => {}
         other => route.action = other,
     }
@@ -55,8 +52,45 @@ fn add_route(settings: &mut UnmodelledFields, mut route: Route) {
     settings.add("a rare field of the route", &route.encode_to_vec());
 }
 
+/// The fields that decide about the path or the location. One request shows their result only for its own path.
+pub(crate) fn rewrites_of(route: &Route) -> Vec<u8> {
+    match &route.action {
+        Some(Action::Route(action)) => RouteAction {
+            prefix_rewrite: action.prefix_rewrite.clone(),
+            regex_rewrite: action.regex_rewrite.clone(),
+            path_rewrite_policy: action.path_rewrite_policy.clone(),
+            ..RouteAction::default()
+        }
+        .encode_to_vec(),
+        Some(Action::Redirect(redirect)) => redirect.encode_to_vec(),
+        _ => Vec::new(),
+    }
+}
+
+/// Empty for a split that has only names and weights, which the explanation shows.
+fn split_settings(mut split: WeightedCluster) -> Vec<u8> {
+    let mut clusters = take(&mut split.clusters);
+    // Runtime values can replace the weights, and so give requests to any of the clusters.
+    if split.runtime_key_prefix.is_empty() {
+        clusters.retain(|cluster| cluster.weight.unwrap_or_default() > 0);
+        for cluster in &mut clusters {
+            cluster.typed_per_filter_config.clear();
+        }
+    }
+    for mut cluster in clusters {
+        cluster.weight = None;
+        let bare = ClusterWeight {
+            name: cluster.name.clone(),
+            ..ClusterWeight::default()
+        };
+        if cluster != bare || !split.runtime_key_prefix.is_empty() {
+            split.clusters.push(cluster);
+        }
+    }
+    split.encode_to_vec()
+}
+
 fn add_action(settings: &mut UnmodelledFields, mut action: RouteAction) {
-    // The explanation has the result of these rewrites.
     action.prefix_rewrite.clear();
     action.regex_rewrite = None;
     action.path_rewrite_policy = None;

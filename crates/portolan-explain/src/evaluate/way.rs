@@ -1,5 +1,6 @@
 //! The way of a connection, up to its last network filter.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::mem::take;
 
@@ -8,8 +9,12 @@ use crate::budget::Budget;
 use crate::explanation::WayStep;
 use crate::model::FieldPlace;
 use crate::model::chain::{ChainEnd, ListenerChain};
-use crate::model::listener::ListenerModel;
+use crate::model::listener::{DESTINATION, ListenerModel};
+use crate::request::quote;
 use crate::{Explanation, HttpRequest, RequestOutcome};
+
+/// The number of addresses that a reason lists.
+const MAX_CANDIDATES: usize = 8;
 
 /// The parts of an explanation that only some callers need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +34,8 @@ pub(super) struct Way<'a> {
     pub(super) out: Explanation,
     /// The first reason why the rest of the way is only assumed.
     doubt: Option<String>,
+    /// The filters that have caused a doubt.
+    doubted_filters: Vec<String>,
     is_chain_certain: bool,
     /// Whether Envoy sees another destination port than the one that the request connects to.
     pub(super) has_restored_port: bool,
@@ -48,18 +55,38 @@ impl<'a> Way<'a> {
             budget,
             out: Explanation::new(),
             doubt: None,
-            is_chain_certain: true,
+            doubted_filters: Vec::new(),
+            is_chain_certain: request.assumed_protocol.is_none(),
             has_restored_port: false,
         }
     }
 
     pub(super) fn follow(mut self) -> Explanation {
         self.budget.spend(5_000 + self.evaluator.listeners.len());
+        match self.request.assumed_protocol.as_deref() {
+            Some("") => self.doubt("this way is for a client that does not use HTTP"),
+            Some(protocol) => self.doubt(format_args!(
+                "this way is for a client with the application protocol {protocol}"
+            )),
+            None => {}
+        }
         self.connect();
+        if !self.out.harmless_filters.is_empty() {
+            let names = self.out.harmless_filters.join(", ");
+            self.step(
+                "assumed",
+                format_args!("harmless, as declared: {names}"),
+                None,
+            );
+        }
         let mut out = self.out;
-        if let Some(doubt) = self.doubt {
+        if let Some(mut doubt) = self.doubt {
+            if !self.doubted_filters.is_empty() {
+                doubt = format!("{doubt}; {}", remedy(&self.doubted_filters));
+            }
             let certain = Explanation {
                 reason: Some(doubt),
+                harmless_filters: out.harmless_filters.clone(),
                 listener: out.listener.clone(),
                 filter_chain: out.filter_chain.clone().filter(|_| self.is_chain_certain),
                 steps: take(&mut out.steps),
@@ -99,6 +126,19 @@ impl<'a> Way<'a> {
         self.doubt.get_or_insert_with(|| reason.to_string());
     }
 
+    /// A doubt that the user can end by declaring the filter harmless.
+    pub(super) fn doubt_filter(&mut self, name: &str, reason: impl Display) {
+        let names = if self.evaluator.is_harmless(name) {
+            &mut self.out.harmless_filters
+        } else {
+            self.doubt(reason);
+            &mut self.doubted_filters
+        };
+        if !names.iter().any(|known| known == name) {
+            names.push(name.to_owned());
+        }
+    }
+
     pub(super) fn end(&mut self, outcome: RequestOutcome, reason: impl Display) {
         (self.out.outcome, self.out.reason) = (outcome, Some(reason.to_string()));
     }
@@ -107,9 +147,12 @@ impl<'a> Way<'a> {
         let port = self.request.port();
         match self.evaluator.listener_for(self.request) {
             ListenerChoice::One(arrival) => self.arrive(arrival),
-            ListenerChoice::Ambiguous => self.doubt(format_args!(
-                "the listener for port {port} depends on the address that the client connects to; name it with --connect-to"
-            )),
+            ListenerChoice::Ambiguous(port) => {
+                let candidates = some_of(&self.evaluator.candidates(self.request, port));
+                self.doubt(format_args!(
+                    "the listener for port {port} depends on {DESTINATION}; name it with --connect-to, such as {candidates}"
+                ));
+            }
             ListenerChoice::Missing => self.find_no_listener(port),
         }
     }
@@ -155,11 +198,23 @@ impl<'a> Way<'a> {
         if let Some(reason) = listener.unmodelled {
             return self.doubt(reason);
         }
+        for name in &listener.unknown_filters {
+            self.is_chain_certain &= self.evaluator.is_harmless(name);
+            let reason = format_args!("the evaluator does not model the listener filter {name}");
+            self.doubt_filter(name, reason);
+        }
         self.budget.spend(listener.chains.len() * 10);
         let choice = listener.choose(self.request, arrival.address, arrival.port);
         if let Some(criterion) = choice.doubt {
             self.is_chain_certain = false;
-            self.doubt(format_args!("the filter chain depends on {criterion}"));
+            let mut reason = format!("the filter chain depends on {criterion}");
+            if criterion == DESTINATION {
+                let ranges = some_of(&destination_ranges(listener));
+                reason = format!(
+                    "{reason}; name it with --connect-to ::IP:, where the chains have {ranges}"
+                );
+            }
+            self.doubt(reason);
         }
         match choice.chain {
             Some(at) => self.enter(listener, &listener.chains[at]),
@@ -176,13 +231,15 @@ impl<'a> Way<'a> {
             .out
             .connection_filters
             .iter()
+            .filter(|filter| filter.is_active())
             .map(|filter| filter.name.as_str())
             .collect();
         if !names.is_empty() {
             self.step("connection", names.join(", "), None);
         }
-        if let Some(doubt) = &content.doubt {
-            self.doubt(doubt);
+        for name in &content.unknown_filters {
+            let reason = format_args!("the evaluator does not model the network filter {name}");
+            self.doubt_filter(name, reason);
         }
         match (&content.end, content.is_tls, self.request.is_tls) {
             (ChainEnd::Unmodelled(reason), ..) => self.doubt(reason),
@@ -203,4 +260,32 @@ impl<'a> Way<'a> {
 
 pub(super) fn named(name: &str) -> Option<String> {
     (!name.is_empty()).then(|| name.to_owned())
+}
+
+/// The sentence that tells the user how to declare these filters harmless.
+pub(crate) fn remedy(filters: &[String]) -> String {
+    let mut text = "if you know that the way stays the same, add".to_owned();
+    for name in filters {
+        text = format!("{text} --harmless-filter {}", quote(name));
+    }
+    text
+}
+
+fn destination_ranges(listener: &ListenerModel) -> Vec<String> {
+    let mut ranges = BTreeSet::new();
+    for chain in &listener.chains {
+        for range in &chain.matcher.prefix_ranges {
+            let len = range.prefix_len.unwrap_or_default();
+            ranges.insert(format!("{}/{len}", range.address_prefix));
+        }
+    }
+    ranges.into_iter().collect()
+}
+
+fn some_of(candidates: &[String]) -> String {
+    let shown = candidates[..candidates.len().min(MAX_CANDIDATES)].join(", ");
+    match candidates.len().saturating_sub(MAX_CANDIDATES) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
 }

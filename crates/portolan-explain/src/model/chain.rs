@@ -10,9 +10,11 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::TcpProxy;
 use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::tcp_proxy::ClusterSpecifier;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::DownstreamTlsContext;
+use prost::Message as _;
 
-use super::filter_work::is_idle_network_filter;
-use super::filters::{ActiveFilter, discovered};
+use super::filter_use::{EarlierFilters, FilterUse, MetadataReach, Role};
+use super::filter_work::work_of_network_filter;
+use super::filters::discovered;
 use super::manager::ManagerModel;
 use super::unmodelled::UnmodelledFields;
 use super::{FieldPlace, digest, extension_type, private_type};
@@ -44,8 +46,11 @@ pub(crate) struct ListenerChain {
 pub(crate) struct ChainContent {
     pub(crate) is_tls: bool,
     /// The checks of a connection before its last filter.
-    pub(crate) filters: Vec<ActiveFilter>,
-    pub(crate) doubt: Option<String>,
+    pub(crate) filters: Vec<FilterUse>,
+    /// The names of those that can choose another destination, as far as the evaluator knows.
+    pub(crate) unknown_filters: Vec<String>,
+    /// The names of the filters of all kinds whose configuration comes from ECDS.
+    pub(crate) discovered: Vec<String>,
     pub(crate) end: ChainEnd,
     pub(crate) other_fields: UnmodelledFields,
 }
@@ -86,7 +91,8 @@ impl ListenerChain {
         let mut content = ChainContent {
             is_tls: false,
             filters: Vec::new(),
-            doubt: None,
+            unknown_filters: Vec::new(),
+            discovered: Vec::new(),
             end: ChainEnd::Closed,
             other_fields: UnmodelledFields::default(),
         };
@@ -100,10 +106,9 @@ impl ListenerChain {
                 config.and_then(|config| config.unpack::<DownstreamTlsContext>().ok())
             {
                 content.is_tls = true;
-                let is_required = tls.require_client_certificate == Some(true);
-                let name = "require_client_certificate".to_owned();
-                if is_required {
-                    content.filters.push(ActiveFilter { name, config: 0 });
+                if tls.require_client_certificate == Some(true) {
+                    let demand = FilterUse::of_connection("require_client_certificate", 0);
+                    content.filters.push(demand);
                 }
                 content.other_fields.add_tls(tls);
             } else if config.map(extension_type)
@@ -116,36 +121,75 @@ impl ListenerChain {
                 return content;
             }
         }
+        self.decode_filters(&mut content, snapshot);
+        content
+    }
+
+    fn decode_filters(&self, content: &mut ChainContent, snapshot: &Snapshot) {
+        let mut earlier = EarlierFilters::default();
         for (at, filter) in self.config.filters.iter().enumerate() {
             let name = &filter.name;
+            let mut source = None;
             let config = match &filter.config_type {
                 Some(filter::ConfigType::TypedConfig(config)) => Some(config.clone()),
-                Some(filter::ConfigType::ConfigDiscovery(source)) => {
-                    discovered(name, source, snapshot)
+                Some(filter::ConfigType::ConfigDiscovery(own)) => {
+                    source = Some(own.encode_to_vec());
+                    content.discovered.push(name.clone());
+                    discovered(name, own, snapshot)
                 }
                 None => None,
             };
             let config = config.unwrap_or_default();
-            let unmodelled = || format!("the evaluator does not model the network filter {name}");
             if at + 1 == self.config.filters.len() {
                 let place = self
                     .place
                     .field(format_args!("filters[{at}].http_connection_manager"));
-                content.end = end(&config, place, snapshot, &mut content.other_fields)
-                    .unwrap_or_else(|| ChainEnd::Unmodelled(unmodelled()));
+                let fields = &mut content.other_fields;
+                fields.add("the source of the last filter", &source);
+                content.end = end(&config, place, snapshot, fields).unwrap_or_else(|| {
+                    let reason = format!("the evaluator does not model the network filter {name}");
+                    ChainEnd::Unmodelled(reason)
+                });
                 break;
             }
-            if !keeps_the_destination(&config) {
-                content.doubt.get_or_insert_with(unmodelled);
+            let is_known = keeps_the_destination(&config);
+            if !is_known {
+                content.unknown_filters.push(name.clone());
             }
-            if !is_idle_network_filter(&config) {
-                content.filters.push(ActiveFilter {
-                    name: name.clone(),
-                    config: digest(&(&config.type_url, &config.value)),
-                });
+            let (role, switch) = work_of_network_filter(&config);
+            let mut used = FilterUse {
+                role,
+                ..FilterUse::of_connection(name, digest(&(&config, source)))
+            };
+            if let Some(switch) = &switch {
+                earlier.apply(switch, &mut used);
+                // Listener filters write to the metadata of the connection too, and a chain does not know them.
+                if used.role == Role::Idle && !switch.namespace.starts_with("envoy.filters.network")
+                {
+                    used.role = role;
+                    used.condition = Some(used.config);
+                }
             }
+            earlier.add(&used, &MetadataReach::new(&config, is_known));
+            content.filters.push(used);
         }
-        content
+        if let ChainEnd::Http(manager) = &content.end {
+            let of_http = manager.filters.iter().filter(|filter| filter.is_discovered);
+            content
+                .discovered
+                .extend(of_http.map(|filter| filter.name.clone()));
+        }
+    }
+}
+
+impl ChainContent {
+    /// Whether a connection gets past the transport socket to the last filter. A TCP proxy also takes TLS that it does not end.
+    pub(crate) fn takes(&self, is_tls: bool) -> bool {
+        match self.end {
+            ChainEnd::Http(_) => self.is_tls == is_tls,
+            ChainEnd::Tcp(_) => is_tls || !self.is_tls,
+            ChainEnd::Closed | ChainEnd::Unmodelled(_) => true,
+        }
     }
 }
 

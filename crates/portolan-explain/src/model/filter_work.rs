@@ -1,7 +1,7 @@
 //! Filters that are enabled for a route, and still do nothing there.
 //!
 //! Control planes put one JWT or RBAC filter into the connection manager, and its rules into the routes. A route that loses
-//! its rule is open, although the filter still runs. So such a filter counts as off. The rules themselves are not evaluated.
+//! its rule is open, although the filter still runs. So such a filter is no guard. The rules themselves are not evaluated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,22 +19,28 @@ use portolan_types::envoy::extensions::filters::http::jwt_authn::v3::{
     JwtAuthentication, PerRouteConfig, RequirementRule,
 };
 use portolan_types::envoy::extensions::filters::http::rbac::v3::{Rbac, RbacPerRoute};
+use portolan_types::envoy::r#type::matcher::v3::MetadataMatcher;
 use prost::Message;
 use prost::bytes::Bytes;
 
+use super::filter_use::{MetadataSwitch, Role};
 use super::intake::Prepared;
 use super::rule::{Clause, RouteRule, Subject};
-use super::{extension_type, http_type};
+use super::{digest, extension_type, http_type};
 use crate::budget::Budget;
 
 /// The work that a filter has from its own configuration. A route can replace it.
 #[derive(Debug)]
 pub(crate) enum FilterWork {
-    Always,
-    /// The filter works only for the routes that configure it.
-    OnlyForRoutes,
-    /// The filter denies no request, and no route can change that.
-    Never,
+    /// The role for the routes that do not configure the filter.
+    Plain(Role),
+    /// A route can turn this filter off, but cannot give it another role.
+    ExtAuthz {
+        role: Role,
+        /// The digest of `filter_enabled`, if it skips some requests.
+        partial_share: Option<u64>,
+        switch: Option<MetadataSwitch>,
+    },
     Jwt {
         /// The first matching rule decides.
         rules: Vec<JwtRule>,
@@ -94,7 +100,17 @@ struct ExtAuthz {
     filter_enabled: Option<RuntimeFractionalPercent>,
     #[prost(message, optional, tag = "11")]
     deny_at_disable: Option<RuntimeFeatureFlag>,
+    #[prost(message, optional, tag = "14")]
+    filter_enabled_metadata: Option<MetadataMatcher>,
     #[prost(bool, tag = "32")]
+    shadow_mode: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct NetworkExtAuthz {
+    #[prost(message, optional, tag = "6")]
+    filter_enabled_metadata: Option<MetadataMatcher>,
+    #[prost(bool, tag = "12")]
     shadow_mode: bool,
 }
 
@@ -110,29 +126,23 @@ impl FilterWork {
     /// A configuration that cannot be read counts as one with work.
     pub(crate) fn new(config: &Any) -> Self {
         let value = config.value.clone();
-        let is_idle = match http_type(config) {
-            "jwt_authn.v3.JwtAuthentication" => {
-                return JwtAuthentication::decode(value).map_or(Self::Always, Self::of_jwt);
+        let work = match http_type(config) {
+            "jwt_authn.v3.JwtAuthentication" => JwtAuthentication::decode(value).map(Self::of_jwt),
+            "lua.v3.Lua" => Lua::decode(value).map(Self::of_lua),
+            "ext_authz.v3.ExtAuthz" => ExtAuthz::decode(value).map(Self::of_ext_authz),
+            "rbac.v3.RBAC" => Rbac::decode(value).map(|rbac| Self::Plain(role_of_rbac(&rbac))),
+            "local_ratelimit.v3.LocalRateLimit" => {
+                Ok(Self::Plain(guards_if(!limits_nothing(value))))
             }
-            "lua.v3.Lua" => return Lua::decode(value).map_or(Self::Always, Self::of_lua),
-            "ext_authz.v3.ExtAuthz" => {
-                return ExtAuthz::decode(value).map_or(Self::Always, Self::of_ext_authz);
-            }
-            "rbac.v3.RBAC" => Rbac::decode(value).is_ok_and(|rbac| !http_rbac_can_deny(&rbac)),
-            "local_ratelimit.v3.LocalRateLimit" => limits_nothing(value),
-            "oauth2.v3.OAuth2" => value.is_empty(),
-            _ => false,
+            "oauth2.v3.OAuth2" => Ok(Self::Plain(guards_if(!value.is_empty()))),
+            _ => Ok(Self::Plain(Role::Guards)),
         };
-        if is_idle {
-            Self::OnlyForRoutes
-        } else {
-            Self::Always
-        }
+        work.unwrap_or(Self::Plain(Role::Guards))
     }
 
     fn of_jwt(config: JwtAuthentication) -> Self {
         if config.filter_state_rules.is_some() {
-            return Self::Always;
+            return Self::Plain(Role::Guards);
         }
         let mut empty_requirements = BTreeSet::new();
         for (name, requirement) in config.requirement_map {
@@ -151,14 +161,25 @@ impl FilterWork {
     }
 
     fn of_ext_authz(config: ExtAuthz) -> Self {
-        let is_disabled = config.filter_enabled.as_ref().is_some_and(is_zero);
         let denies_when_disabled = config
             .deny_at_disable
             .is_some_and(|flag| flag.default_value == Some(true));
-        if config.shadow_mode || (is_disabled && !denies_when_disabled) {
-            Self::Never
+        // Such a filter lets no request pass unchecked, whatever disables it.
+        let share = config.filter_enabled.filter(|_| !denies_when_disabled);
+        let switch = (config.filter_enabled_metadata).filter(|_| !denies_when_disabled);
+        let role = if share.as_ref().is_some_and(is_zero) {
+            Role::Idle
+        } else if config.shadow_mode {
+            // It still applies the headers of an allowed request, and can clear the route.
+            Role::Observes
         } else {
-            Self::Always
+            Role::Guards
+        };
+        let partial = share.filter(|share| !is_whole(share));
+        Self::ExtAuthz {
+            role,
+            partial_share: partial.map(|share| digest(&share.encode_to_vec())),
+            switch: switch.as_ref().map(MetadataSwitch::new),
         }
     }
 
@@ -173,19 +194,19 @@ impl FilterWork {
         }
     }
 
-    /// Whether the filter can do something with a request. `of_route` is its most specific configuration for the route.
-    pub(crate) fn applies(
+    /// `of_route` is the filter's most specific configuration for the route.
+    pub(crate) fn role(
         &self,
         of_route: Option<&Any>,
         request: &Prepared<'_>,
         budget: &Budget,
-    ) -> bool {
+    ) -> Role {
         let Some(config) = of_route else {
-            return self.applies_by_default(request, budget);
+            return self.default_role(request, budget);
         };
         let value = config.value.clone();
         match (http_type(config), self) {
-            (_, Self::Never) => false,
+            (_, Self::ExtAuthz { role, .. }) => *role,
             (
                 "jwt_authn.v3.PerRouteConfig",
                 Self::Jwt {
@@ -195,16 +216,18 @@ impl FilterWork {
                 let own = PerRouteConfig::decode(value).unwrap_or_default();
                 match own.requirement_specifier {
                     Some(RequirementSpecifier::RequirementName(name)) => {
-                        !empty_requirements.contains(&name)
+                        guards_if(!empty_requirements.contains(&name))
                     }
-                    _ => true,
+                    _ => Role::Guards,
                 }
             }
             ("rbac.v3.RBACPerRoute", _) => match RbacPerRoute::decode(value) {
-                Ok(own) => own.rbac.as_ref().is_some_and(http_rbac_can_deny),
-                Err(_) => true,
+                Ok(own) => own.rbac.as_ref().map_or(Role::Idle, role_of_rbac),
+                Err(_) => Role::Guards,
             },
-            ("local_ratelimit.v3.LocalRateLimit", _) => !limits_nothing(value),
+            // Envoy does not compare the type of a configuration without fields, and reads it as an empty `RBACPerRoute`.
+            ("rbac.v3.RBAC", _) if value.is_empty() => Role::Idle,
+            ("local_ratelimit.v3.LocalRateLimit", _) => guards_if(!limits_nothing(value)),
             (
                 "lua.v3.LuaPerRoute",
                 Self::Lua {
@@ -212,27 +235,40 @@ impl FilterWork {
                 },
             ) => {
                 let Ok(own) = LuaPerRoute::decode(value) else {
-                    return true;
+                    return Role::Guards;
                 };
                 match own.source_code {
-                    Some(source) => is_script(&source),
-                    None if own.name.is_empty() => self.applies_by_default(request, budget),
+                    Some(source) => guards_if(is_script(&source)),
+                    None if own.name.is_empty() => self.default_role(request, budget),
                     // Envoy runs nothing for an unknown name.
-                    None => named_have_code.get(&own.name) == Some(&true),
+                    None => guards_if(named_have_code.get(&own.name) == Some(&true)),
                 }
             }
-            _ => true,
+            _ => Role::Guards,
         }
     }
 
-    fn applies_by_default(&self, request: &Prepared<'_>, budget: &Budget) -> bool {
+    fn default_role(&self, request: &Prepared<'_>, budget: &Budget) -> Role {
         match self {
-            Self::Always => true,
-            Self::OnlyForRoutes | Self::Never => false,
-            Self::Jwt { rules, .. } => may_need_token(rules, request, budget),
+            Self::Plain(role) | Self::ExtAuthz { role, .. } => *role,
+            Self::Jwt { rules, .. } => guards_if(may_need_token(rules, request, budget)),
             Self::Lua {
                 default_has_code, ..
-            } => *default_has_code,
+            } => guards_if(*default_has_code),
+        }
+    }
+
+    pub(crate) fn partial_share(&self) -> Option<u64> {
+        match self {
+            Self::ExtAuthz { partial_share, .. } => *partial_share,
+            _ => None,
+        }
+    }
+
+    pub(crate) fn switch(&self) -> Option<&MetadataSwitch> {
+        match self {
+            Self::ExtAuthz { switch, .. } => switch.as_ref(),
+            _ => None,
         }
     }
 
@@ -322,16 +358,44 @@ fn may_need_token(rules: &[JwtRule], request: &Prepared<'_>, budget: &Budget) ->
     false
 }
 
-/// Whether this is the network filter RBAC, and its rules admit each connection.
-pub(crate) fn is_idle_network_filter(config: &Any) -> bool {
-    extension_type(config) == "filters.network.rbac.v3.RBAC"
-        && NetworkRbac::decode(config.value.clone())
-            .is_ok_and(|rbac| rbac.matcher.is_none() && !rbac.rules.as_ref().is_some_and(can_deny))
+/// The role of a network filter, and the switch that it can have.
+pub(crate) fn work_of_network_filter(config: &Any) -> (Role, Option<MetadataSwitch>) {
+    let value = config.value.clone();
+    match extension_type(config) {
+        "filters.network.rbac.v3.RBAC" => {
+            let admits_all = NetworkRbac::decode(value).is_ok_and(|rbac| {
+                rbac.matcher.is_none() && !rbac.rules.as_ref().is_some_and(can_deny)
+            });
+            if admits_all {
+                return (Role::Observes, None);
+            }
+        }
+        "filters.network.ext_authz.v3.ExtAuthz" => {
+            let authz = NetworkExtAuthz::decode(value).unwrap_or_default();
+            if authz.shadow_mode {
+                return (Role::Observes, None);
+            }
+            let switch = authz.filter_enabled_metadata.as_ref();
+            return (Role::Guards, switch.map(MetadataSwitch::new));
+        }
+        _ => {}
+    }
+    (Role::Guards, None)
 }
 
-/// Shadow rules only count requests.
-fn http_rbac_can_deny(rbac: &Rbac) -> bool {
-    rbac.matcher.is_some() || rbac.rules.as_ref().is_some_and(can_deny)
+fn guards_if(has_work: bool) -> Role {
+    if has_work { Role::Guards } else { Role::Idle }
+}
+
+/// Shadow rules deny nothing, but their result is in the dynamic metadata.
+fn role_of_rbac(rbac: &Rbac) -> Role {
+    if rbac.matcher.is_some() || rbac.rules.as_ref().is_some_and(can_deny) {
+        Role::Guards
+    } else if rbac.rules.is_some() || rbac.shadow_rules.is_some() || rbac.shadow_matcher.is_some() {
+        Role::Observes
+    } else {
+        Role::Idle
+    }
 }
 
 fn can_deny(rules: &RbacRules) -> bool {
@@ -354,6 +418,11 @@ fn limits_nothing(config: Bytes) -> bool {
 /// A runtime value can raise the share, but a guard must not depend on one that the evaluator cannot see.
 fn is_zero(share: &RuntimeFractionalPercent) -> bool {
     share.default_value.unwrap_or_default().numerator == 0
+}
+
+fn is_whole(share: &RuntimeFractionalPercent) -> bool {
+    let share = share.default_value.unwrap_or_default();
+    share.numerator >= 100_u32.pow(share.denominator.clamp(0, 2).unsigned_abs() + 1)
 }
 
 fn is_script(source: &DataSource) -> bool {

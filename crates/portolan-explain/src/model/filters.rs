@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
 use portolan_core::Snapshot;
+use portolan_core::internal::protobuf;
 use portolan_core::well_known::EXTENSION_CONFIG;
+use portolan_resources::reflect::UNREAD_FIELD;
 use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::{ExtensionConfigSource, TypedExtensionConfig};
 use portolan_types::envoy::config::route::v3::FilterConfig;
@@ -14,8 +16,11 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 };
 use prost::Message;
 
+use super::filter_use::{FilterUse, MetadataReach, Role};
 use super::filter_work::FilterWork;
+use super::health_check::HealthAnswer;
 use super::intake::Prepared;
+use super::rule::Clause;
 use super::{digest, extension_type, http_type, private_type};
 use crate::budget::Budget;
 
@@ -72,15 +77,13 @@ pub(crate) struct ChainedFilter {
     pub(crate) is_router: bool,
     pub(crate) keeps_the_route: bool,
     is_disabled: bool,
+    /// Whether the configuration comes from ECDS.
+    pub(crate) is_discovered: bool,
+    /// The digest of all fields but the name.
     pub(crate) config: u64,
     pub(crate) work: FilterWork,
-}
-
-/// A filter that a request passes, with the digest of its configuration for this request.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct ActiveFilter {
-    pub(crate) name: String,
-    pub(crate) config: u64,
+    pub(crate) reach: MetadataReach,
+    pub(crate) health_answer: Option<HealthAnswer>,
 }
 
 pub(crate) type Overrides = BTreeMap<String, Any>;
@@ -102,34 +105,40 @@ struct ExtAuthzRouting {
 
 impl ChainedFilter {
     pub(crate) fn new(filter: &HttpFilter, snapshot: &Snapshot) -> Self {
+        let mut source = None;
         let config = match &filter.config_type {
             Some(http_filter::ConfigType::TypedConfig(config)) => Some(config.clone()),
-            Some(http_filter::ConfigType::ConfigDiscovery(source)) => {
-                discovered(&filter.name, source, snapshot)
+            Some(http_filter::ConfigType::ConfigDiscovery(own)) => {
+                source = Some(own.encode_to_vec());
+                discovered(&filter.name, own, snapshot)
             }
             None => None,
         };
         let config = config.unwrap_or_default();
+        let keeps_the_route = keeps_the_route(&config);
         Self {
             name: filter.name.clone(),
             is_router: match extension_type(&config) {
                 "" => filter.name == "envoy.filters.http.router",
                 name => name == "filters.http.router.v3.Router",
             },
-            keeps_the_route: keeps_the_route(&config),
+            keeps_the_route,
             is_disabled: filter.disabled,
-            config: digest(&(&config.type_url, &config.value)),
+            is_discovered: source.is_some(),
+            config: digest(&(&config, source, filter.disabled, filter.is_optional)),
             work: FilterWork::new(&config),
+            reach: MetadataReach::new(&config, keeps_the_route),
+            health_answer: HealthAnswer::new(&config),
         }
     }
 
-    /// `None` if the filter is off, or has nothing to do for this request. The most specific overrides are first.
-    pub(crate) fn active(
+    /// The most specific overrides are first.
+    pub(crate) fn use_for(
         &self,
         levels: &[&Overrides],
         request: &Prepared<'_>,
         budget: &Budget,
-    ) -> Option<ActiveFilter> {
+    ) -> FilterUse {
         let own: Vec<_> = levels
             .iter()
             .filter_map(|level| level.get(&self.name))
@@ -140,28 +149,33 @@ impl ChainedFilter {
                 .is_ok_and(|wrapper| wrapper.disabled),
             None => self.is_disabled,
         };
-        if is_disabled {
-            return None;
-        }
         // An entry without a configuration only enables the filter, so a less specific one can still configure it.
         let of_route = own.iter().find_map(|entry| configuration_in(entry));
-        if of_route.as_ref().is_some_and(switches_off)
-            || !self.work.applies(of_route.as_ref(), request, budget)
-        {
-            return None;
-        }
-        let encoded = own.iter().map(|entry| (&entry.type_url, &entry.value));
-        Some(ActiveFilter {
+        let role = if is_disabled || of_route.as_ref().is_some_and(switches_off) {
+            Role::Idle
+        } else {
+            self.work.role(of_route.as_ref(), request, budget)
+        };
+        FilterUse {
             name: self.name.clone(),
-            config: digest(&(self.config, encoded.collect::<Vec<_>>())),
-        })
+            role,
+            config: self.config,
+            overrides: digest(&own),
+            condition: self.work.partial_share(),
+        }
+    }
+
+    /// The conditions by which the filter treats the paths of one route differently.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &Clause> {
+        let of_jwt = self.work.jwt_rules().iter().map(|rule| &rule.path);
+        of_jwt.chain(self.health_answer.as_ref().and_then(HealthAnswer::path))
     }
 }
 
 /// The other fields follow from the name and the configuration.
 impl Hash for ChainedFilter {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (&self.name, self.is_disabled, self.config).hash(state);
+        (&self.name, self.config).hash(state);
     }
 }
 
@@ -184,6 +198,8 @@ pub(crate) fn discovered(
 fn keeps_the_route(config: &Any) -> bool {
     let value = config.value.clone();
     match http_type(config).split('.').next().unwrap_or_default() {
+        // A newer field of a `TypedStruct` can be one more way to clear the route.
+        "ext_authz" if protobuf::repeated(&value, UNREAD_FIELD).next().is_some() => false,
         "ext_authz" => ExtAuthzRouting::decode(value).is_ok_and(|authz| {
             !authz.clear_route_cache && authz.clear_route_cache_headers.is_empty()
         }),

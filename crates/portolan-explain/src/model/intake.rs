@@ -83,7 +83,10 @@ impl IntakeRules {
         Self {
             normalizes: config.normalize_path == Some(true),
             merges_slashes: config.merge_slashes,
-            escaped_slashes: config.path_with_escaped_slashes_action(),
+            escaped_slashes: match config.path_with_escaped_slashes_action() {
+                EscapedSlashes::ImplementationSpecificDefault => EscapedSlashes::KeepUnchanged,
+                action => action,
+            },
             underscores: common.map_or(Underscores::Allow, |options| {
                 options.headers_with_underscores_action()
             }),

@@ -3,9 +3,9 @@
 use std::mem::take;
 use std::net::IpAddr;
 
-use portolan_core::Resource;
+use portolan_core::{Resource, Snapshot};
 use portolan_types::envoy::config::core::v3::socket_address::PortSpecifier;
-use portolan_types::envoy::config::core::v3::{Address, CidrRange, address};
+use portolan_types::envoy::config::core::v3::{Address, CidrRange, SocketAddress, address};
 use portolan_types::envoy::config::listener::v3::listener_filter::ConfigType;
 use portolan_types::envoy::config::listener::v3::listener_filter_chain_match_predicate::Rule;
 use portolan_types::envoy::config::listener::v3::{
@@ -14,10 +14,22 @@ use portolan_types::envoy::config::listener::v3::{
 use prost::Message as _;
 
 use super::chain::ListenerChain;
-use super::filters::ActiveFilter;
+use super::filter_use::FilterUse;
+use super::filters::discovered;
 use super::unmodelled::UnmodelledFields;
 use super::{FieldPlace, digest, extension_type};
 use crate::HttpRequest;
+
+/// The packages of the listener filters that the evaluator knows, besides the inspectors.
+const KEEP_THE_CHAIN: [&str; 4] = [
+    "local_ratelimit",
+    "original_dst",
+    "original_src",
+    "proxy_protocol",
+];
+
+/// The criterion for which a request needs `--connect-to`.
+pub(crate) const DESTINATION: &str = "the address that the client connects to";
 
 #[derive(Debug)]
 pub(crate) struct ListenerModel {
@@ -34,7 +46,11 @@ pub(crate) struct ListenerModel {
     /// The default chain is the last one.
     pub(crate) chains: Vec<ListenerChain>,
     /// The listener filters other than the inspectors.
-    pub(crate) filters: Vec<ActiveFilter>,
+    pub(crate) filters: Vec<FilterUse>,
+    /// The names of those that can change the choice of a chain, as far as the evaluator knows.
+    pub(crate) unknown_filters: Vec<String>,
+    /// The names of those whose configuration comes from ECDS.
+    pub(crate) discovered: Vec<String>,
     /// The reason why the choice of a chain is unknown for all connections.
     pub(crate) unmodelled: Option<&'static str>,
     pub(crate) other_fields: UnmodelledFields,
@@ -64,7 +80,7 @@ struct Narrowing<'l> {
 
 impl ListenerModel {
     #[expect(deprecated, reason = "Envoy still reads this field")]
-    pub(crate) fn new(resource: &Resource) -> Self {
+    pub(crate) fn new(resource: &Resource, snapshot: &Snapshot) -> Self {
         let place = FieldPlace::of(resource);
         let mut listener = Listener::decode(resource.body()).unwrap_or_default();
         let further = listener
@@ -92,6 +108,8 @@ impl ListenerModel {
                 .map(|(field, chain)| ListenerChain::new(chain, place.field(field)))
                 .collect(),
             filters: Vec::new(),
+            unknown_filters: Vec::new(),
+            discovered: Vec::new(),
             unmodelled: (listener.filter_chain_matcher.is_some() || listener.fcds_config.is_some())
                 .then_some("the listener has filter_chain_matcher or fcds_config"),
             other_fields: UnmodelledFields::default(),
@@ -100,48 +118,56 @@ impl ListenerModel {
             tls_inspectors: Vec::new(),
             http_inspectors: Vec::new(),
         };
-        for filter in &listener.listener_filters {
-            model.add_filter(filter);
+        for filter in take(&mut listener.listener_filters) {
+            if model.add_inspector(&filter) {
+                listener.listener_filters.push(filter);
+            } else {
+                model.add_filter(&filter, snapshot);
+            }
         }
-        let is_listed = |name: &str| model.filters.iter().any(|filter| filter.name == name);
-        listener
-            .listener_filters
-            .retain(|filter| !is_listed(&filter.name));
         model.other_fields.add_listener(listener);
         model
     }
 
-    fn add_filter(&mut self, filter: &ListenerFilter) {
-        let kind = match &filter.config_type {
-            Some(ConfigType::TypedConfig(config)) => extension_type(config),
-            Some(ConfigType::ConfigDiscovery(_)) => "",
-            None => filter.name.strip_prefix("envoy.").unwrap_or_default(),
+    /// Returns whether the filter is an inspector.
+    fn add_inspector(&mut self, filter: &ListenerFilter) -> bool {
+        let inspectors = match package_of(filter) {
+            "tls_inspector" => &mut self.tls_inspectors,
+            "http_inspector" => &mut self.http_inspectors,
+            _ => return false,
         };
-        let name = kind.strip_prefix("filters.listener.").unwrap_or_default();
-        let package = name.split('.').next().unwrap_or_default();
         let disabled_for = filter.filter_disabled.clone();
-        match package {
-            "tls_inspector" => self.tls_inspectors.push(Inspector { disabled_for }),
-            "http_inspector" => self.http_inspectors.push(Inspector { disabled_for }),
-            _ if disabled_for.is_some() => {
-                self.unmodelled = Some("a listener filter has filter_disabled");
-            }
-            "local_ratelimit" | "original_dst" | "original_src" | "proxy_protocol" => {
-                if package == "original_dst" {
-                    self.add_original_dst();
-                }
-                // Without the name, so that `plan` recognizes a renamed filter.
-                let nameless = ListenerFilter {
-                    name: String::new(),
-                    ..filter.clone()
-                };
-                self.filters.push(ActiveFilter {
-                    name: filter.name.clone(),
-                    config: digest(&(package, nameless.encode_to_vec())),
-                });
-            }
-            _ => self.unmodelled = Some("the evaluator does not model a listener filter"),
+        inspectors.push(Inspector { disabled_for });
+        true
+    }
+
+    fn add_filter(&mut self, filter: &ListenerFilter, snapshot: &Snapshot) {
+        let package = package_of(filter);
+        if filter.filter_disabled.is_some() || !KEEP_THE_CHAIN.contains(&package) {
+            self.unknown_filters.push(filter.name.clone());
+        } else if package == "original_dst" {
+            self.add_original_dst();
         }
+        let mut from_ecds = None;
+        if let Some(ConfigType::ConfigDiscovery(source)) = &filter.config_type {
+            self.discovered.push(filter.name.clone());
+            from_ecds = discovered(&filter.name, source, snapshot);
+        }
+        // Without the name, so that `plan` recognizes a renamed filter.
+        let nameless = ListenerFilter {
+            name: String::new(),
+            ..filter.clone()
+        };
+        // An inspector before `proxy_protocol` sees other bytes than one behind it.
+        let earlier_inspectors = (self.tls_inspectors.len(), self.http_inspectors.len());
+        let config = (
+            package,
+            nameless.encode_to_vec(),
+            from_ecds,
+            earlier_inspectors,
+        );
+        self.filters
+            .push(FilterUse::of_connection(&filter.name, digest(&config)));
     }
 
     fn add_original_dst(&mut self) {
@@ -181,7 +207,7 @@ impl ListenerModel {
         });
         match address {
             Some(address) => chains.keep(|matcher| longest_range(&matcher.prefix_ranges, address)),
-            None => chains.undecided("the address that the client connects to", |matcher| {
+            None => chains.undecided(DESTINATION, |matcher| {
                 !matcher.prefix_ranges.is_empty() && !self.is_within(&matcher.prefix_ranges)
             }),
         }
@@ -193,13 +219,17 @@ impl ListenerModel {
             "" => Some(0),
             own => (own == transport).then_some(1),
         });
-        if is_inspected {
-            chains.undecided("the client's application protocols", |matcher| {
+        let protocol = match &request.assumed_protocol {
+            _ if !is_inspected && !is_detected_as_http => Some(""),
+            Some(assumed) => Some(assumed.as_str()),
+            None if is_detected_as_http => Some("http/1.1"),
+            None => None,
+        };
+        match protocol {
+            Some(own) => chains.keep(|matcher| protocol_rank(&matcher.application_protocols, own)),
+            None => chains.undecided("the client's application protocols", |matcher| {
                 !matcher.application_protocols.is_empty()
-            });
-        } else {
-            chains
-                .keep(|matcher| protocol_rank(&matcher.application_protocols, is_detected_as_http));
+            }),
         }
         chains.undecided("the client's address", |matcher| {
             matcher.source_type != 0
@@ -272,11 +302,22 @@ fn matches_port(predicate: &ListenerFilterChainMatchPredicate, port: u16) -> boo
     }
 }
 
-/// The HTTP inspector gives our requests the protocol `http/1.1`. Without it, a plain connection has none.
-fn protocol_rank(protocols: &[String], is_detected_as_http: bool) -> Option<usize> {
+/// Empty for a filter from ECDS, and for one that is not Envoy's own.
+fn package_of(filter: &ListenerFilter) -> &str {
+    let kind = match &filter.config_type {
+        Some(ConfigType::TypedConfig(config)) => extension_type(config),
+        Some(ConfigType::ConfigDiscovery(_)) => "",
+        None => filter.name.strip_prefix("envoy.").unwrap_or_default(),
+    };
+    let name = kind.strip_prefix("filters.listener.").unwrap_or_default();
+    name.split('.').next().unwrap_or_default()
+}
+
+/// `protocol` is the one that an inspector has found, or empty.
+fn protocol_rank(protocols: &[String], protocol: &str) -> Option<usize> {
     if protocols.is_empty() {
         Some(0)
-    } else if is_detected_as_http && protocols.iter().any(|protocol| protocol == "http/1.1") {
+    } else if protocols.iter().any(|own| own == protocol) {
         Some(1)
     } else {
         None
@@ -325,6 +366,10 @@ fn tcp_address(address: &Address) -> Option<(IpAddr, u16)> {
     let Some(address::Address::SocketAddress(socket)) = &address.address else {
         return None;
     };
+    tcp_socket(socket)
+}
+
+pub(super) fn tcp_socket(socket: &SocketAddress) -> Option<(IpAddr, u16)> {
     let Some(PortSpecifier::PortValue(port @ 1..)) = socket.port_specifier else {
         return None;
     };

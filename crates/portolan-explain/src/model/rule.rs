@@ -179,7 +179,7 @@ impl Clause {
     }
 
     #[expect(deprecated, reason = "Envoy still reads these fields")]
-    fn of_header(matcher: &HeaderMatcher) -> Self {
+    pub(crate) fn of_header(matcher: &HeaderMatcher) -> Self {
         use HeaderMatchSpecifier as How;
         let literal = |text, at| TextTest::literal(text, at, false);
         let mut is_inverted = matcher.invert_match;

@@ -9,6 +9,7 @@ use regex_automata::nfa::thompson::NFA;
 
 use super::regex::{self, Re2};
 use crate::budget::Budget;
+use crate::redact::shown;
 
 #[derive(Clone, Debug)]
 pub(crate) enum TextTest {
@@ -140,7 +141,7 @@ impl TextTest {
 /// The predicate of a sentence: `starts with "/api"`.
 impl fmt::Display for TextTest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let short = |text| abbreviate(text, 100);
+        let short = |text: &str| abbreviate(&shown(text), 100).to_string();
         match self {
             Self::Any => f.write_str("is present"),
             Self::Custom => f.write_str("passes a custom matcher"),

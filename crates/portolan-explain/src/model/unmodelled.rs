@@ -11,6 +11,7 @@ use portolan_types::envoy::config::core::v3::{Address, address};
 use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::RouteSpecifier;
+use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::scoped_routes::ConfigSpecifier;
 use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::TcpProxy;
 use portolan_types::envoy::extensions::filters::network::tcp_proxy::v3::tcp_proxy::ClusterSpecifier;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::DownstreamTlsContext;
@@ -18,6 +19,7 @@ use prost::Message as _;
 
 use super::digest;
 use super::filters::ChainedFilter;
+use super::listener::tcp_socket;
 
 /// Digests, each with the name of its part for the user.
 #[derive(Clone, Debug, Default)]
@@ -88,6 +90,7 @@ impl UnmodelledFields {
             listener_filters, use_original_dst, listener_filters_timeout, continue_on_listener_filters_timeout,
             per_connection_buffer_limit_bytes, metadata, drain_type, transparent, freebind, socket_options, tcp_keepalive,
             traffic_direction, connection_balance_config, enable_reuse_port, tcp_backlog_size, ignore_global_conn_limit);
+        self.add("bind_to_port", &listener.bind_to_port.unwrap_or(true));
         let rest = Listener {
             name: String::new(),
             bind_to_port: None,
@@ -156,6 +159,13 @@ impl UnmodelledFields {
         if let Some(source) = source {
             self.add("the source of the routes", &source.encode_to_vec());
         }
+        if let Some(RouteSpecifier::ScopedRoutes(scopes)) = &routes {
+            let builder = scopes.scope_key_builder.as_ref();
+            self.add("scope_key_builder", &builder.map(|own| own.encode_to_vec()));
+            if let Some(ConfigSpecifier::ScopedRds(source)) = &scopes.config_specifier {
+                self.add("the source of the scopes", &source.encode_to_vec());
+            }
+        }
         config.route_specifier = routes;
 
         let filter = |config| ChainedFilter::new(config, snapshot);
@@ -202,8 +212,10 @@ impl UnmodelledFields {
 fn address_options(address: Option<Address>) -> Vec<u8> {
     match address.and_then(|address| address.address) {
         Some(address::Address::SocketAddress(mut socket)) => {
-            socket.address.clear();
-            socket.port_specifier = None;
+            if tcp_socket(&socket).is_some() {
+                socket.address.clear();
+                socket.port_specifier = None;
+            }
             socket.encode_to_vec()
         }
         address => Address { address }.encode_to_vec(),

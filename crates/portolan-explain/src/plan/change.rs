@@ -4,8 +4,9 @@ use std::fmt;
 
 use serde::{Serialize, Serializer};
 
+use super::filters::FilterLists;
 use crate::RequestOutcome::{Forward, NoListener, NoRoute, Rejected, Unknown};
-use crate::model::filters::ActiveFilter;
+use crate::redact::RequestKeys;
 use crate::{Explanation, HttpRequest};
 
 /// A request that two configurations treat differently. The `Display` output is a line about the difference.
@@ -16,6 +17,13 @@ pub struct RequestChange {
     pub(super) request: HttpRequest,
     before: Explanation,
     after: Explanation,
+    /// The digests of the edits of filters that the request meets.
+    #[serde(skip)]
+    pub(super) filter_edits: Vec<u64>,
+    /// Whether these edits are the only difference, and are of filters that do not guard a served request. All routes
+    /// of a listener meet such an edit, so one example is enough.
+    #[serde(skip)]
+    pub(super) is_incidental: bool,
 }
 
 /// The worst aspect of a [`RequestChange`]. Worse kinds are smaller. The `Display` output is the name in JSON, such as
@@ -39,7 +47,7 @@ pub enum RequestChangeKind {
     Rewrite,
     /// A further filter applies.
     FilterAdded,
-    /// The order or the configuration of the filters differs.
+    /// The order or the configuration of the filters differs, also of those that are not active.
     FilterConfig,
     /// The same clusters have other shares.
     Weights,
@@ -58,34 +66,99 @@ impl RequestChange {
         is_suspect: bool,
     ) -> Option<Self> {
         let (old, new) = (before.assumed(), after.assumed());
-        let (kind, mut summary) = match (old.outcome, new.outcome) {
+        let filters = FilterLists::new(old, new);
+        let unknown = || (RequestChangeKind::Unknown, format!("{old} → {new}"));
+        let mut is_incidental = false;
+        let (kind, summary) = match (old.outcome, new.outcome) {
             (Unknown, Unknown) if !is_suspect && old.reason == new.reason => return None,
             (Unknown, Unknown) if old.reason == new.reason => {
                 (RequestChangeKind::Unknown, new.to_string())
             }
-            (Unknown, _) | (_, Unknown) => (RequestChangeKind::Unknown, format!("{old} → {new}")),
-            _ => difference(old, new).or_else(|| {
-                // Only one side has a doubt.
-                if is_suspect && before.outcome != after.outcome {
-                    Some((RequestChangeKind::Unknown, format!("{old} → {new}")))
-                } else {
-                    None
+            (Unknown, _) | (_, Unknown) => unknown(),
+            _ => match (difference(old, new, &filters), filters.edit_of_any()) {
+                // The edit is worse than other weights or settings, and must not hide behind them.
+                (Some((kind, summary)), Some(edit))
+                    if kind > RequestChangeKind::FilterConfig && is_served(old) =>
+                {
+                    let summary = format!("{summary}, and with {edit}");
+                    (RequestChangeKind::FilterConfig, summary)
                 }
-            })?,
+                (Some(found), _) => found,
+                // Only one side has a doubt.
+                (None, _) if is_suspect && before.outcome != after.outcome => unknown(),
+                (None, Some(edit)) => {
+                    is_incidental = true;
+                    (
+                        RequestChangeKind::FilterConfig,
+                        format!("{new}, with {edit}"),
+                    )
+                }
+                (None, None) => return None,
+            },
         };
+        Some(Self {
+            filter_edits: filters.edits(),
+            is_incidental,
+            ..Self::new(kind, summary, request, [before, after])
+        })
+    }
+
+    /// A request with the same way, but through another listener that has these other settings.
+    pub(super) fn of_other_listener(
+        request: HttpRequest,
+        [before, after]: [Explanation; 2],
+        fields: &[&str],
+    ) -> Self {
+        let summary = format!(
+            "{}, now through listener {}, with other settings: {}",
+            after.assumed(),
+            after.listener().unwrap_or_default(),
+            fields.join(", ")
+        );
+        Self::new(
+            RequestChangeKind::Settings,
+            summary,
+            request,
+            [before, after],
+        )
+    }
+
+    fn new(
+        kind: RequestChangeKind,
+        mut summary: String,
+        request: HttpRequest,
+        [before, after]: [Explanation; 2],
+    ) -> Self {
         let doubted = [&after, &before]
             .into_iter()
             .find(|explanation| explanation.otherwise.is_some());
         if let Some(reason) = doubted.and_then(Explanation::reason) {
             summary = format!("{summary}; not certain, because {reason}");
         }
-        Some(Self {
+        Self {
             kind,
             summary,
             request,
             before,
             after,
-        })
+            filter_edits: Vec::new(),
+            is_incidental: false,
+        }
+    }
+
+    pub(super) fn lacks_outcome(&self) -> bool {
+        [&self.before, &self.after]
+            .iter()
+            .any(|side| side.assumed().outcome == Unknown)
+    }
+
+    /// The search takes the values of a request from matchers, and these can have a key.
+    pub(super) fn redact(&mut self) {
+        let keys = RequestKeys::of(&self.request);
+        keys.remove_from_request(&mut self.request);
+        keys.remove_from(&mut self.summary);
+        keys.remove_from_explanation(&mut self.before);
+        keys.remove_from_explanation(&mut self.after);
     }
 
     /// The kind.
@@ -149,22 +222,32 @@ impl Serialize for RequestChangeKind {
     }
 }
 
-fn difference(old: &Explanation, new: &Explanation) -> Option<(RequestChangeKind, String)> {
+fn is_absent(explanation: &Explanation) -> bool {
+    matches!(explanation.outcome, NoListener | NoRoute)
+}
+
+fn is_served(explanation: &Explanation) -> bool {
+    !is_absent(explanation) && explanation.outcome != Rejected && !explanation.is_denied
+}
+
+fn difference(
+    old: &Explanation,
+    new: &Explanation,
+    filters: &FilterLists,
+) -> Option<(RequestChangeKind, String)> {
     use RequestChangeKind as Kind;
-    let is_absent = |explanation: &Explanation| matches!(explanation.outcome, NoListener | NoRoute);
-    let is_error = |explanation: &Explanation| {
-        is_absent(explanation) || explanation.outcome == Rejected || explanation.status >= Some(400)
-    };
     let both = |kind| Some((kind, format!("{old} → {new}")));
     let is_same_end =
         (old.outcome, old.status, &old.location) == (new.outcome, new.status, &new.location);
-    match (is_error(old), is_error(new)) {
-        (false, true) => both(Kind::Lost),
-        (true, false) if is_absent(old) => both(Kind::Gained),
-        (true, false) => both(Kind::Opened),
-        (true, true) if is_same_end => difference_of_errors(old, new),
-        (true, true) => both(Kind::Response),
-        (false, false) => difference_of_served(old, new, is_same_end),
+    // Envoy serves the request if it has these clusters from elsewhere.
+    let lack_only_clusters = old.missing_share > 0.0 && new.missing_share > 0.0;
+    match (is_served(old), is_served(new)) {
+        (true, false) => both(Kind::Lost),
+        (false, true) if is_absent(old) => both(Kind::Gained),
+        (false, true) => both(Kind::Opened),
+        (false, false) if !is_same_end => both(Kind::Response),
+        (false, false) if !lack_only_clusters => difference_of_errors(old, new, filters),
+        _ => difference_of_served(old, new, filters, is_same_end),
     }
 }
 
@@ -172,15 +255,13 @@ fn difference(old: &Explanation, new: &Explanation) -> Option<(RequestChangeKind
 fn difference_of_errors(
     old: &Explanation,
     new: &Explanation,
+    filters: &FilterLists,
 ) -> Option<(RequestChangeKind, String)> {
     if let Some(difference) = difference_of_settings(old, new) {
         return Some(difference);
     }
-    let had = with_new_names(old.certain_filters.clone(), &new.certain_filters);
-    let names = |filters: &[ActiveFilter]| -> Vec<String> {
-        filters.iter().map(|filter| filter.name.clone()).collect()
-    };
-    if names(&had) == names(&new.certain_filters) {
+    let has_other_filters = !filters.lost().is_empty() || !filters.added().is_empty();
+    if old.filters == new.filters || !has_other_filters {
         return None;
     }
     Some((
@@ -192,17 +273,23 @@ fn difference_of_errors(
 fn difference_of_served(
     old: &Explanation,
     new: &Explanation,
+    filters: &FilterLists,
     is_same_end: bool,
 ) -> Option<(RequestChangeKind, String)> {
     use RequestChangeKind as Kind;
     let both = |kind| Some((kind, format!("{old} → {new}")));
     let same = |kind, text: String| Some((kind, format!("{new}, {text}")));
-    let filters =
-        |side: &Explanation| [&side.connection_filters[..], &side.certain_filters].concat();
-    let has = filters(new);
-    let had = with_new_names(filters(old), &has);
-    let lost = missing(&had, &has);
-    let added = missing(&has, &had);
+    let lost = filters.lost().join(", ");
+    let added = filters.added().join(", ");
+    let uncertain = filters.with_other_condition().join(", ");
+    let needs_guards = is_same_end || new.outcome == Forward;
+    let ways = || {
+        if is_same_end && old.clusters == new.clusters {
+            new.to_string()
+        } else {
+            format!("{old} → {new}")
+        }
+    };
     let target = |side: &Explanation| {
         format!(
             "{}{}",
@@ -212,13 +299,12 @@ fn difference_of_served(
     };
     if new.missing_share > old.missing_share {
         both(Kind::Lost)
-    } else if !lost.is_empty() && (is_same_end || new.outcome == Forward) {
-        let ways = if is_same_end && old.clusters == new.clusters {
-            new.to_string()
-        } else {
-            format!("{old} → {new}")
-        };
-        Some((Kind::FilterLost, format!("{ways}, now without {lost}")))
+    } else if needs_guards && !lost.is_empty() {
+        Some((Kind::FilterLost, format!("{}, now without {lost}", ways())))
+    } else if needs_guards && !uncertain.is_empty() {
+        let cause = "since the rule that enables it has changed";
+        let summary = format!("{}, perhaps now without {uncertain}, {cause}", ways());
+        Some((Kind::Unknown, summary))
     } else if !is_same_end {
         both(Kind::Response)
     } else if old.clusters != new.clusters {
@@ -238,8 +324,8 @@ fn difference_of_served(
         )
     } else if !added.is_empty() {
         same(Kind::FilterAdded, format!("now with {added}"))
-    } else if had != has {
-        same(Kind::FilterConfig, describe_other_configs(&had, &has))
+    } else if let Some(edit) = filters.edit_of_guards() {
+        same(Kind::FilterConfig, format!("with {edit}"))
     } else if old.shares != new.shares {
         both(Kind::Weights)
     } else {
@@ -257,41 +343,4 @@ fn difference_of_settings(
     }
     let summary = format!("{new}, with other settings: {}", changed.join(", "));
     Some((RequestChangeKind::Settings, summary))
-}
-
-/// Both lists have the same names.
-fn describe_other_configs(had: &[ActiveFilter], has: &[ActiveFilter]) -> String {
-    let changed = has.iter().filter(|filter| !had.contains(filter));
-    let names: Vec<_> = changed.map(|filter| filter.name.as_str()).collect();
-    if names.is_empty() {
-        return "with another order of the filters".to_owned();
-    }
-    format!("with another configuration of {}", names.join(", "))
-}
-
-/// Gives each renamed filter its new name. A filter is renamed if its name ends, and a new name has the same configuration.
-fn with_new_names(mut old: Vec<ActiveFilter>, new: &[ActiveFilter]) -> Vec<ActiveFilter> {
-    for added in new {
-        if has_name(&old, &added.name) {
-            continue;
-        }
-        let is_predecessor = |filter: &&mut ActiveFilter| {
-            filter.config == added.config && !has_name(new, &filter.name)
-        };
-        if let Some(predecessor) = old.iter_mut().find(is_predecessor) {
-            predecessor.name.clone_from(&added.name);
-        }
-    }
-    old
-}
-
-/// The names in the first list that the second one lacks.
-fn missing(these: &[ActiveFilter], from: &[ActiveFilter]) -> String {
-    let names = these.iter().map(|filter| filter.name.as_str());
-    let names = names.filter(|name| !has_name(from, name));
-    names.collect::<Vec<_>>().join(", ")
-}
-
-fn has_name(filters: &[ActiveFilter], name: &str) -> bool {
-    filters.iter().any(|filter| filter.name == name)
 }

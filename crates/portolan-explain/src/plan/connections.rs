@@ -3,22 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use portolan_core::well_known::LISTENER;
-use prost::Message as _;
+use portolan_core::well_known::EXTENSION_CONFIG;
+use portolan_types::envoy::config::core::v3::CidrRange;
 
 use super::ImpactSearch;
-use super::reach::ChangedNames;
+use super::unmodelled::{ChainId, ReachedChain, obstacle};
 use crate::evaluate::ListenerChoice;
-use crate::model::chain::{ChainContent, ChainEnd, ListenerChain};
+use crate::model::chain::{ChainContent, ChainEnd};
 use crate::model::listener::ListenerModel;
 use crate::request::{default_port, is_host};
-use crate::{Evaluator, HttpRequest};
+use crate::{Evaluator, HttpRequest, RequestChange};
 
 /// A name that no configuration has.
 pub(super) const OTHER_NAME: &str = "other.invalid";
 
 /// A destination port that stands for those that no filter chain names.
 const OTHER_PORT: u16 = 1;
+
+/// The application protocol of a client without TLS that does not use HTTP.
+const NOT_HTTP: &str = "";
 
 /// The destination of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,71 +31,82 @@ struct Destination {
     redirected_to: Option<u16>,
 }
 
-/// The positions of a listener and of its chain.
-type ChainId = (usize, usize);
-
-type ReachedChain<'a> = (&'a ListenerModel, &'a ListenerChain, &'a ChainContent);
-
 impl<'a> ImpactSearch<'a> {
     pub(super) fn compare_connections(&mut self) {
         let mut reached = [HashSet::new(), HashSet::new()];
         for (destination, listeners) in destinations(self.sides) {
             let mut seen = HashSet::new();
-            let names = server_names(&listeners);
-            let addresses = self.addresses(destination.port, &listeners).into_iter();
-            let connections = addresses.flat_map(|address| {
-                names
-                    .iter()
-                    .map(move |name| connection(address, destination, name.as_deref()))
-            });
+            let clients = clients(destination, &listeners);
             let chains: usize = listeners.iter().map(|listener| listener.chains.len()).sum();
-            for request in connections {
-                if !self.budget.spend(
-                    self.sides[0].listeners.len() + self.sides[1].listeners.len() + chains * 10,
-                ) {
-                    return;
-                }
-                let ids = self.sides.map(|side| chain_for(side, &request));
-                if seen.insert((ids, request.is_tls)) {
-                    reached
-                        .iter_mut()
-                        .zip(ids)
-                        .for_each(|(reached, id)| reached.extend(id));
-                    self.compare_chains(&request, ids);
+            let steps = self.sides[0].listeners.len() + self.sides[1].listeners.len() + chains * 10;
+            let addresses = self.addresses(destination.port, &listeners);
+            for client in clients {
+                for &to_address in &addresses {
+                    if !self.budget.spend(steps) {
+                        return;
+                    }
+                    let request = HttpRequest {
+                        to_address,
+                        ..client.clone()
+                    };
+                    let ids = self.sides.map(|side| chain_for(side, &request));
+                    let chains = [0, 1].map(|at| Some(ReachedChain::new(self.sides[at], ids[at]?)));
+                    if is_pointless(&request, chains) || !seen.insert((ids, request.is_tls)) {
+                        continue;
+                    }
+                    for (at, chain) in chains.iter().enumerate() {
+                        if chain.is_some_and(|chain| chain.content.takes(request.is_tls)) {
+                            reached[at].extend(ids[at]);
+                        }
+                    }
+                    self.compare_chains(&request, chains);
                 }
             }
         }
-        for (side, reached) in self.sides.into_iter().zip(reached) {
-            self.note_unreached(side, &reached);
+        for (side, reached) in reached.iter().enumerate() {
+            self.note_unreached(side, reached);
         }
     }
 
-    fn compare_chains(&mut self, request: &HttpRequest, ids: [Option<ChainId>; 2]) {
-        let chain = |at: usize| {
-            let side = self.sides[at];
-            let (listener, chain) = ids[at]?;
-            let listener = &side.listeners[listener];
-            Some((
-                listener,
-                &listener.chains[chain],
-                listener.chains[chain].content(&side.snapshot),
-            ))
-        };
-        let chains = [chain(0), chain(1)];
-        self.note_unmodelled(chains);
-        let usable =
-            chains.map(|chain| chain.filter(|(_, _, content)| content.is_tls == request.is_tls));
+    fn compare_chains(&mut self, request: &HttpRequest, chains: [Option<ReachedChain<'a>>; 2]) {
+        for chain in chains.into_iter().flatten() {
+            for name in chain
+                .listener
+                .discovered
+                .iter()
+                .chain(&chain.content.discovered)
+            {
+                self.note_use(EXTENSION_CONFIG, name);
+            }
+        }
+        let other_settings = self.note_unmodelled(chains);
+        let differing_before = self.differing_probes;
+        self.compare_ends(request, chains);
+        if !other_settings.is_empty() && self.differing_probes == differing_before {
+            let both = self.follow(request);
+            self.report(RequestChange::of_other_listener(
+                request.clone(),
+                both,
+                &other_settings,
+            ));
+        }
+    }
+
+    fn compare_ends(&mut self, request: &HttpRequest, chains: [Option<ReachedChain<'a>>; 2]) {
+        let usable = chains.map(|chain| chain.filter(|own| own.content.is_tls == request.is_tls));
         let manager = |content: &'a ChainContent| match &content.end {
             ChainEnd::Http(manager) => Some(&**manager),
             _ => None,
         };
-        let managers = usable.map(|chain| manager(chain?.2));
+        let managers = usable.map(|chain| manager(chain?.content));
         if managers.iter().all(Option::is_none) {
-            let [old, new] = chains.map(|found| found.map(|(_, chain, _)| &chain.config));
+            let [old, new] = chains.map(|found| found.map(|own| &own.chain.config));
             return self.probe([request.clone()], old != new);
         }
         let surroundings = usable.map(|chain| {
-            let (listener, _, content) = chain?;
+            let ReachedChain {
+                listener, content, ..
+            } = chain?;
             let manager = manager(content)?;
             let of_manager = (
                 &manager.intake,
@@ -103,50 +117,17 @@ impl<'a> ImpactSearch<'a> {
             Some(crate::model::digest(&(
                 &listener.filters,
                 &content.filters,
-                &content.doubt,
+                &content.unknown_filters,
                 of_manager,
             )))
         });
         self.compare_managers(request, managers, surroundings);
     }
 
-    fn note_unmodelled(&mut self, chains: [Option<ReachedChain<'_>>; 2]) {
-        let title = |(listener, chain, _): ReachedChain<'_>| {
-            format!(
-                "filter chain {} of listener {}",
-                chain.title(),
-                listener.place.name
-            )
-        };
-        for chain in chains.into_iter().flatten() {
-            if let ChainEnd::Unmodelled(reason) = &chain.2.end
-                && self.is_affected(chain.0, Some(chain.1))
-            {
-                self.gap(format!(
-                    "{} is not searched, because {reason}",
-                    title(chain)
-                ));
-            }
-        }
-        let [Some(old), Some(new)] = chains else {
-            return;
-        };
-        let of_listener = old.0.other_fields.changed(&new.0.other_fields);
-        let of_chain = old.2.other_fields.changed(&new.2.other_fields);
-        let listener = format!("listener {}", new.0.place.name);
-        for (place, fields) in [(listener, of_listener), (title(new), of_chain)] {
-            if !fields.is_empty() {
-                let fields = fields.join(", ");
-                self.gap(format!(
-                    "{place} has a change whose effect is not compared: {fields}"
-                ));
-            }
-        }
-    }
-
     /// `None` if the address does not matter.
     fn addresses(&self, port: u16, listeners: &[&ListenerModel]) -> Vec<Option<IpAddr>> {
         let mut all = BTreeSet::new();
+        let mut edges = BTreeSet::new();
         let mut needs_address = false;
         for listener in listeners {
             for (address, _) in listener.addresses.iter().filter(|own| own.1 == port) {
@@ -161,7 +142,10 @@ impl<'a> ImpactSearch<'a> {
                 .chains
                 .iter()
                 .flat_map(|chain| &chain.matcher.prefix_ranges);
-            all.extend(ranges.filter_map(|range| range.address_prefix.parse::<IpAddr>().ok()));
+            for range in ranges {
+                all.extend(range.address_prefix.parse::<IpAddr>().ok());
+                edges.extend(edges_of(range).into_iter().flatten());
+            }
         }
         self.budget.spend(all.len());
         if all.len() == 1 && !needs_address {
@@ -175,64 +159,14 @@ impl<'a> ImpactSearch<'a> {
             }
             address => address,
         };
-        all.into_iter().map(example).map(Some).collect()
-    }
-
-    fn note_unreached(&mut self, side: &Evaluator, reached: &HashSet<ChainId>) {
-        for (at, listener) in side.listeners.iter().enumerate() {
-            let name = &listener.place.name;
-            if listener.addresses.is_empty() || listener.unmodelled.is_some() {
-                if !self.is_affected(listener, None) {
-                    continue;
-                }
-                self.gap(match listener.unmodelled {
-                    Some(reason) if !listener.addresses.is_empty() => {
-                        format!("listener {name} is not searched, because {reason}")
-                    }
-                    _ => format!("listener {name} has no TCP port, and is not searched"),
-                });
-                continue;
-            }
-            let mut unreached = Vec::new();
-            for (position, chain) in listener.chains.iter().enumerate() {
-                // A default chain can be unreachable by design.
-                let is_default = chain.place.path == "default_filter_chain";
-                if !is_default
-                    && !reached.contains(&(at, position))
-                    && self.is_affected(listener, Some(chain))
-                {
-                    unreached.push(chain.title());
-                }
-            }
-            let chains = match unreached[..] {
-                [] => continue,
-                [only] => only.to_owned(),
-                [first, ..] => format!("{first} and {} more", unreached.len() - 1),
-            };
-            self.gap(format!(
-                "the search has found no connection for filter chain {chains} of listener {name}"
-            ));
-        }
-    }
-
-    /// Whether the listener has changed, or a resource that it can use. With a chain, only the references of that chain count.
-    fn is_affected(&self, listener: &ListenerModel, chain: Option<&ListenerChain>) -> bool {
-        let [old, new] = self.sides.map(|side| &side.snapshot);
-        let versions =
-            [old, new].map(|side| side.lookup(&LISTENER, &listener.place.name).present());
-        let [Some(before), Some(after)] = versions else {
-            return true;
-        };
-        if before.version() != after.version() {
-            return true;
-        }
-        let changed = self
-            .changed_names
-            .get_or_init(|| ChangedNames::new(old, new, &self.changed_clusters));
-        match chain {
-            Some(chain) => changed.occur_in(&chain.config.encode_to_vec()),
-            None => changed.occur_in(&after.body()),
-        }
+        // The edges are last, because the written addresses make better examples.
+        let edges = edges.difference(&all);
+        all.iter()
+            .chain(edges)
+            .copied()
+            .map(example)
+            .map(Some)
+            .collect()
     }
 }
 
@@ -277,6 +211,64 @@ fn destinations(sides: [&Evaluator; 2]) -> BTreeMap<Destination, Vec<&ListenerMo
     all
 }
 
+/// The first address of a range, and the first one behind it. The choice of a chain can change only at these.
+fn edges_of(range: &CidrRange) -> Option<[IpAddr; 2]> {
+    let len = range.prefix_len.filter(|len| *len > 0)?;
+    match range.address_prefix.parse().ok()? {
+        IpAddr::V4(address) => {
+            let rest = u32::MAX.checked_shr(len).unwrap_or_default();
+            let bits = address.to_bits();
+            let edges = [bits & !rest, (bits | rest).wrapping_add(1)];
+            Some(edges.map(|bits| Ipv4Addr::from_bits(bits).into()))
+        }
+        IpAddr::V6(address) => {
+            let rest = u128::MAX.checked_shr(len).unwrap_or_default();
+            let bits = address.to_bits();
+            let edges = [bits & !rest, (bits | rest).wrapping_add(1)];
+            Some(edges.map(|bits| Ipv6Addr::from_bits(bits).into()))
+        }
+    }
+}
+
+/// A request for each server name and application protocol. Those that curl can send are first.
+fn clients(destination: Destination, listeners: &[&ListenerModel]) -> Vec<HttpRequest> {
+    let mut ordinary = Vec::new();
+    for name in server_names(listeners) {
+        ordinary.push(connection(destination, name.as_deref()));
+    }
+    let chains = listeners.iter().flat_map(|listener| &listener.chains);
+    let named = chains.flat_map(|chain| &chain.matcher.application_protocols);
+    let mut protocols: BTreeSet<_> = named.map(String::as_str).collect();
+    if !protocols.is_empty() {
+        protocols.insert(NOT_HTTP);
+    }
+    let mut all = ordinary.clone();
+    for protocol in protocols {
+        for request in &ordinary {
+            // An ordinary request with TLS already stands for a client without a known protocol.
+            let is_possible = if request.is_tls {
+                protocol != NOT_HTTP
+            } else {
+                [NOT_HTTP, "http/1.0", "h2c"].contains(&protocol)
+            };
+            if is_possible {
+                all.push(HttpRequest {
+                    assumed_protocol: Some(protocol.to_owned()),
+                    ..request.clone()
+                });
+            }
+        }
+    }
+    all
+}
+
+/// A connection manager serves no client that does not use HTTP, so its routes say nothing about one.
+fn is_pointless(request: &HttpRequest, chains: [Option<ReachedChain<'_>>; 2]) -> bool {
+    let mut ends = chains.iter().flatten().map(|chain| &chain.content.end);
+    request.assumed_protocol.as_deref() == Some(NOT_HTTP)
+        && ends.any(|end| matches!(end, ChainEnd::Http(_)))
+}
+
 /// `None` is a connection without TLS.
 fn server_names(listeners: &[&ListenerModel]) -> Vec<Option<String>> {
     let names = listeners
@@ -291,11 +283,7 @@ fn server_names(listeners: &[&ListenerModel]) -> Vec<Option<String>> {
     [None].into_iter().chain(names.map(Some)).collect()
 }
 
-fn connection(
-    address: Option<IpAddr>,
-    destination: Destination,
-    server_name: Option<&str>,
-) -> HttpRequest {
+fn connection(destination: Destination, server_name: Option<&str>) -> HttpRequest {
     let is_tls = server_name.is_some();
     HttpRequest {
         method: "GET".to_owned(),
@@ -304,8 +292,9 @@ fn connection(
         url_port: Some(destination.port).filter(|port| *port != default_port(is_tls)),
         target: "/".to_owned(),
         headers: Vec::new(),
-        to_address: address,
+        to_address: None,
         to_port: destination.redirected_to,
+        assumed_protocol: None,
     }
 }
 
@@ -314,7 +303,7 @@ fn chain_for(side: &Evaluator, request: &HttpRequest) -> Option<ChainId> {
         return None;
     };
     let listener = &side.listeners[arrival.listener];
-    if listener.unmodelled.is_some() {
+    if obstacle(side, listener).is_some() {
         return None;
     }
     let choice = listener.choose(request, arrival.address, arrival.port);

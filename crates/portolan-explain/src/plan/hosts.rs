@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use portolan_core::TypeUrl;
+
 use super::ImpactSearch;
 use super::connections::OTHER_NAME;
 use super::routes::HostPair;
-use crate::model::digest;
+use crate::model::filters::ChainedFilter;
 use crate::model::manager::{ManagerModel, RouteSource};
+use crate::model::scopes::RouteScope;
 use crate::model::table::RouteTable;
+use crate::model::{FieldPlace, digest};
 use crate::{Evaluator, HttpRequest};
 
 /// The number of wildcards of each kind that are combined: `api.*` and `*.example` share `api.other.example`.
@@ -36,9 +40,21 @@ impl<'a> ImpactSearch<'a> {
                 continue;
             };
             let tables = [0, 1].map(|at| table_for(self.sides[at], managers[at]?, &request));
+            let scopes = managers.map(|manager| scope_for(manager?, &request));
+            let surroundings = [0, 1].map(|at| {
+                let is_on_demand = scopes[at].is_some_and(|scope| scope.is_on_demand);
+                (surroundings[at], is_on_demand)
+            });
+            for scope in scopes.into_iter().flatten() {
+                self.note_use_of(&scope.place);
+            }
             let identities = tables.map(|table| table.map(std::ptr::from_ref));
             let key = digest(&(identities, surroundings, request.port(), request.is_tls));
             if self.budget.spend(1_000) && self.compared.insert(key) {
+                tables
+                    .into_iter()
+                    .flatten()
+                    .for_each(|table| self.note_use_of_table(table));
                 self.compare_tables(
                     &request,
                     managers,
@@ -47,6 +63,19 @@ impl<'a> ImpactSearch<'a> {
                 );
             }
         }
+    }
+
+    fn note_use_of_table(&mut self, table: &RouteTable) {
+        self.note_use_of(&table.place);
+        if table.config.vhds.is_some() {
+            for host in &table.hosts {
+                self.note_use_of(&host.place);
+            }
+        }
+    }
+
+    fn note_use_of(&mut self, place: &FieldPlace) {
+        self.note_use(TypeUrl::from(place.type_url.as_str()), &place.name);
     }
 
     fn compare_tables(
@@ -71,8 +100,8 @@ impl<'a> ImpactSearch<'a> {
             .iter()
             .flatten()
             .flat_map(|manager| &manager.filters);
-        let jwt_rules = filters.flat_map(|filter| filter.work.jwt_rules());
-        let jwt_paths: Vec<_> = jwt_rules.map(|rule| &rule.path).collect();
+        let filter_paths: Vec<_> = filters.flat_map(ChainedFilter::paths).collect();
+        let differing_before = self.differing_probes;
         let mut seen = HashSet::new();
         for authority in authorities(base, tables, reads_differently) {
             if !self.budget.spend(500) {
@@ -94,9 +123,16 @@ impl<'a> ImpactSearch<'a> {
                     hosts: [0, 1].map(|at| Some(&tables[at]?.hosts[positions[at]?])),
                     is_same_above,
                     reads_differently,
-                    jwt_paths: &jwt_paths,
+                    filter_paths: &filter_paths,
                 });
             }
+        }
+        // A filter can see the other spelling, even if each route treats it as before.
+        if reads_differently && self.differing_probes == differing_before {
+            let port = base.port();
+            self.gap(format!(
+                "port {port} reads paths, hosts or headers differently, and the search has found no request that shows it"
+            ));
         }
     }
 }
@@ -107,14 +143,16 @@ fn table_for<'a>(
     request: &HttpRequest,
 ) -> Option<&'a RouteTable> {
     match &manager.routes {
-        RouteSource::Scoped(scopes) => side.table(
-            &scopes
-                .find(&manager.intake.prepare(request).ok()?)
-                .ok()??
-                .routes,
-        ),
+        RouteSource::Scoped(_) => side.table(&scope_for(manager, request)?.routes),
         source => side.table(source),
     }
+}
+
+fn scope_for<'a>(manager: &'a ManagerModel, request: &HttpRequest) -> Option<&'a RouteScope> {
+    let RouteSource::Scoped(scopes) = &manager.routes else {
+        return None;
+    };
+    scopes.find(&manager.intake.prepare(request).ok()?).ok()?
 }
 
 /// An example for each domain. Exact names are first, because they make the best witnesses.

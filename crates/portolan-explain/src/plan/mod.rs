@@ -3,35 +3,42 @@
 //! `connections` pairs the filter chains of both configurations, `hosts` their virtual hosts, and `routes` their routes.
 //! Each pair yields a few requests. Only the evaluator decides whether they differ, so a fault of the search can miss a
 //! change, but cannot invent one.
+//!
+//! Each changed byte must reach one of three ends: a listed change, a gap, or the knowledge that no request notices it. So the
+//! comparisons remove the fields that they understand and compare the rest, and `unread` reports what no request has met.
 
 mod change;
 mod clusters;
 mod connections;
+mod filters;
 mod hosts;
 mod reach;
 mod routes;
+mod unmodelled;
+mod unread;
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use portolan_core::well_known::{
     CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
-use portolan_core::{ResourceSet, Snapshot, TypeUrl};
+use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
 use serde::Serialize;
 
 pub use self::change::{RequestChange, RequestChangeKind};
 use self::reach::{ChangedNames, changed_names};
 use crate::budget::{Budget, CompiledBytes};
 use crate::evaluate::Detail;
-use crate::{Evaluator, HttpRequest};
+use crate::model::digest;
+use crate::{Evaluator, Explanation, HttpRequest};
 
 const STEPS: u64 = 2_000_000_000;
 const MAX_CHANGES: usize = 200;
 const MAX_GAPS: usize = 20;
 
 /// The types that decide about a request before it reaches a cluster.
-const ROUTING: [TypeUrl; 6] = [
+pub(crate) const ROUTING: [TypeUrl; 6] = [
     LISTENER,
     FILTER_CHAIN,
     ROUTE,
@@ -42,14 +49,16 @@ const ROUTING: [TypeUrl; 6] = [
 
 /// The requests that a change of the configuration affects. It comes from [`Evaluator::compare`].
 ///
-/// The search derives requests from the domains and matchers of both configurations, so an empty result is no proof. The
-/// serialized form is that of `portolan plan --json`.
+/// Each change of a listener, a route or a filter is among the [changes](Self::changes) or the [gaps](Self::gaps), unless the
+/// evaluator knows that no request notices it. The serialized form is that of `portolan plan --json`.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Impact {
     changes: Vec<RequestChange>,
     omitted: usize,
     gaps: Vec<String>,
     changed_clusters: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    harmless_filters: Vec<String>,
 }
 
 impl Impact {
@@ -77,6 +86,12 @@ impl Impact {
     pub fn changed_clusters(&self) -> &[String] {
         &self.changed_clusters
     }
+
+    /// The filters that are [declared harmless](Evaluator::with_harmless_filter), and on whose declaration the search has relied.
+    #[must_use]
+    pub fn harmless_filters(&self) -> &[String] {
+        &self.harmless_filters
+    }
 }
 
 impl Evaluator {
@@ -94,6 +109,12 @@ impl Evaluator {
             compared: HashSet::new(),
             reported: HashSet::new(),
             found: BTreeMap::new(),
+            differing_probes: 0,
+            shown_edits: HashSet::new(),
+            incidental: Vec::new(),
+            incidental_edits: HashSet::new(),
+            used: HashSet::new(),
+            harmless_filters: RefCell::default(),
             omitted: 0,
             gaps: BTreeSet::new(),
         };
@@ -101,6 +122,8 @@ impl Evaluator {
             || !have_same(&self.snapshot, &new.snapshot, &ROUTING)
         {
             search.compare_connections();
+            search.note_unused_resources();
+            search.note_newer_fields();
         }
         search.finish()
     }
@@ -137,15 +160,34 @@ struct ImpactSearch<'a> {
     compared: HashSet<u64>,
     reported: HashSet<u64>,
     found: BTreeMap<RequestChangeKind, Vec<RequestChange>>,
+    /// The number of probes that have found a change, listed or not.
+    differing_probes: usize,
+    /// The edits of filters that a found change shows, each with its port.
+    shown_edits: HashSet<(u16, u64)>,
+    /// The incidental changes wait until the end, because a better example can show their edits.
+    incidental: Vec<RequestChange>,
+    incidental_edits: HashSet<(u16, u64)>,
+    /// The resources behind the compared chains.
+    used: HashSet<(TypeUrl, Name)>,
+    harmless_filters: RefCell<BTreeSet<String>>,
     omitted: usize,
     gaps: BTreeSet<String>,
 }
 
 impl ImpactSearch<'_> {
-    fn judge(&self, request: HttpRequest, is_suspect: bool) -> Option<RequestChange> {
-        let [before, after] = self
+    fn follow(&self, request: &HttpRequest) -> [Explanation; 2] {
+        let both = self
             .sides
-            .map(|side| side.follow(&request, Detail::Settings, self.budget));
+            .map(|side| side.follow(request, Detail::Settings, self.budget));
+        let relied_on = both.iter().flat_map(Explanation::harmless_filters);
+        self.harmless_filters
+            .borrow_mut()
+            .extend(relied_on.cloned());
+        both
+    }
+
+    fn judge(&self, request: HttpRequest, is_suspect: bool) -> Option<RequestChange> {
+        let [before, after] = self.follow(&request);
         // Without steps, an explanation is unknown for no reason of the configuration.
         if self.budget.is_spent() {
             return None;
@@ -155,20 +197,40 @@ impl ImpactSearch<'_> {
 
     /// Reports the request with the worst change, and among equals the first.
     fn probe(&mut self, requests: impl IntoIterator<Item = HttpRequest>, is_suspect: bool) {
-        let mut changes: Vec<_> = requests
-            .into_iter()
-            .filter_map(|request| self.judge(request, is_suspect))
-            .collect();
-        changes.sort_by_key(|change| (change.kind == RequestChangeKind::Unknown, change.kind));
-        let Some(change) = changes.into_iter().next() else {
-            return;
-        };
+        let mut changes = Vec::new();
+        for request in requests {
+            match self.judge(request, is_suspect) {
+                Some(change) if change.is_incidental => self.postpone(change),
+                Some(change) => changes.push(change),
+                None => {}
+            }
+        }
+        // A request without any outcome is the least useful example.
+        changes.sort_by_key(|change| (change.lacks_outcome(), change.kind));
+        if let Some(change) = changes.into_iter().next() {
+            self.differing_probes += 1;
+            self.report(change);
+        }
+    }
+
+    fn postpone(&mut self, change: RequestChange) {
+        let mut has_further_edit = false;
+        for edit in edits_of(&change) {
+            has_further_edit |= self.incidental_edits.insert(edit);
+        }
+        if has_further_edit && self.incidental.len() < MAX_CHANGES {
+            self.incidental.push(change);
+        } else if has_further_edit {
+            self.omitted += 1;
+        }
+    }
+
+    fn report(&mut self, change: RequestChange) {
+        self.shown_edits.extend(edits_of(&change));
         let change = self.simplify(change);
         let key = match change.kind {
-            RequestChangeKind::Unknown => {
-                crate::model::digest(&(change.to_string(), change.request.port()))
-            }
-            _ => crate::model::digest(&change.request),
+            RequestChangeKind::Unknown => digest(&(change.to_string(), change.request.port())),
+            _ => digest(&change.request),
         };
         if self.reported.insert(key) {
             let same_kind = self.found.entry(change.kind).or_default();
@@ -212,10 +274,16 @@ impl ImpactSearch<'_> {
         }
     }
 
-    fn finish(self) -> Impact {
+    fn finish(mut self) -> Impact {
+        for change in std::mem::take(&mut self.incidental) {
+            if edits_of(&change).any(|edit| !self.shown_edits.contains(&edit)) {
+                self.report(change);
+            }
+        }
         let mut changes: Vec<_> = self.found.into_values().flatten().collect();
         let omitted = self.omitted + changes.len().saturating_sub(MAX_CHANGES);
         changes.truncate(MAX_CHANGES);
+        changes.iter_mut().for_each(RequestChange::redact);
         let is_over = self.budget.is_exceeded();
         let limit =
             is_over.then(|| "the search has reached its limit of time or memory".to_owned());
@@ -224,6 +292,12 @@ impl ImpactSearch<'_> {
             omitted,
             gaps: limit.into_iter().chain(self.gaps).collect(),
             changed_clusters: clusters::describe(&self.sides[0].snapshot, &self.sides[1].snapshot),
+            harmless_filters: Vec::from_iter(self.harmless_filters.into_inner()),
         }
     }
+}
+
+fn edits_of(change: &RequestChange) -> impl Iterator<Item = (u16, u64)> {
+    let port = change.request.port();
+    change.filter_edits.iter().map(move |edit| (port, *edit))
 }

@@ -13,6 +13,7 @@ use portolan_types::envoy::config::route::v3::{Route, RouteMatch};
 use prost::Message as _;
 
 use super::ImpactSearch;
+use crate::evaluate::rewrites_of;
 use crate::model::intake::METHODS;
 use crate::model::rule::{Clause, RouteRule, Subject};
 use crate::model::table::{HostRoutes, RuleIndex};
@@ -27,8 +28,8 @@ pub(super) struct HostPair<'a> {
     pub(super) is_same_above: bool,
     /// Whether the normalization of requests differs.
     pub(super) reads_differently: bool,
-    /// The paths of the JWT rules on both sides. They can divide the requests of one route.
-    pub(super) jwt_paths: &'a [&'a Clause],
+    /// The paths of the JWT rules and health checks on both sides. They can divide the requests of one route.
+    pub(super) filter_paths: &'a [&'a Clause],
 }
 
 /// The position of a route on each side. The position after the last route stands for "no route".
@@ -167,18 +168,23 @@ impl ImpactSearch<'_> {
         let Some(first) = requests.first().cloned() else {
             return self.leave_out(pair, "for which it has no request");
         };
-        if !pair.jwt_paths.is_empty() {
+        if !pair.filter_paths.is_empty() {
             // The shortest path of a JWT rule can be exempted by an earlier rule.
             let below = requests
                 .iter()
                 .map(|request| with_path(request, |path| format!("{path}/x")));
             requests.extend(below.skip(1).collect::<Vec<_>>());
         }
-        // Variants can meet other routes. They are tried only if the plain requests show nothing.
-        if requests
-            .iter()
-            .all(|request| self.judge(request.clone(), false).is_none())
-        {
+        // Variants can meet other routes. They are tried only if the plain requests show no effect.
+        let rewrites = routes.map(|route| route.map(rewrites_of));
+        let shows_effect = |request: &HttpRequest| match self.judge(request.clone(), false) {
+            Some(change) if change.kind == RequestChangeKind::Settings => {
+                rewrites[0] == rewrites[1]
+            }
+            Some(change) => !change.is_incidental,
+            None => false,
+        };
+        if !requests.iter().any(shows_effect) {
             requests.extend(variants(&first, routes));
         }
         self.probe(requests, true);
@@ -277,7 +283,7 @@ fn parts_of_routes<'a>(
         .first()
         .map(|clause| start_of(clause))
         .unwrap_or_default();
-    for &path in pair.jwt_paths {
+    for &path in pair.filter_paths {
         let of_rule = start_of(path);
         if of_rule.starts_with(&of_route) || of_route.starts_with(&of_rule) {
             parts.push(Cow::Borrowed(path));

@@ -53,11 +53,8 @@ fn a_filter_that_can_change_the_route_makes_the_outcome_unknown() {
             ),
             (Unknown, None, &[][..])
         );
-        assert!(
-            explanation
-                .to_string()
-                .ends_with("can change the route), otherwise forward to a")
-        );
+        let text = explanation.to_string();
+        assert!(text.contains("can change the route") && text.ends_with("otherwise forward to a"));
     }
 }
 

@@ -8,6 +8,12 @@ pub(crate) fn typed(name: &str, mut fields: Value) -> Value {
     fields
 }
 
+/// The same message in the form of a `TypedStruct`.
+pub(crate) fn typed_struct(name: &str, fields: &Value) -> Value {
+    let type_url = format!("type.googleapis.com/envoy.{name}");
+    json!({"@type": "type.googleapis.com/udpa.type.v1.TypedStruct", "type_url": type_url, "value": fields})
+}
+
 /// An HTTP filter. `message` follows `envoy.extensions.filters.http.`.
 pub(crate) fn filter(name: &str, message: &str, fields: Value) -> Value {
     json!({"name": name, "typed_config": typed(&format!("extensions.filters.http.{message}"), fields)})

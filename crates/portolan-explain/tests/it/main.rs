@@ -7,12 +7,15 @@
 
 mod compare;
 mod evaluate;
+mod every_field;
 mod expectations;
 mod fixtures;
 mod guards;
+mod harmless;
 mod meshes;
 mod pieces;
 mod quiet;
 mod requests;
 mod shadowed;
+mod silence;
 mod unmodelled;

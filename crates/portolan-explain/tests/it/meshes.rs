@@ -155,3 +155,95 @@ fn the_listener_of_a_grpc_client_has_an_unknown_outcome() {
     assert_eq!(outcome("http://hello:50051/"), RequestOutcome::Unknown);
     assert_eq!(outcome("http://other:50051/"), RequestOutcome::NoListener);
 }
+
+fn with_resources(snapshot: &Snapshot, resources: &[Value]) -> Snapshot {
+    let mut builder = snapshot.edit();
+    let added = crate::fixtures::snapshot(resources);
+    for resource in added.sets().flat_map(|(_, set)| set.iter()) {
+        builder.put_entry(resource.clone());
+    }
+    builder.build()
+}
+
+#[test]
+fn a_service_with_its_own_listener_gives_a_complete_plan() {
+    let mut http = chain("routes", &[]);
+    http["filter_chain_match"] = json!({"application_protocols": ["http/1.1", "h2c"]});
+    let mut with_timeout = tcp("c");
+    with_timeout["filters"][1]["typed_config"]["idle_timeout"] = "0s".into();
+    for (address, chain, kind) in [
+        ("10.0.0.7", tcp("a"), "backend"),
+        ("10.0.0.7", with_timeout, "settings"),
+        ("0.0.0.0", http, "filter_lost"),
+    ] {
+        let mut service = at("service", address, 9080, &[chain]);
+        service["bind_to_port"] = false.into();
+        service["traffic_direction"] = "OUTBOUND".into();
+        service["default_filter_chain"] = tcp("c");
+        service["listener_filters"] = json!([listener_filter("http_inspector.v3.HttpInspector")]);
+        let without = Evaluator::new(&sidecar("a"));
+        let with = Evaluator::new(&with_resources(&sidecar("a"), &[service]));
+        let added = without.compare(&with);
+        assert_eq!(added.changes()[0].kind().to_string(), kind, "{added:?}");
+        assert_eq!(added.gaps(), [""; 0]);
+        assert_eq!(with.compare(&without).gaps(), [""; 0]);
+    }
+}
+
+#[test]
+fn plan_searches_the_chains_for_mutual_tls_and_for_plain_tcp() {
+    let side = |filters: &[Value], of_tcp: &str| {
+        let context = typed(
+            "extensions.transport_sockets.tls.v3.DownstreamTlsContext",
+            json!({}),
+        );
+        let mut mutual = chain("routes", filters);
+        mutual["filter_chain_match"] =
+            json!({"transport_protocol": "tls", "application_protocols": ["istio-h2"]});
+        mutual["transport_socket"] = json!({"name": "tls", "typed_config": context});
+        let mut plain = chain("routes", &[]);
+        plain["filter_chain_match"] = json!({"transport_protocol": "raw_buffer", "application_protocols": ["http/1.1", "h2c"]});
+        let mut other = tcp(of_tcp);
+        other["filter_chain_match"] = json!({"transport_protocol": "raw_buffer"});
+        let mut inbound = listener(&[mutual, plain, other]);
+        inbound["listener_filters"] = json!(
+            [
+                "tls_inspector.v3.TlsInspector",
+                "http_inspector.v3.HttpInspector"
+            ]
+            .map(listener_filter)
+        );
+        Evaluator::new(&snapshot(&[
+            inbound,
+            table("routes", &[host("shop", &[to("a", "/")])]),
+        ]))
+    };
+    let old = side(&[rbac("f")], "a");
+    for (new, expected) in [
+        (
+            side(&[], "a"),
+            "forward to a, now without f; not certain, because this way is for a client with the application protocol istio-h2",
+        ),
+        (
+            side(&[rbac("f")], "b"),
+            "forward to a → forward to b; not certain, because this way is for a client that does not use HTTP",
+        ),
+    ] {
+        let impact = old.compare(&new);
+        assert_eq!(impact.changes()[0].to_string(), expected);
+        assert_eq!(impact.gaps(), [""; 0]);
+    }
+}
+
+#[test]
+fn a_request_that_needs_an_address_lists_the_candidates() {
+    let mut orders = at("orders", "10.0.0.2", 5432, &[tcp("orders.shop")]);
+    orders["bind_to_port"] = false.into();
+    let evaluator = Evaluator::new(&with_resources(&sidecar("a"), &[orders]));
+    let explanation = evaluator.explain(&HttpRequest::new("http://orders.shop:5432/").unwrap());
+    let reason = explanation.reason().unwrap();
+    assert!(
+        reason.ends_with("such as ::10.0.0.2:5432 for orders, ::10.0.0.1:5432 for database"),
+        "{reason}"
+    );
+}

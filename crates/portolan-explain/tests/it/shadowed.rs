@@ -1,4 +1,4 @@
-use portolan_core::well_known::ROUTE;
+use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_explain::ShadowSearch;
 use serde_json::{Value, json};
 
@@ -57,5 +57,25 @@ fn a_route_behind_an_undecided_one_is_not_shadowed() {
         json!({"safe_regex": {"regex": r"/\pL.*"}}),
     ] {
         assert_eq!(shadowed(&[first, json!({"prefix": "/a"})]), []);
+    }
+}
+
+#[test]
+fn inline_routes_are_searched_also_in_a_typed_struct() {
+    let hosts = [
+        host("one", &[]),
+        host("two", &[to("a", "/"), to("b", "/b")]),
+    ];
+    let name = "extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
+    let manager = json!({"route_config": {"virtual_hosts": hosts}});
+    for config in [typed(name, manager.clone()), typed_struct(name, &manager)] {
+        let chain = json!({"filters": [{"name": "http", "typed_config": config}]});
+        let snapshot = snapshot(&[listener(&[chain])]);
+        let found =
+            ShadowSearch::default().search(snapshot.lookup(&LISTENER, "in").present().unwrap());
+        assert_eq!(
+            found[0].0,
+            "filter_chains[0].filters[0].http_connection_manager.route_config.virtual_hosts[1].routes[1]"
+        );
     }
 }
