@@ -14,6 +14,12 @@
 "does not apply, since the type is ORIGINAL_DST": { cluster: { type: ORIGINAL_DST, lb_policy: CLUSTER_PROVIDED } }
 "cannot be CLUSTER_PROVIDED": { cluster: { lb_policy: CLUSTER_PROVIDED } }
 "must be CLUSTER_PROVIDED, since": { cluster: { type: ORIGINAL_DST, load_assignment: null } }
+"must be CLUSTER_PROVIDED, since # typed policy":
+  cluster:
+    type: ORIGINAL_DST
+    load_assignment: null
+    load_balancing_policy:
+      policies: [{ typed_extension_config: { name: a, typed_config: { "@type": EXT.load_balancing_policies.cluster_provided.v3.ClusterProvided } } }]
 "must be at least minimum_ring_size": { cluster: { lb_policy: RING_HASH, ring_hash_lb_config: { maximum_ring_size: 32 } } }
 "must be a prime number": { cluster: { lb_policy: MAGLEV, maglev_lb_config: { table_size: 100 } } }
 "does not apply to CLUSTER_PROVIDED":
@@ -37,6 +43,8 @@
 "must be an IP address # endpoint": { endpoints: [{ endpoint: { address: { socket_address: { address: localhost, port_value: 1 } } } }] }
 
 # Listeners
+"needs the address :: # IPv4": { listener: { address: { socket_address: { address: 0.0.0.0, port_value: 8080, ipv4_compat: true } } } }
+"needs the address :: # IPv6": { listener: { address: { socket_address: { address: "::1", port_value: 8080, ipv4_compat: true } } } }
 "address: must be set # listener": { listener: { address: null } }
 "must be an IP address # listener": { listener: { address: { socket_address: { address: localhost, port_value: 1 } } } }
 "another protocol than the first address":
@@ -95,6 +103,24 @@
   filter:
     "@type": EXT.filters.http.jwt_authn.v3.JwtAuthentication
     providers: { a: { remote_jwks: { http_uri: { uri: localhost/keys, cluster: web, timeout: 1s } } } }
+"repeats the key of":
+  filter: { "@type": EXT.filters.http.api_key_auth.v3.ApiKeyAuth, credentials: [{ key: a, client: a }, { key: a, client: b }] }
+"repeats the key of # route":
+  per_route: { "@type": EXT.filters.http.api_key_auth.v3.ApiKeyAuthPerRoute, credentials: [{ key: a, client: a }, { key: a, client: a }] }
+"cannot be V2 # ext_authz":
+  filter: { "@type": EXT.filters.http.ext_authz.v3.ExtAuthz, transport_api_version: V2, grpc_service: { envoy_grpc: { cluster_name: web } } }
+"cannot be V2 # rate limit":
+  filter:
+    "@type": EXT.filters.http.ratelimit.v3.RateLimit
+    domain: a
+    rate_limit_service: { transport_api_version: V2, grpc_service: { envoy_grpc: { cluster_name: web } } }
+"must be an object # TypedStruct":
+  filter: { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: EXT.filters.http.api_key_auth.v3.ApiKeyAuth, value: { forwarding: a } }
+"max_request_bytes: must be set # TypedStruct":
+  filter: { "@type": type.googleapis.com/udpa.type.v1.TypedStruct, type_url: EXT.filters.http.buffer.v3.Buffer }
+"must have its own @type":
+  per_route:
+    { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: type.googleapis.com/envoy.config.route.v3.FilterConfig, value: { disabled: true } }
 
 # Routes
 "has no configuration # plain": { per_route: {} }

@@ -66,5 +66,22 @@ a formatter in a header mutation:
       request_mutations: [{ append: { header: { key: a, value: "%CEL(request.path)%" } } }]
 an empty bucket with a short interval:
   filter: { "@type": EXT.filters.http.local_ratelimit.v3.LocalRateLimit, stat_prefix: a, token_bucket: { max_tokens: 0, fill_interval: 0.01s } }
+the type of a filter in a TypedStruct for a route:
+  per_route: { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: EXT.filters.http.buffer.v3.Buffer, value: { disabled: true } }
+the lenient forms of values in a TypedStruct:
+  filter:
+    "@type": type.googleapis.com/xds.type.v3.TypedStruct
+    type_url: EXT.filters.http.ext_authz.v3.ExtAuthz
+    value:
+      { transportApiVersion: v3, failure_mode_allow: "yes", metadata_context_namespaces: a, stat_prefix: null,
+        grpc_service: { envoy_grpc: { cluster_name: web }, timeout: { seconds: "5" } } }
+an invalid TypedStruct in metadata:
+  cluster:
+    metadata:
+      typed_filter_metadata: { a: { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: EXT.filters.http.buffer.v3.Buffer } }
+the version V2 beside an HTTP service:
+  filter:
+    { "@type": EXT.filters.http.ext_authz.v3.ExtAuthz, transport_api_version: V2, http_service: { server_uri: { uri: "http://a", cluster: web, timeout: 1s } } }
+ipv4_compat with a mapped address: { listener: { address: { socket_address: { address: "::ffff:127.0.0.1", port_value: 8080, ipv4_compat: true } } } }
 a filter in a TypedStruct:
   filter: { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: EXT.filters.http.buffer.v3.Buffer, value: { max_request_bytes: 1 } }

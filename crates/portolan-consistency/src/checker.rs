@@ -14,6 +14,8 @@ use crate::report::Store;
 #[cfg(feature = "schema")]
 use crate::schema::Rule;
 use crate::soundness::{is_worth_a_proof, keeps_soundness, proves_sound};
+#[cfg(feature = "schema")]
+use crate::struct_references::StructReferences;
 use crate::{Checks, Finding, FindingKind, Policy, Report, Severity};
 
 /// Checks successive snapshots of a node group. Each check costs what changed since the previous snapshot.
@@ -30,6 +32,8 @@ pub struct Checker {
     listeners: BTreeMap<String, BTreeSet<Name>>,
     cycles: Cycles,
     on_demand_hosts: OnDemandHosts,
+    #[cfg(feature = "schema")]
+    struct_references: StructReferences,
     store: Store,
 }
 
@@ -44,6 +48,8 @@ impl Checker {
             listeners: BTreeMap::new(),
             cycles: Cycles::default(),
             on_demand_hosts: OnDemandHosts::default(),
+            #[cfg(feature = "schema")]
+            struct_references: StructReferences::default(),
             store: Store::default(),
         }
     }
@@ -66,9 +72,13 @@ impl Checker {
         if !self.is_proven_sound {
             self.search_links(&changes, next);
         }
+        #[cfg(feature = "schema")]
+        let former_references = self.forget_struct_references(&changes);
         for resource in changes.iter().filter_map(|change| change.new.as_ref()) {
             self.check_resource(resource);
         }
+        #[cfg(feature = "schema")]
+        self.check_struct_references(former_references, &changes, next);
         self.check_addresses(&changes);
         self.check_on_demand_hosts(&changes, next);
         self.check_external_types(next);
@@ -155,7 +165,10 @@ impl Checker {
             return;
         }
         let violations = validator.with_warnings(resource.type_url().as_str(), &resource.body());
-        if violations.is_empty() {
+        // Each group must read these references, so the resource does not count as done.
+        let reader = &*self.checks.references;
+        let has_struct_references = self.struct_references.add(resource, reader);
+        if violations.is_empty() && !has_struct_references {
             resource.set_valid_for(*number);
         }
         for (nth, violation) in violations.into_iter().enumerate() {
@@ -190,6 +203,71 @@ impl Checker {
         }
     }
 
+    #[cfg(feature = "schema")]
+    fn forget_struct_references(&mut self, changes: &[EntryChange]) -> Vec<Reference> {
+        let mut former = Vec::new();
+        for change in changes {
+            former.extend(
+                self.struct_references
+                    .remove(&change.type_url, &change.name),
+            );
+        }
+        former
+    }
+
+    /// Updates the findings about the references in `TypedStruct`s, and about their present and former targets.
+    #[cfg(feature = "schema")]
+    fn check_struct_references(
+        &mut self,
+        mut references: Vec<Reference>,
+        changes: &[EntryChange],
+        next: &Snapshot,
+    ) {
+        let may_change_links = |change: &EntryChange| {
+            change.type_url != portolan_core::well_known::ENDPOINT
+                || !change.changed_names().is_empty()
+        };
+        let has_any = !references.is_empty() || self.struct_references.all().next().is_some();
+        if !has_any || !changes.iter().any(may_change_links) {
+            return;
+        }
+        let policy = match self
+            .checks
+            .policy_of(FindingKind::Missing, Severity::Warning)
+        {
+            Policy::Deny => Policy::Warn,
+            policy => policy,
+        };
+        for ((type_url, name), reference) in self.struct_references.all() {
+            references.push(reference.clone());
+            let key = missing_key(type_url, name, reference);
+            let is_reported = policy != Policy::Ignore
+                && !self.checks.ignores_field(key.kind, reference.path())
+                && is_missing(name, reference, next, &self.checks);
+            if !is_reported {
+                self.store.remove(&key);
+                continue;
+            }
+            self.store.put(Finding {
+                key,
+                severity: Severity::Warning,
+                path: reference.path().to_owned(),
+                says: format!("there is no such {}", short(reference.target())),
+                remedy: None,
+                policy,
+            });
+        }
+        // A sound snapshot has no unreferenced resource, even without these references.
+        if self.is_proven_sound {
+            return;
+        }
+        for reference in &references {
+            for target in identified_by(next, reference.target(), reference.name()) {
+                self.check_is_referenced(target, next);
+            }
+        }
+    }
+
     /// Checks that the target of a reference exists.
     fn check_reference(
         &mut self,
@@ -199,14 +277,7 @@ impl Checker {
         next: &Snapshot,
     ) {
         let target = reference.target();
-        let key = FindingKey {
-            type_url: type_url.clone(),
-            name: name.clone(),
-            kind: FindingKind::Missing,
-            value: reference.name().to_string(),
-            target: Some(target.clone()),
-            nth: 0,
-        };
+        let key = missing_key(type_url, name, reference);
         if !is_missing(name, reference, next, &self.checks) {
             return self.store.remove(&key);
         }
@@ -256,7 +327,12 @@ impl Checker {
             return;
         }
         let references = &*self.checks.references;
-        let is_used = |name: &Name| next.referrers(references, type_url, name).next().is_some();
+        let is_used = |name: &Name| {
+            let is_used = next.referrers(references, type_url, name).next().is_some();
+            #[cfg(feature = "schema")]
+            let is_used = is_used || self.struct_references.have_target(type_url, name);
+            is_used
+        };
         let mut names = resource.aliases().iter().chain([resource.name()]);
         let key = key(resource, FindingKind::Unreferenced, "");
         if self.checks.is_external(type_url, resource.name()) || names.any(is_used) {
@@ -457,6 +533,17 @@ fn key(resource: &Resource, kind: FindingKind, value: &str) -> FindingKey {
         kind,
         value: value.to_owned(),
         target: None,
+        nth: 0,
+    }
+}
+
+fn missing_key(type_url: &TypeUrl, name: &Name, reference: &Reference) -> FindingKey {
+    FindingKey {
+        type_url: type_url.clone(),
+        name: name.clone(),
+        kind: FindingKind::Missing,
+        value: reference.name().to_string(),
+        target: Some(reference.target().clone()),
         nth: 0,
     }
 }

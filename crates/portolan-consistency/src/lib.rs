@@ -53,6 +53,8 @@ mod report;
 #[cfg(feature = "schema")]
 pub mod schema;
 mod soundness;
+#[cfg(feature = "schema")]
+mod struct_references;
 
 pub use checker::Checker;
 pub use checks::Checks;

@@ -90,6 +90,14 @@ impl<'a> Location<'a> {
         }
     }
 
+    /// Whether an enclosing `Any` has a message whose full name starts with this text.
+    pub(super) fn is_inside(&self, package: &str) -> bool {
+        let mut enclosing = std::iter::successors(Some(self), |location| location.before);
+        enclosing.any(|location| {
+            matches!(location.step, Step::Typed(message) if message.name.starts_with(package))
+        })
+    }
+
     /// `load_assignment.endpoints[0].lb_endpoints[1].load_balancing_weight`
     pub(super) fn path(&self) -> String {
         let mut steps = vec![self.step];

@@ -2,7 +2,7 @@
 //!
 //! The xDS APIs declare these rules as `validate.rules` annotations, and Envoy NACKs a resource that violates one. A
 //! [`Validator`] finds the violations before the resource is sent. It reads the encoded message and all nested
-//! messages, including those in an `Any`. [`Checks::with_schema`](crate::Checks::with_schema) validates all resources
+//! messages, including those in an `Any` and in a `TypedStruct` of a known type. [`Checks::with_schema`](crate::Checks::with_schema) validates all resources
 //! of a snapshot.
 //!
 //! Clients also check requirements that the schema does not declare: for instance, that the domains of virtual hosts
@@ -25,6 +25,7 @@ mod re2;
 mod requirements;
 mod rule;
 mod structure;
+mod typed_structs;
 mod validator;
 mod violation;
 mod walk;

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use super::messages::message_named;
-use super::walk::walk;
+use super::typed_structs::validate;
 use super::{RegexLimit, Rule, Violation};
 use crate::Policy;
 
@@ -100,12 +100,12 @@ impl Validator {
     /// proxy or on the date, such as an expired certificate, is no violation; [`Checks`](crate::Checks) warn of it.
     #[must_use]
     pub fn validate(&self, type_url: &str, bytes: &[u8]) -> Vec<Violation> {
-        walk(self, type_url, bytes, false)
+        validate(self, type_url, bytes, false)
     }
 
     /// The violations, and the faults that depend on the proxy or on the date.
     pub(crate) fn with_warnings(&self, type_url: &str, bytes: &[u8]) -> Vec<Violation> {
-        walk(self, type_url, bytes, true)
+        validate(self, type_url, bytes, true)
     }
 
     pub(super) fn policy(&self, message: &str, field: &str, rule: Rule) -> Option<Policy> {

@@ -103,6 +103,8 @@ impl Walk<'_> {
             Body::new(bytes),
             &mut Reporter {
                 is_resource: location.before.is_none(),
+                message: location.field.0,
+                is_inside: &|package| location.is_inside(package),
                 parent,
                 warns: self.warnings.is_some(),
                 regex_limit: self.validator.regex_limit,

@@ -6,5 +6,6 @@ mod kinds;
 mod references;
 mod schema;
 mod structure;
+mod typed_structs;
 mod values;
 mod world;

@@ -3,7 +3,9 @@ use std::sync::Arc;
 use portolan_consistency::schema::{Rule, Validator};
 use portolan_consistency::{Checker, Checks, FindingKind, Policy, Severity};
 use portolan_core::TypeUrl;
-use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, VIRTUAL_HOST};
+use portolan_core::well_known::{
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, VIRTUAL_HOST,
+};
 use portolan_resources::EnvoyReferences;
 
 use crate::world::{resource, snapshot};
@@ -367,5 +369,47 @@ fn a_virtual_host_on_demand_needs_a_listener_that_can_request_it() {
             "{report}"
         );
         assert!(!report.is_denied());
+    }
+}
+
+#[test]
+fn a_repeated_api_key_is_named_by_its_position() {
+    let keys =
+        r#"credentials { key: "secret" client: "a" } credentials { key: "secret" client: "b" }"#;
+    let filter = format!(
+        r#"http_filters {{ name: "f" typed_config {{ [@ext.filters.http.api_key_auth.v3.ApiKeyAuth] {{ {keys} }} }} }} {ROUTER}"#
+    );
+    let found = http(&filter);
+    assert!(
+        found[0].ends_with("api_key_auth.credentials[1].key: repeats the key of credentials[0]")
+    );
+    assert_eq!(http(&filter.replacen("secret", "other", 1)), [""; 0]);
+}
+
+#[test]
+fn a_command_of_an_extension_gets_a_warning_only_outside_of_it() {
+    let mutation = r#"append { header { key: "x-item" value: "%REQUEST_BODY(item)%" } }"#;
+    for (config, warnings) in [
+        (
+            format!(
+                "[@ext.filters.http.transform.v3.TransformConfig] {{ request_transformation {{ headers_mutations {{ {mutation} }} }} }}"
+            ),
+            0,
+        ),
+        (
+            format!(
+                "[@ext.filters.http.header_mutation.v3.HeaderMutation] {{ mutations {{ request_mutations {{ {mutation} }} }} }}"
+            ),
+            1,
+        ),
+    ] {
+        let text = format!(r#"typed_config {{ {config} }}"#);
+        let checks = Checks::new(EnvoyReferences::default()).with_schema(Validator::new());
+        let report = checks.check(&snapshot([resource(&EXTENSION_CONFIG, "f", &text)]));
+        let found = report
+            .findings()
+            .iter()
+            .filter(|finding| finding.kind() == FindingKind::Structure);
+        assert_eq!(found.count(), warnings, "{report}");
     }
 }

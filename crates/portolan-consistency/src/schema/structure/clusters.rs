@@ -87,7 +87,8 @@ pub(super) fn cluster(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
             {
                 routes::intervals(rate, "dns_failure_refresh_rate.max_interval", reporter);
             }
-            if !cluster.has(LOAD_BALANCING_POLICY) {
+            // A typed policy replaces `lb_policy`, but this type of cluster still reads that field.
+            if !cluster.has(LOAD_BALANCING_POLICY) || discovery == ORIGINAL_DST {
                 provided_policy(cluster, discovery, reporter);
             }
         }

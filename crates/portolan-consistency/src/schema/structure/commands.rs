@@ -16,6 +16,22 @@ pub(super) fn parameters_of(command: &str) -> Option<Parameters> {
     SORTED.get(command).copied()
 }
 
+/// The packages of the extensions that have further commands in their own format strings, each with these commands.
+pub(super) const OF_EXTENSIONS: [(&str, &str); 3] = [
+    (
+        "envoy.extensions.filters.http.transform.",
+        "REQUEST_BODY RESPONSE_BODY",
+    ),
+    (
+        "envoy.extensions.filters.network.generic_proxy.",
+        "GENERIC_RESPONSE_CODE HOST METHOD REQUEST_PROPERTY RESPONSE_PROPERTY",
+    ),
+    (
+        "envoy.extensions.filters.udp.dns_filter.",
+        "ANSWER_COUNT PARSE_STATUS QUERY_CLASS QUERY_NAME QUERY_TYPE",
+    ),
+];
+
 /// The command that differs by one typing error. Envoy names no new command so much like an old one.
 pub(super) fn similar_to(unknown: &str) -> Option<&'static str> {
     let names = all().map(|(name, _)| name);

@@ -1,5 +1,7 @@
 //! Extensions without a configuration, or with that of another kind. Envoy finds an extension by the type of its `typed_config`, and not by its name.
 
+use portolan_resources::reflect::two_types;
+
 use super::body::{Body, Field};
 use super::reporter::Reporter;
 
@@ -170,35 +172,4 @@ fn require(
             "add typed_config with the @type of the extension, even if it has no settings",
         );
     }
-}
-
-pub(super) const HTTP_FILTERS: &str = "envoy.extensions.filters.http.";
-
-/// The filters that have another type for routes: the package, the filter's type, and the route's type.
-pub(super) const TWO_TYPES: [(&str, &str, &str); 12] = [
-    ("api_key_auth.v3.", "ApiKeyAuth", "ApiKeyAuthPerRoute"),
-    ("basic_auth.v3.", "BasicAuth", "BasicAuthPerRoute"),
-    ("buffer.v3.", "Buffer", "BufferPerRoute"),
-    ("compressor.v3.", "Compressor", "CompressorPerRoute"),
-    ("cors.v3.", "Cors", "CorsPolicy"),
-    ("ext_authz.v3.", "ExtAuthz", "ExtAuthzPerRoute"),
-    ("ext_proc.v3.", "ExternalProcessor", "ExtProcPerRoute"),
-    (
-        "header_mutation.v3.",
-        "HeaderMutation",
-        "HeaderMutationPerRoute",
-    ),
-    ("jwt_authn.v3.", "JwtAuthentication", "PerRouteConfig"),
-    ("lua.v3.", "Lua", "LuaPerRoute"),
-    ("ratelimit.v3.", "RateLimit", "RateLimitPerRoute"),
-    ("rbac.v3.", "RBAC", "RBACPerRoute"),
-];
-
-/// The two types of the filter that has this one, and whether it is the route's.
-pub(super) fn two_types(name: &str) -> Option<(&'static str, &'static str, bool)> {
-    let name = name.strip_prefix(HTTP_FILTERS)?;
-    TWO_TYPES.iter().find_map(|(package, filter, route)| {
-        let name = name.strip_prefix(package)?;
-        (name == *filter || name == *route).then_some((*filter, *route, name == *route))
-    })
 }

@@ -1,7 +1,7 @@
 //! Format strings, in which Envoy replaces commands such as `%REQ(x-user)%`.
 
 use super::body::{Body, Field};
-use super::commands::{Parameters, parameters_of, similar_to};
+use super::commands::{OF_EXTENSIONS, Parameters, parameters_of, similar_to};
 use super::reporter::Reporter;
 use super::values::INLINE_STRING;
 
@@ -161,6 +161,7 @@ impl<'a> Command<'a> {
                 "add them in parentheses, as in %REQ(x-user)%",
             ),
             Some(_) => return true,
+            None if is_of_extension(name, reporter) => return true,
             None => {
                 let remedy = "use a command of Envoy's access logs, or write %% for a percent sign";
                 let Some(similar) = similar_to(name) else {
@@ -178,4 +179,10 @@ impl<'a> Command<'a> {
         reporter.envoy(path, says, remedy);
         false
     }
+}
+
+fn is_of_extension(command: &str, reporter: &Reporter<'_>) -> bool {
+    OF_EXTENSIONS.iter().any(|(package, commands)| {
+        commands.split(' ').any(|own| own == command) && (reporter.is_inside)(package)
+    })
 }

@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use super::body::{Body, Field};
 use super::matches::{is_ip, overlaps};
@@ -21,11 +22,15 @@ pub(super) const SOCKET_ADDRESS: Field = Field("socket_address", 1);
 pub(super) const PROTOCOL: Field = Field("protocol", 1);
 pub(super) const IP: Field = Field("address", 2);
 pub(super) const RESOLVER_NAME: Field = Field("resolver_name", 5);
+pub(super) const IPV4_COMPAT: Field = Field("ipv4_compat", 6);
 
 pub(super) fn listener(listener: Body<'_>, reporter: &mut Reporter<'_>) {
     let is_special = SPECIAL.iter().any(|field| listener.has(*field));
     match listener.message(ADDRESS) {
-        Some(address) => ip(address, "address", reporter),
+        Some(address) => {
+            ip(address, "address", reporter);
+            dual_stack(address, "address", reporter);
+        }
         None if is_special => {}
         None => reporter.envoy("address", "must be set", "set the address to listen on"),
     }
@@ -33,6 +38,7 @@ pub(super) fn listener(listener: Body<'_>, reporter: &mut Reporter<'_>) {
         if let Some(address) = additional.message(ADDITIONAL_ADDRESS) {
             let path = format!("additional_addresses[{at}].address");
             ip(address, &path, reporter);
+            dual_stack(address, &path, reporter);
             if listener.message(ADDRESS).map(is_udp) == Some(!is_udp(address)) {
                 let says = "has another protocol than the first address";
                 reporter.envoy(path, says, "use one listener for each protocol");
@@ -70,6 +76,25 @@ fn names(listener: Body<'_>, reporter: &mut Reporter<'_>) {
                 "rename one of them",
             );
         }
+    }
+}
+
+fn dual_stack(address: Body<'_>, path: &str, reporter: &mut Reporter<'_>) {
+    let socket = address.message(SOCKET_ADDRESS).unwrap_or(Body::EMPTY);
+    if socket.number(IPV4_COMPAT) == 0 || socket.has(RESOLVER_NAME) {
+        return;
+    }
+    let is_allowed = match socket.text(IP).parse() {
+        Ok(IpAddr::V4(_)) => false,
+        Ok(IpAddr::V6(address)) => address.is_unspecified() || address.to_ipv4_mapped().is_some(),
+        Err(_) => true,
+    };
+    if !is_allowed {
+        reporter.envoy(
+            format!("{path}.socket_address.ipv4_compat"),
+            "needs the address :: or an IPv4-mapped IPv6 address",
+            "remove it, or listen on ::",
+        );
     }
 }
 

@@ -19,6 +19,7 @@ mod per_route;
 mod reporter;
 mod routes;
 mod secrets;
+mod services;
 mod slot;
 mod templates;
 #[cfg(test)]
@@ -158,6 +159,19 @@ const CHECKS: &[(&str, Check)] = &[
         "xds.type.matcher.v3.RegexMatcher",
         patterns::unlimited_regex,
     ),
+    (
+        "envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuth",
+        services::api_keys,
+    ),
+    (
+        "envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuthPerRoute",
+        services::api_keys,
+    ),
+    (services::ACCESS_LOG, services::transport_version),
+    (services::API_SOURCE, services::transport_version),
+    (services::HTTP_AUTHZ, services::transport_version),
+    (services::NETWORK_AUTHZ, services::transport_version),
+    (services::RATE_LIMIT, services::transport_version),
 ];
 
 /// The check of a message, if it has one.

@@ -1,7 +1,9 @@
 //! The configurations of HTTP filters in routes, virtual hosts and route configurations.
 
+use portolan_resources::reflect::{HTTP_FILTERS, two_types};
+
 use super::body::{Body, Field};
-use super::extensions::{HTTP_FILTERS, Kind, kind_of, two_types};
+use super::extensions::{Kind, kind_of};
 use super::formats::{ENTRY_KEY, ENTRY_VALUE};
 use super::reporter::Reporter;
 

@@ -4,6 +4,10 @@ use crate::schema::{RegexLimit, Rule};
 pub(in crate::schema) struct Reporter<'a> {
     /// Whether the message is a whole resource, not a part of one.
     pub(in crate::schema) is_resource: bool,
+    /// The full name of the message.
+    pub(in crate::schema) message: &'static str,
+    /// Whether the message is inside an extension whose full name starts with this text.
+    pub(in crate::schema) is_inside: &'a dyn Fn(&str) -> bool,
     /// The full name of the message that has this one in a field.
     pub(in crate::schema) parent: &'static str,
     /// Whether [warnings](Self::warn) have a reader. Otherwise a check can skip their work.

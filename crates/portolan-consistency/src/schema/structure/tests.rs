@@ -1,5 +1,6 @@
 //! The fields that the checks read, compared with the schema.
 
+use portolan_resources::reflect::{HTTP_FILTERS, TWO_TYPES};
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 use super::body::Field;
@@ -18,6 +19,7 @@ fn fields() -> Vec<(&'static str, Vec<Field>)> {
         of_tls(),
         of_values(),
         of_jwt(),
+        of_services(),
     ];
     parts.into_iter().flatten().collect()
 }
@@ -446,6 +448,32 @@ fn of_jwt() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
+fn of_services() -> Vec<(&'static str, Vec<Field>)> {
+    use services::*;
+    let mut all = vec![
+        (
+            "envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuth",
+            vec![CREDENTIALS],
+        ),
+        (
+            "envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuthPerRoute",
+            vec![CREDENTIALS],
+        ),
+        (
+            "envoy.extensions.filters.http.api_key_auth.v3.Credential",
+            vec![KEY],
+        ),
+        (HTTP_AUTHZ, vec![HTTP_SERVICE]),
+        (API_SOURCE, vec![GRPC_SERVICES]),
+        (
+            "envoy.config.core.v3.SocketAddress",
+            vec![listeners::IPV4_COMPAT],
+        ),
+    ];
+    all.extend(VERSIONS.map(|(message, field)| (message, vec![field])));
+    all
+}
+
 fn described(pool: &DescriptorPool, name: &str) -> MessageDescriptor {
     let message = pool.get_message_by_name(name);
     message.unwrap_or_else(|| panic!("{name} is not in the schema"))
@@ -465,10 +493,11 @@ fn each_field_has_the_number_that_the_schema_has() {
 
 /// The walk merges a message whose fields are out of order, and only keeps fields of its plan. Without these, checks find
 /// fewer problems in such a message, or report an optional filter that Envoy skips.
-const DROPPED: [&str; 6] = [
+const DROPPED: [&str; 7] = [
     "disabled",
     "end",
     "start",
+    "ipv4_compat",
     "is_optional",
     "strip_matching_host_port",
     "xff_num_trusted_hops",
@@ -511,10 +540,10 @@ fn each_message_that_a_check_names_exists() {
     for name in lists.concat() {
         described(&pool, name);
     }
-    let pairs = extensions::TWO_TYPES.into_iter();
+    let pairs = TWO_TYPES.into_iter();
     let pairs = pairs
         .flat_map(|(package, filter, route)| [filter, route].map(|it| format!("{package}{it}")));
     for name in pairs.chain(per_route::WITHOUT_ROUTE_TYPE.map(String::from)) {
-        described(&pool, &format!("{}{name}", extensions::HTTP_FILTERS));
+        described(&pool, &format!("{}{name}", HTTP_FILTERS));
     }
 }

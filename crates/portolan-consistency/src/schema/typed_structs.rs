@@ -1,0 +1,91 @@
+//! Validates a `TypedStruct` of a known type as that type.
+//!
+//! People use this form for fields that are newer than our schema. So an unknown name is only a warning, and so is each
+//! violation that the unknown field can resolve.
+
+use portolan_resources::reflect::{StructFault, StructProblem, convert_typed_structs};
+
+use super::walk::walk;
+use super::{Rule, Validator, Violation};
+use crate::Policy;
+
+/// The place of the problems for [`Validator::with_place`].
+const TYPED_STRUCT: &str = "xds.type.v3.TypedStruct";
+
+pub(super) fn validate(
+    validator: &Validator,
+    type_url: &str,
+    bytes: &[u8],
+    warns: bool,
+) -> Vec<Violation> {
+    let Some(converted) = convert_typed_structs(type_url, bytes) else {
+        return walk(validator, type_url, bytes, warns);
+    };
+    let mut found = Vec::new();
+    for problem in &converted.problems {
+        found.extend(violation_of(problem, validator));
+    }
+    for mut violation in walk(validator, type_url, &converted.body, warns) {
+        // The converted message lacks each field with a problem, which must not count a second time.
+        if converted
+            .problems
+            .iter()
+            .any(|own| own.path == violation.path)
+        {
+            continue;
+        }
+        let can_depend_on_unknown = |problem: &StructProblem| {
+            !is_error(problem) && violation.path.starts_with(parent(&problem.path))
+        };
+        if matches!(violation.rule, Rule::OneofRequired | Rule::Structure)
+            && converted.problems.iter().any(can_depend_on_unknown)
+        {
+            violation.is_warning = true;
+        }
+        found.push(violation);
+    }
+    let mut errors = 0;
+    found.retain(|violation| {
+        if violation.is_warning {
+            return warns;
+        }
+        errors += 1;
+        errors <= validator.most
+    });
+    found
+}
+
+fn violation_of(problem: &StructProblem, validator: &Validator) -> Option<Violation> {
+    let policy = validator.policy(TYPED_STRUCT, "", Rule::Structure);
+    if policy == Some(Policy::Ignore) {
+        return None;
+    }
+    let newer = "correct the name, unless it is newer than these checks and your Envoy has it";
+    let (says, remedy) = match problem.fault {
+        StructFault::UnknownField => (
+            "is no field that the checks know in this TypedStruct",
+            newer,
+        ),
+        StructFault::UnknownValue => ("has a value that the checks do not know", newer),
+        StructFault::Invalid(says) => (says, "Envoy reads a TypedStruct as the type that it names"),
+    };
+    Some(Violation {
+        path: problem.path.clone(),
+        rule: Rule::Structure,
+        message: TYPED_STRUCT,
+        field: "",
+        says: says.to_owned(),
+        remedy: Some(remedy),
+        policy,
+        is_warning: !is_error(problem),
+    })
+}
+
+fn is_error(problem: &StructProblem) -> bool {
+    matches!(problem.fault, StructFault::Invalid(_))
+}
+
+/// The path of the message that has the field. The last step of a problem is a name without a dot.
+fn parent(path: &str) -> &str {
+    path.rsplit_once('.').map_or("", |(parent, _)| parent)
+}

@@ -1,0 +1,129 @@
+//! A `TypedStruct` of a known type is checked as that type.
+
+use std::sync::Arc;
+
+use portolan_consistency::schema::Validator;
+use portolan_consistency::{Checker, Checks, FindingKind, Policy, Report};
+use portolan_core::Resource;
+use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
+
+use crate::world::{resource, snapshot};
+
+const TCP_PROXY: &str = "tcp_proxy.v3.TcpProxy";
+
+/// The entries of a `Struct` in the text format. Each value has its kind, as in `string_value: "a"`.
+fn fields(entries: &[(&str, &str)]) -> String {
+    let entry =
+        |(key, value): &(&str, &str)| format!("fields {{ key: {key:?} value {{ {value} }} }} ");
+    entries.iter().map(entry).collect()
+}
+
+fn object(entries: &[(&str, &str)]) -> String {
+    format!("struct_value {{ {} }}", fields(entries))
+}
+
+/// A listener whose only network filter is a `TypedStruct` with a `stat_prefix` and these entries.
+fn listener(message: &str, entries: &[(&str, &str)]) -> Resource {
+    let value = fields(&[("stat_prefix", r#"string_value: "s""#)]) + &fields(entries);
+    let config = format!(
+        r#"[type.googleapis.com/xds.type.v3.TypedStruct] {{ type_url: "@ext.filters.network.{message}" value {{ {value} }} }}"#
+    );
+    let address = r#"address { socket_address { address: "127.0.0.1" port_value: 80 } }"#;
+    let text = format!(
+        r#"{address} filter_chains {{ filters {{ name: "f" typed_config {{ {config} }} }} }}"#
+    );
+    resource(&LISTENER, "in", &text)
+}
+
+fn checks() -> Checks {
+    Checks::strict()
+        .with_schema(Validator::new())
+        .with_policy(FindingKind::Missing, Policy::Deny)
+}
+
+/// The severity, the kind and the path of each finding.
+fn brief(report: &Report) -> Vec<String> {
+    let mut lines = Vec::new();
+    for finding in report.findings() {
+        let path = finding
+            .path()
+            .trim_start_matches("filter_chains[0].filters[0].");
+        lines.push(format!("{} {} {path}", finding.severity(), finding.kind()));
+    }
+    lines
+}
+
+fn of_proxy(entries: &[(&str, &str)]) -> Report {
+    checks().check(&snapshot([
+        listener(TCP_PROXY, entries),
+        resource(&CLUSTER, "web", ""),
+    ]))
+}
+
+const WEB: (&str, &str) = ("cluster", r#"string_value: "web""#);
+
+#[test]
+fn a_value_that_envoy_rejects_is_an_error_without_that_value() {
+    assert_eq!(brief(&of_proxy(&[WEB])), [""; 0]);
+    assert_eq!(
+        brief(&of_proxy(&[])),
+        ["error schema tcp_proxy.cluster_specifier"]
+    );
+    let report = of_proxy(&[WEB, ("idleTimeout", r#"string_value: "madeUpKey""#)]);
+    assert_eq!(brief(&report), ["error structure tcp_proxy.idle_timeout"]);
+    assert!(report.is_denied() && !report.to_string().contains("madeUpKey"));
+}
+
+#[test]
+fn an_unknown_field_is_a_warning_and_can_be_the_member_of_a_oneof() {
+    let report = of_proxy(&[("newer_choice", "bool_value: true")]);
+    assert_eq!(
+        brief(&report),
+        [
+            "warning structure tcp_proxy.newer_choice",
+            "warning structure tcp_proxy.cluster_specifier"
+        ]
+    );
+    assert!(!report.is_denied());
+    let misplaced = of_proxy(&[WEB, ("inline_string:madeUpKey", "null_value: NULL_VALUE")]);
+    assert_eq!(brief(&misplaced), ["warning structure tcp_proxy.(a name)"]);
+}
+
+#[test]
+fn a_missing_target_is_a_warning_until_it_exists() {
+    let proxy = listener(TCP_PROXY, &[WEB]);
+    let mut checker = Checker::new(Arc::new(checks()));
+    let alone = snapshot([proxy.clone()]);
+    for _ in 0..2 {
+        let report = checker.check(&alone);
+        assert_eq!(brief(&report), ["warning missing tcp_proxy.cluster"]);
+        assert!(!report.is_denied());
+        let whole = snapshot([proxy.clone(), resource(&CLUSTER, "web", "")]);
+        assert_eq!(brief(&checker.check(&whole)), [""; 0]);
+    }
+}
+
+#[test]
+fn a_reference_in_a_typed_struct_counts_as_a_use() {
+    let source = object(&[("ads", &object(&[]))]);
+    let rds = object(&[
+        ("route_config_name", r#"string_value: "routes""#),
+        ("config_source", &source),
+    ]);
+    let manager = listener(
+        "http_connection_manager.v3.HttpConnectionManager",
+        &[("rds", &rds)],
+    );
+    let routes = resource(&ROUTE, "routes", "");
+    let mut checker = Checker::new(Arc::new(checks()));
+    assert_eq!(
+        brief(&checker.check(&snapshot([manager, routes.clone()]))),
+        [""; 0]
+    );
+    let unused = snapshot([
+        listener(TCP_PROXY, &[WEB]),
+        routes,
+        resource(&CLUSTER, "web", ""),
+    ]);
+    assert_eq!(brief(&checker.check(&unused)), ["info unreferenced "]);
+}
