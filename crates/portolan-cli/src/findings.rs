@@ -5,8 +5,8 @@ use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 
 use portolan::consistency::{Finding, FindingKind, Severity};
-use portolan::core::well_known::{CLUSTER, SECRET};
-use portolan::core::{Resource, Snapshot, TypeUrl};
+use portolan::core::well_known::{CLUSTER, ENDPOINT, SECRET};
+use portolan::core::{Name, Resource, Snapshot, TypeUrl};
 use portolan::types::prost::Message;
 use portolan_files::{Content, LocalReference, Place, ReadError};
 
@@ -235,26 +235,47 @@ fn of_local(reference: &LocalReference) -> Found {
 }
 
 /// The resources that files refer to without the control plane. Such a resource counts as unreferenced, but is needed.
-pub(crate) struct Local<'a>(BTreeMap<&'a TypeUrl, BTreeSet<Option<&'a str>>>);
+///
+/// The static clusters of a dump's bootstrap are local too. `egctl x translate` prints them without their endpoints.
+pub(crate) struct Local<'a> {
+    references: BTreeMap<&'a TypeUrl, BTreeSet<Option<&'a str>>>,
+    bootstrap_clusters: BTreeSet<&'a Name>,
+}
 
 impl<'a> Local<'a> {
     pub(crate) fn of(contents: impl Iterator<Item = &'a Content>) -> Self {
-        let mut local = Self(BTreeMap::new());
-        for (_, reference) in contents.flat_map(Content::local_references) {
-            if let Some(url) = &reference.target {
-                let names = local.0.entry(url).or_default();
-                names.insert(reference.name.as_deref());
+        let mut references = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut bootstrap_clusters = BTreeSet::new();
+        for content in contents {
+            bootstrap_clusters.extend(content.bootstrap_clusters());
+            for (_, reference) in content.local_references() {
+                if let Some(url) = &reference.target {
+                    let names = references.entry(url).or_default();
+                    names.insert(reference.name.as_deref());
+                }
             }
         }
-        local
+        Self {
+            references,
+            bootstrap_clusters,
+        }
     }
 
     pub(crate) fn explains(&self, finding: &Finding) -> bool {
-        let names = self.0.get(finding.type_url());
-        finding.kind() == FindingKind::Unreferenced
-            && names.is_some_and(|names| {
-                names.contains(&None) || names.contains(&Some(finding.name().as_str()))
-            })
+        match finding.kind() {
+            FindingKind::Unreferenced => {
+                let names = self.references.get(finding.type_url());
+                names.is_some_and(|names| {
+                    names.contains(&None) || names.contains(&Some(finding.name().as_str()))
+                })
+            }
+            FindingKind::Missing => {
+                *finding.type_url() == CLUSTER
+                    && finding.target() == Some(&ENDPOINT)
+                    && self.bootstrap_clusters.contains(finding.name())
+            }
+            _ => false,
+        }
     }
 }
 

@@ -1,11 +1,12 @@
 //! Finds the resources in a document, whatever contains them.
 
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use portolan_core::internal::quoted_secrets::without_quoted_secrets;
 use portolan_core::internal::text::abbreviate;
-use portolan_core::well_known::{LISTENER, VIRTUAL_HOST};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, ResourceError, ResourceTypes, TypeUrl};
 use portolan_resources::{bound_addresses, inner_name};
 use portolan_types::Any;
@@ -103,6 +104,10 @@ pub(crate) struct Finder<'a> {
     pub(crate) sections: Option<Vec<u8>>,
     /// The updates that the client of a dump has rejected, each with a sentence.
     pub(crate) rejections: Vec<(Position, String)>,
+    /// The static clusters in the bootstrap of a dump.
+    pub(crate) bootstrap_clusters: Vec<Name>,
+    /// A digest for each dumped resource with fields that the schema lacks, except for clusters and endpoints.
+    pub(crate) dropped_fields: BTreeSet<u64>,
     /// The resources from dumps.
     dumped: BTreeSet<(TypeUrl, Name)>,
 }
@@ -116,6 +121,8 @@ impl<'a> Finder<'a> {
             found: Vec::new(),
             sections: None,
             rejections: Vec::new(),
+            bootstrap_clusters: Vec::new(),
+            dropped_fields: BTreeSet::new(),
             dumped: BTreeSet::new(),
         }
     }
@@ -196,7 +203,17 @@ impl<'a> Finder<'a> {
         } else if PACKAGES.contains(&message.package_name()) && !self.types.contains(&type_url) {
             self.container(message, node);
         } else {
+            self.encoder.dropped.clear();
             let value = self.encoder.resource(message, node).into();
+            let is_backend = [CLUSTER, ENDPOINT]
+                .iter()
+                .any(|url| url.as_str() == type_url);
+            if !self.encoder.dropped.is_empty() && !is_backend {
+                let mut hasher = DefaultHasher::new();
+                (&type_url, node.get("name").and_then(Node::text)).hash(&mut hasher);
+                self.encoder.dropped.hash(&mut hasher);
+                self.dropped_fields.insert(hasher.finish());
+            }
             self.add(node, &Wrapper::default(), &Any { type_url, value });
         }
     }
@@ -212,6 +229,7 @@ impl<'a> Finder<'a> {
         if message.full_name() == BOOTSTRAP && !self.encoder.is_dump {
             self.sections.get_or_insert_default();
         }
+        let found_before = self.found.len();
         for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
             let field = self.encoder.field_of(message, entry);
             let field = field.filter(|field| !PASSED_OVER.contains(&field.full_name()));
@@ -224,6 +242,13 @@ impl<'a> Finder<'a> {
                 && !field.is_map()
             {
                 self.contained(&field, &inner, &entry.node);
+            }
+        }
+        if message.full_name() == BOOTSTRAP && self.encoder.is_dump {
+            for (_, resource) in &self.found[found_before..] {
+                if *resource.type_url() == CLUSTER {
+                    self.bootstrap_clusters.push(resource.name().clone());
+                }
             }
         }
         self.encoder.is_dump = outside;

@@ -67,14 +67,28 @@ fn descend<'n, 't>(resource: &'n Node<'t>, mut path: &str, lists: &mut Lists<'n,
 /// The field of this name, or else the message of this type.
 fn named<'n, 't>(node: &'n Node<'t>, name: &str) -> Option<(&'n Node<'t>, Position)> {
     let has_type = |node: &Node<'_>| {
-        let short = node.type_name().and_then(|full| full.rsplit('.').next());
+        let full = type_of_struct(node).or(node.type_name());
+        let short = full.and_then(|full| full.rsplit('.').next());
         short.is_some_and(|short| is_same_name(short, name))
     };
-    let entry = node.find(&|entry| is_same_name(&entry.key, name));
-    match entry.or_else(|| node.find(&|entry| has_type(&entry.node))) {
-        Some(entry) => Some((&entry.node, entry.at)),
-        None => has_type(node).then_some((node, node.at)),
+    if let Some(entry) = node.find(&|entry| is_same_name(&entry.key, name)) {
+        return Some((&entry.node, entry.at));
     }
+    let (typed, at) = match node.find(&|entry| has_type(&entry.node)) {
+        Some(entry) => (&entry.node, entry.at),
+        None if has_type(node) => (node, node.at),
+        None => return None,
+    };
+    let fields = type_of_struct(typed).and(typed.get("value"));
+    Some((fields.unwrap_or(typed), at))
+}
+
+/// The type that a `TypedStruct` stands for.
+fn type_of_struct<'n>(node: &'n Node<'_>) -> Option<&'n str> {
+    if !node.type_name()?.ends_with(".TypedStruct") {
+        return None;
+    }
+    node.field("type_url")?.node.text()
 }
 
 enum Step<'p> {

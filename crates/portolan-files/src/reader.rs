@@ -1,11 +1,12 @@
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, thread};
 
-use portolan_core::Resource;
 use portolan_core::well_known::{CLUSTER, LISTENER, SECRET};
+use portolan_core::{Name, Resource};
 use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use prost::Message;
 use prost_reflect::MessageDescriptor;
@@ -49,6 +50,8 @@ pub struct Content {
     placeholders: Vec<Problem>,
     rejections: Vec<Problem>,
     sections: Option<Vec<u8>>,
+    bootstrap_clusters: Vec<Name>,
+    dropped_fields: BTreeSet<u64>,
     is_dump: bool,
     is_blank: bool,
     file: Arc<Path>,
@@ -193,6 +196,8 @@ impl Reader {
             found,
             sections,
             rejections,
+            bootstrap_clusters,
+            dropped_fields,
             encoder,
             ..
         } = finder;
@@ -229,6 +234,8 @@ impl Reader {
                 .collect(),
             placeholders: placeholders.collect(),
             sections,
+            bootstrap_clusters,
+            dropped_fields,
             is_dump,
             resources: resources.collect(),
             local: local.collect(),
@@ -280,6 +287,21 @@ impl Content {
     #[must_use]
     pub fn is_dump(&self) -> bool {
         self.is_dump
+    }
+
+    /// The names of the static clusters in the bootstrap of a dump.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bootstrap_clusters(&self) -> &[Name] {
+        &self.bootstrap_clusters
+    }
+
+    /// Digests of the fields of a dump that the schema lacks, and that the resources therefore do not have. They leave out
+    /// clusters and endpoints, and are only for comparisons within this process.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn dropped_fields(&self) -> &BTreeSet<u64> {
+        &self.dropped_fields
     }
 
     /// The file as a bootstrap with all its sections. `None` if it is another kind of file, or too deep for protobuf.

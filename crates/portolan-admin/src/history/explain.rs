@@ -56,10 +56,16 @@ pub(super) async fn get(
                 .put_set(&ENDPOINT, endpoints.clone())
                 .expect("a set of a snapshot has its type");
         }
+        let mut evaluator = Evaluator::new(&snapshot.build());
+        for (name, value) in form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()) {
+            if name == "harmless_filter" {
+                evaluator = evaluator.with_harmless_filter(value);
+            }
+        }
         Ok(Json(ExplainedRequest {
             configuration: entry.json.id,
             caveat,
-            explanation: Evaluator::new(&snapshot.build()).explain(&request),
+            explanation: evaluator.explain(&request),
         }))
     };
     blocking.run(read).await

@@ -12,7 +12,7 @@ use portolan::consistency::{Checks, Severity};
 use portolan_files::{Content, merge};
 
 use self::report::{Format, GroupReport, Report};
-use crate::explain::ExpectationFile;
+use crate::explain::{Assumptions, ExpectationFile, HarmlessFilters};
 use crate::files::FileOptions;
 use crate::findings::{self, Found, Local};
 use crate::folders::{Folders, GroupVerdict, is_excluded};
@@ -40,6 +40,8 @@ pub(crate) struct Args {
     /// Also check the expectations in this file: a YAML list of requests, each with its outcome.
     #[arg(long, value_name = "FILE")]
     expect: Option<PathBuf>,
+    #[command(flatten)]
+    harmless: HarmlessFilters,
     /// The form of the output.
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -79,9 +81,10 @@ fn of_directory(path: &Path, args: &Args) -> Result<Report, Vec<Found>> {
     folders.locate(&mut report.findings);
     if let Some(path) = &args.expect {
         let file = ExpectationFile::read(path).map_err(|found| vec![*found])?;
+        let assumptions = Assumptions::new(&args.options.proxies(), &args.harmless);
         report
             .findings
-            .extend(file.check_folders(&folders, args.options.proxies().external()));
+            .extend(file.check_folders(&folders, &assumptions));
     }
     let mut binary = args.envoy.as_deref();
     for (folder, group) in folders.groups() {
@@ -167,8 +170,9 @@ fn of_files(contents: &[Content], args: &Args) -> Report {
         let place = |url: &_, name: &_| merged.place(url, name);
         found.extend(envoy::validate(binary, snapshot, proxies, place));
     }
+    let assumptions = Assumptions::new(proxies, &args.harmless);
     match args.expect.as_deref().map(ExpectationFile::read) {
-        Some(Ok(file)) => found.extend(file.broken(snapshot, proxies.external(), |_| true)),
+        Some(Ok(file)) => found.extend(file.broken(snapshot, &assumptions, |_| true)),
         Some(Err(invalid)) => found.push(*invalid),
         None => {}
     }

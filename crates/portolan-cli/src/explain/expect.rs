@@ -1,5 +1,6 @@
 //! `--expect`: a table of requests and their outcomes, for `check` and as a gate of `serve`.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -10,10 +11,10 @@ use portolan::explain::{Expectation, Expectations, keeps_all_outcomes};
 use portolan::translator::{Gate, GateError, Proposal};
 use serde_saphyr::{Spanned, UserMessageFormatter};
 
-use super::source::{evaluator, external_clusters, serves_without_folder};
+use super::assumptions::Assumptions;
+use super::source::serves_without_folder;
 use crate::findings::Found;
 use crate::folders::{Folders, GroupVerdict};
-use crate::proxies::External;
 
 const MAX_BYTES: u64 = 1024 * 1024;
 
@@ -28,7 +29,7 @@ pub(crate) struct ExpectationFile {
 #[derive(Debug)]
 pub(crate) struct ExpectationFileGate {
     path: PathBuf,
-    external: Vec<External>,
+    assumptions: Assumptions,
 }
 
 impl ExpectationFile {
@@ -74,7 +75,7 @@ impl ExpectationFile {
     }
 
     /// The broken expectations of a directory. A row without a group is for each folder.
-    pub(crate) fn check_folders(&self, folders: &Folders, external: &[External]) -> Vec<Found> {
+    pub(crate) fn check_folders(&self, folders: &Folders, assumptions: &Assumptions) -> Vec<Found> {
         let names: Vec<_> = folders.groups().filter_map(|(name, _)| name).collect();
         let mut found = self.without_folder(&names);
         for (folder, group) in folders
@@ -88,7 +89,7 @@ impl ExpectationFile {
                 (Some(group), None) => !names.contains(&group),
                 (Some(group), Some(folder)) => group == folder,
             };
-            for mut broken in self.broken(group.snapshot(), external, is_meant) {
+            for mut broken in self.broken(group.snapshot(), assumptions, is_meant) {
                 broken.folders.extend(folder.map(str::to_owned));
                 found.push(broken);
             }
@@ -111,34 +112,44 @@ impl ExpectationFile {
         self.rows.iter().filter_map(warning).collect()
     }
 
-    /// The broken expectations among those whose group is meant.
+    /// The broken expectations among those whose group is meant, and a note on the declarations that the others rely on.
     pub(crate) fn broken(
         &self,
         snapshot: &Snapshot,
-        external: &[External],
+        assumptions: &Assumptions,
         is_meant: impl Fn(Option<&str>) -> bool,
     ) -> Vec<Found> {
-        let evaluator = evaluator(snapshot, external);
-        let rows = self.rows.iter().filter(|(_, row)| is_meant(row.group()));
-        let found = |(at, row): &((u32, u32), Expectation)| {
-            let found = Found::new(Severity::Error, "expectation", row.check(&evaluator).err()?);
-            Some(Found {
-                position: Some(*at),
-                ..found.in_file(&self.path)
-            })
-        };
-        rows.filter_map(found).collect()
+        let evaluator = assumptions.evaluator(snapshot);
+        let mut found = Vec::new();
+        let mut relied_on = BTreeSet::new();
+        for (at, row) in self.rows.iter().filter(|(_, row)| is_meant(row.group())) {
+            match row.check(&evaluator) {
+                Ok(()) if !assumptions.has_harmless_filters() => {}
+                Ok(()) => {
+                    let explanation = evaluator.explain(row.request());
+                    relied_on.extend(explanation.harmless_filters().iter().cloned());
+                }
+                Err(broken) => found.push(Found {
+                    position: Some(*at),
+                    ..Found::new(Severity::Error, "expectation", broken).in_file(&self.path)
+                }),
+            }
+        }
+        if !relied_on.is_empty() {
+            let names = Vec::from_iter(relied_on).join(", ");
+            let note =
+                format!("rows hold only if these filters are harmless, as declared: {names}");
+            found.push(Found::new(Severity::Info, "expectation", note).in_file(&self.path));
+        }
+        found
     }
 }
 
 impl ExpectationFileGate {
     /// Fails at once for an invalid file.
-    pub(crate) fn new(path: PathBuf, external: &[External]) -> Result<Self, String> {
+    pub(crate) fn new(path: PathBuf, assumptions: Assumptions) -> Result<Self, String> {
         ExpectationFile::read(&path).map_err(|found| format!("--expect: {found}"))?;
-        Ok(Self {
-            path,
-            external: external.to_vec(),
-        })
+        Ok(Self { path, assumptions })
     }
 }
 
@@ -150,9 +161,7 @@ impl Gate<String> for ExpectationFileGate {
         let file = ExpectationFile::read(&self.path)
             .map_err(|found| GateError::no_verdict(format!("--expect: {found}")))?;
         let all = Expectations::new(file.rows.into_iter().map(|(_, row)| row));
-        let all = external_clusters(proposal.next(), &self.external)
-            .into_iter()
-            .fold(all, Expectations::with_external_cluster);
+        let all = self.assumptions.add_to(all, proposal.next());
         all.check(proposal.group(), proposal.next())
             .map_err(GateError::new)
     }

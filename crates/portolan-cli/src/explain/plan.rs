@@ -8,28 +8,31 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use portolan::explain::RequestChangeKind;
 use serde_json::{Value, json};
 
+use super::assumptions::{Assumptions, HarmlessFilters};
 use super::output::{fail, list, text};
 use super::source::{ConfigFiles, place};
 use crate::files::FileOptions;
 use crate::print::say;
 
 const MAX_CHANGES: usize = 200;
-/// The exit code if no change fails the plan, but the search has gaps.
+/// The exit code if no change fails the plan, but the search has gaps or cannot judge a change.
 const INCOMPLETE: u8 = 3;
 
+const DROPPED_FIELDS: &str = "the dumps differ in fields that are newer than this command; `portolan check` lists such fields";
+const HARMLESS: &str = "The plan assumes that these filters are harmless, as declared:";
 const CHANGED_CLUSTERS: &str =
     "These clusters have changed, so their requests can end differently:";
 
 /// Lists the requests that two configurations treat differently, the worst first, each with a curl command.
 ///
-/// The search derives requests from the domains and matchers of both configurations, so an empty list is no proof. It lists at
+/// A changed listener, route or filter whose effect the search cannot compute makes the plan incomplete. It lists at
 /// most 200 requests. For each group, it stops after two billion steps, which are some seconds, or 64 MiB of regular
 /// expressions, and reports that.
 ///
 /// It also names the clusters whose settings or endpoints have changed. These do not affect the exit code.
 ///
-/// Exit code: 0 if no change was found, 1 for a change, 2 if the files are invalid, 3 if no change was found but the search has
-/// left something out.
+/// Exit code: 0 if no change was found, 1 for a change, 2 if the files are invalid, 3 if no change fails the plan, but the search has
+/// left something out or has found a change of the kind `unknown`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PlanArgs {
     /// The configuration before the change: a directory as `portolan serve` reads it, or a file such as a bootstrap or a config
@@ -49,6 +52,8 @@ pub(crate) struct PlanArgs {
     /// Print Markdown, for a comment on a pull request.
     #[arg(long, conflicts_with = "json")]
     markdown: bool,
+    #[command(flatten)]
+    harmless: HarmlessFilters,
     #[command(flatten)]
     options: FileOptions,
 }
@@ -85,12 +90,12 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
         .concat()
         .join("\n")),
     }
-    if list(&plan, "changes")
-        .iter()
-        .any(|change| rank_of(change) <= args.fail_on)
-    {
+    let changes = list(&plan, "changes");
+    // Such a change can be of any kind, so no `--fail-on` lets it pass.
+    let has_unknown = changes.iter().any(|change| change["kind"] == "unknown");
+    if changes.iter().any(|change| rank_of(change) <= args.fail_on) {
         ExitCode::FAILURE
-    } else if list(&plan, "gaps").is_empty() {
+    } else if list(&plan, "gaps").is_empty() && !has_unknown {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(INCOMPLETE)
@@ -103,24 +108,19 @@ fn compare(args: &PlanArgs) -> Result<Value, String> {
         ConfigFiles::load(&args.new, &args.options)?,
     );
     ConfigFiles::check_group(&[&old, &new], args.group.as_deref())?;
-    let mut groups: BTreeSet<_> = [&old, &new]
-        .into_iter()
-        .flat_map(ConfigFiles::folders)
-        .map(Some)
-        .collect();
-    if let Some(group) = &args.group {
-        groups = BTreeSet::from([Some(group.as_str())]);
-    } else if groups.is_empty() || old.serves_without_folder() || new.serves_without_folder() {
-        groups.insert(None);
-    }
+    let groups = groups_of([&old, &new], args.group.as_deref());
     let mut changes = Vec::new();
     let mut drains = Vec::new();
     let mut gaps = BTreeSet::new();
     let mut changed_clusters = Vec::new();
     let mut omitted = 0;
+    let mut harmless = BTreeSet::new();
+    if old.differ_in_dropped_fields(&new) {
+        gaps.insert(DROPPED_FIELDS.to_owned());
+    }
+    let assumptions = Assumptions::new(&args.options.proxies(), &args.harmless);
     for &group in &groups {
-        let [before, after] =
-            [&old, &new].map(|side| side.evaluator(group, args.options.proxies().external()));
+        let [before, after] = [&old, &new].map(|side| assumptions.evaluator(side.snapshot(group)));
         let impact = before.compare(&after);
         let mut own: Vec<_> = impact
             .changes()
@@ -146,6 +146,7 @@ fn compare(args: &PlanArgs) -> Result<Value, String> {
         omitted += impact.omitted() + changes.len().saturating_sub(MAX_CHANGES);
         changes.truncate(MAX_CHANGES);
         gaps.extend(impact.gaps().iter().cloned());
+        harmless.extend(impact.harmless_filters().iter().cloned());
         for line in impact.changed_clusters() {
             if changed_clusters.len() < MAX_CHANGES && !changed_clusters.contains(line) {
                 changed_clusters.push(line.clone());
@@ -160,9 +161,27 @@ fn compare(args: &PlanArgs) -> Result<Value, String> {
             add(&mut drains, drain, group_name, is_same);
         }
     }
-    Ok(
-        json!({"changes": changes, "omitted": omitted, "gaps": gaps, "changed_clusters": changed_clusters, "drains": drains}),
-    )
+    let mut plan = json!({"changes": changes, "omitted": omitted, "gaps": gaps, "changed_clusters": changed_clusters, "drains": drains});
+    if !harmless.is_empty() {
+        plan["harmless_filters"] = json!(harmless);
+    }
+    Ok(plan)
+}
+
+/// The groups to compare. `None` has the nodes without a folder.
+fn groups_of<'f>(
+    sides: [&'f ConfigFiles; 2],
+    chosen: Option<&'f str>,
+) -> BTreeSet<Option<&'f str>> {
+    if chosen.is_some() {
+        return BTreeSet::from([chosen]);
+    }
+    let folders = sides.into_iter().flat_map(ConfigFiles::folders);
+    let mut groups: BTreeSet<_> = folders.map(Some).collect();
+    if groups.is_empty() || sides.into_iter().any(ConfigFiles::serves_without_folder) {
+        groups.insert(None);
+    }
+    groups
 }
 
 /// Adds the entry, or its group to an equal entry. The group `null` has the nodes without a folder.
@@ -207,6 +226,10 @@ pub(crate) fn describe_requests(impact: &Value, max: usize) -> Vec<String> {
             .iter()
             .map(|gap| format!("Incomplete: {}.", text(gap))),
     );
+    let harmless: Vec<_> = list(impact, "harmless_filters").iter().map(text).collect();
+    if !harmless.is_empty() {
+        lines.push(format!("{HARMLESS} {}.", harmless.join(", ")));
+    }
     lines
 }
 
@@ -249,9 +272,11 @@ fn markdown(plan: &Value) -> String {
     let gaps = list(plan, "gaps").iter().map(text).collect::<Vec<_>>();
     let drains = list(plan, "drains").iter().map(drain).collect();
     let clusters = list(plan, "changed_clusters").iter().map(text).collect();
+    let harmless = list(plan, "harmless_filters").iter().map(text).collect();
     for (title, items) in [
         (CHANGED_CLUSTERS, clusters),
         ("The search is incomplete:", gaps),
+        (HARMLESS, harmless),
         ("Envoy drains the connections of:", drains),
     ] {
         if !items.is_empty() {
@@ -276,9 +301,8 @@ fn code(text: &str) -> String {
 
 fn heading(impact: &Value) -> String {
     match list(impact, "changes").len() + omitted(impact) {
-        0 => {
-            "No difference for requests was found. That is no proof that there is none.".to_owned()
-        }
+        0 if list(impact, "gaps").is_empty() => "No difference for requests was found.".to_owned(),
+        0 => "The search has listed no change for requests, but it is incomplete.".to_owned(),
         1 => "1 change for requests:".to_owned(),
         count => format!("{count} changes for requests, the worst first:"),
     }

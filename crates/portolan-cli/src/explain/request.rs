@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use portolan::explain::{HttpRequest, InvalidHttpRequest};
 use serde_json::{Value, json};
 
+use super::assumptions::{Assumptions, HarmlessFilters};
 use super::output::{fail, list, text};
 use super::source::{ConfigFiles, place};
 use crate::files::FileOptions;
@@ -52,6 +53,8 @@ pub(crate) struct RequestArgs {
     /// For a running control plane: an id or a label of `portolan history`, or `model`. Default: the served configuration.
     #[arg(long, value_name = "NAME")]
     configuration: Option<String>,
+    #[command(flatten)]
+    harmless: HarmlessFilters,
     #[command(flatten)]
     ignored: IgnoredCurlFlags,
     #[command(flatten)]
@@ -114,11 +117,9 @@ fn explanation(args: &RequestArgs) -> Result<Value, String> {
             some_of(folders.iter(), folders.len())
         ));
     }
-    let mut explanation = json!(
-        files
-            .evaluator(group, args.options.proxies().external())
-            .explain(&request)
-    );
+    let assumptions = Assumptions::new(&args.options.proxies(), &args.harmless);
+    let evaluator = assumptions.evaluator(files.snapshot(group));
+    let mut explanation = json!(evaluator.explain(&request));
     files.locate(
         group,
         explanation["steps"].as_array_mut().into_iter().flatten(),
@@ -136,6 +137,8 @@ fn of_control_plane(args: &RequestArgs, group: &str, url: &str) -> Result<Value,
             .map(|address| ("connect_to", address)),
     );
     query.extend_pairs(args.configuration.iter().map(|id| ("configuration", id)));
+    let harmless = args.harmless.names.iter();
+    query.extend_pairs(harmless.map(|name| ("harmless_filter", name)));
     let path = format!("groups/{}/explain?{}", encode(group), query.finish());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -3,9 +3,8 @@
 use std::path::Path;
 
 use portolan::consistency::Severity;
-use portolan::core::well_known::{CLUSTER, LISTENER};
+use portolan::core::well_known::LISTENER;
 use portolan::core::{Name, Snapshot, TypeUrl};
-use portolan::explain::Evaluator;
 use portolan_files::{Content, Merged, merge};
 use serde_json::Value;
 
@@ -13,7 +12,6 @@ use crate::files::FileOptions;
 use crate::findings::{self, Found, some_of};
 use crate::folders::{Folders, Group, GroupVerdict};
 use crate::print::complain;
-use crate::proxies::External;
 use crate::terminal::escape;
 
 pub(super) enum ConfigFiles {
@@ -103,8 +101,17 @@ impl ConfigFiles {
         }
     }
 
-    pub(super) fn evaluator(&self, group: Option<&str>, external: &[External]) -> Evaluator {
-        evaluator(self.snapshot(group), external)
+    /// Whether two config dumps differ in fields that the reader does not know, and has left out.
+    pub(super) fn differ_in_dropped_fields(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::File(own, _), Self::File(other, _)) => {
+                own.dropped_fields() != other.dropped_fields()
+            }
+            (Self::File(content, _), _) | (_, Self::File(content, _)) => {
+                !content.dropped_fields().is_empty()
+            }
+            _ => false,
+        }
     }
 
     /// Adds `file` and `line` to the sources of these steps.
@@ -145,26 +152,6 @@ pub(super) fn serves_without_folder(folders: &Folders) -> bool {
     let listeners = folders.shared().snapshot().set(&LISTENER);
     folders.shared().verdict() != GroupVerdict::Incomplete
         && listeners.is_some_and(|set| !set.is_empty())
-}
-
-pub(super) fn evaluator(snapshot: &Snapshot, external: &[External]) -> Evaluator {
-    let clusters = external_clusters(snapshot, external).into_iter();
-    clusters.fold(Evaluator::new(snapshot), Evaluator::with_external_cluster)
-}
-
-/// The clusters that `--external` declares. Without a name, it declares each cluster that the snapshot refers to.
-pub(super) fn external_clusters(snapshot: &Snapshot, external: &[External]) -> Vec<String> {
-    let declared = external.iter().filter(|(url, _)| *url == CLUSTER);
-    if let Some(names) = declared.map(|(_, name)| name.clone()).collect() {
-        return names;
-    }
-    let reader = portolan::resources::EnvoyReferences::default();
-    let resources = snapshot.sets().flat_map(|(_, set)| set.iter());
-    let references = resources.flat_map(|resource| resource.facts(&reader).references());
-    references
-        .filter(|reference| *reference.target() == CLUSTER)
-        .map(|reference| reference.name().to_string())
-        .collect()
 }
 
 /// A group without a folder gets the shared files.

@@ -34,7 +34,7 @@ use self::monitoring::Readiness;
 use self::page::PageArgs;
 use self::protection::Translated;
 use self::steering::SteeringArgs;
-use crate::explain::ExpectationFileGate;
+use crate::explain::{Assumptions, ExpectationFileGate, HarmlessFilters};
 use crate::print::{queue, say, to_stderr};
 
 /// The deadline of a translation with `--envoy`. The gate has 30 s of it.
@@ -70,6 +70,8 @@ pub(crate) struct Args {
     /// the files. So do endpoints, except those of the clusters whose requests the denied change affects.
     #[arg(long, value_name = "FILE")]
     expect: Option<PathBuf>,
+    #[command(flatten)]
+    harmless: HarmlessFilters,
     /// Serve /metrics for Prometheus, /livez and /readyz on this address, or on this port of the loopback interface. They need
     /// no token.
     #[arg(long, value_name = "[IP:]PORT", value_parser = page::address)]
@@ -182,10 +184,8 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         builder = builder.with_steering(steering);
     }
     if let Some(path) = args.expect {
-        builder = builder.with_gate(ExpectationFileGate::new(
-            path,
-            args.directory.proxies().external(),
-        )?);
+        let assumptions = Assumptions::new(&args.directory.proxies(), &args.harmless);
+        builder = builder.with_gate(ExpectationFileGate::new(path, assumptions)?);
     }
     if let Some(gate) = gate {
         builder = builder.with_gate(gate);

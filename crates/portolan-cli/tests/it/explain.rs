@@ -333,3 +333,100 @@ fn a_skipped_check_hides_no_other_error() {
     assert_eq!(check("missing").0, 1);
     assert_eq!(check("structur").0, 2);
 }
+
+#[test]
+fn each_command_takes_a_harmless_filter_and_names_it() {
+    let root = gateway("/cart }", "/basket }");
+    let script = "{ name: lua, typed_config: { \"@type\": type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua, inline_code: run() } }";
+    for side in ["old", "new"] {
+        let file = root.path().join(side).join("listener.yaml");
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(
+            file,
+            text.replace("http_filters: [", &format!("http_filters: [{script}, ")),
+        )
+        .unwrap();
+    }
+    for (line, code) in [
+        ("explain old http://shop.example/cart", 0),
+        ("check old --expect expect.yaml", 0),
+        ("plan old new", 1),
+    ] {
+        let (_, doubted) = run(&root, line);
+        assert!(doubted.contains("add --harmless-filter lua"), "{doubted}");
+        let (found, output) = run(&root, &format!("{line} --harmless-filter lua"));
+        assert!(
+            output.contains("harmless, as declared: lua") && !output.contains("--harmless"),
+            "{output}"
+        );
+        assert_eq!(found, code, "{output}");
+    }
+}
+
+#[test]
+fn a_change_that_plan_cannot_judge_never_exits_with_0() {
+    let half = "/cart, runtime_fraction: { default_value: { numerator: 50 } } }";
+    let (code, output) = run(&gateway("/cart }", half), "plan old new --fail-on opened");
+    assert_eq!(code, 3, "{output}");
+}
+
+/// The output of `egctl x translate`. `more` is in its listener.
+fn translation(cluster_with_endpoints: &str, more: &str) -> String {
+    let eds = "type: EDS, edsClusterConfig: { edsConfig: { ads: {} } }";
+    let of = |name: &str| format!("'@type': type.googleapis.com/envoy.{name}");
+    let proxy = of("extensions.filters.network.tcp_proxy.v3.TcpProxy");
+    let listener = format!(
+        "name: in, address: {{ socketAddress: {{ address: 0.0.0.0, portValue: 80 }} }}, {more} \
+         filterChains: [{{ filters: [{{ name: tcp, typedConfig: {{ {proxy}, statPrefix: a, cluster: web }} }}] }}]"
+    );
+    let sections = [
+        format!(
+            "{}, bootstrap: {{ staticResources: {{ clusters: [{{ name: local_cluster, {eds} }}] }} }}",
+            of("admin.v3.BootstrapConfigDump")
+        ),
+        format!(
+            "{}, dynamicActiveClusters: [{{ cluster: {{ {}, name: web, {eds} }} }}]",
+            of("admin.v3.ClustersConfigDump"),
+            of("config.cluster.v3.Cluster")
+        ),
+        format!(
+            "{}, dynamicEndpointConfigs: [{{ endpointConfig: {{ {}, clusterName: {cluster_with_endpoints} }} }}]",
+            of("admin.v3.EndpointsConfigDump"),
+            of("config.endpoint.v3.ClusterLoadAssignment")
+        ),
+        format!(
+            "{}, dynamicListeners: [{{ activeState: {{ listener: {{ {}, {listener} }} }} }}]",
+            of("admin.v3.ListenersConfigDump"),
+            of("config.listener.v3.Listener")
+        ),
+    ];
+    format!(
+        "xds: {{ default/eg: {{ configs: [{{ {} }}] }} }}",
+        sections.join(" }, { ")
+    )
+}
+
+#[test]
+fn only_a_cluster_of_the_bootstrap_needs_no_endpoints_in_a_dump() {
+    let root = TempDir::new().unwrap();
+    for (with_endpoints, expected) in [("web", 0), ("local_cluster", 1)] {
+        fs::write(
+            root.path().join("xds.yaml"),
+            translation(with_endpoints, ""),
+        )
+        .unwrap();
+        let (code, output) = run(&root, "check xds.yaml");
+        assert_eq!(code, expected, "{output}");
+    }
+}
+
+#[test]
+fn dumps_that_differ_in_a_newer_field_give_an_incomplete_plan() {
+    let root = TempDir::new().unwrap();
+    for (file, value) in [("old.yaml", 1), ("new.yaml", 2)] {
+        let text = translation("web", &format!("newerField: {value},"));
+        fs::write(root.path().join(file), text).unwrap();
+    }
+    assert_eq!(run(&root, "plan old.yaml old.yaml").0, 0);
+    assert_eq!(run(&root, "plan old.yaml new.yaml").0, 3);
+}

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use portolan_core::REDACTED;
+use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
@@ -34,6 +35,8 @@ pub(crate) struct Encoder<'a> {
     pub(crate) is_served: bool,
     pub(crate) local: LocalReferences,
     pub(crate) placeholders: Placeholders,
+    /// The names and the encoded values of the unknown fields that were left out of a dump.
+    pub(crate) dropped: Vec<(String, Vec<u8>)>,
     unknown: UnknownTypes,
     /// The fields around the current value, outermost first.
     enclosing: Vec<FieldDescriptor>,
@@ -48,6 +51,7 @@ impl<'a> Encoder<'a> {
             is_served: true,
             local: LocalReferences::default(),
             placeholders: Placeholders::default(),
+            dropped: Vec::new(),
             unknown: UnknownTypes::default(),
             enclosing: Vec::new(),
         }
@@ -75,6 +79,10 @@ impl<'a> Encoder<'a> {
         let mut encoded: Vec<(FieldDescriptor, Range<usize>)> = Vec::new();
         for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
             let Some(field) = self.field_of(message, entry) else {
+                if self.is_dump {
+                    let value = self.json(&entry.node).encode_to_vec();
+                    self.dropped.push((entry.key.to_string(), value));
+                }
                 continue;
             };
             if entry.node.is_null() && (field.is_list() || !is_json(&field.kind())) {

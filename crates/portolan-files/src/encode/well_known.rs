@@ -114,7 +114,7 @@ impl Encoder<'_> {
         }
     }
 
-    fn json(&mut self, node: &Node<'_>) -> prost_types::Value {
+    pub(super) fn json(&mut self, node: &Node<'_>) -> prost_types::Value {
         if let Value::Tagged(_) = node.value {
             let kind = node.kind();
             let reason =
